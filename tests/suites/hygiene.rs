@@ -193,7 +193,9 @@ fn no_test_is_switched_off() {
     rule("a test that never runs proves nothing", |source| {
         // Each simulation runs in a process of its own, which the tests of that file start.
         let is_started_by_others = source.path.ends_with("simulation/runs.rs");
-        lines_where(source, |line| line.trim().starts_with(&ignored) && !is_started_by_others)
+        // Measurements of private modules print figures, and assert nothing.
+        let is_measurement = |line: &str| line.contains("= \"a measurement");
+        lines_where(source, |line| line.trim().starts_with(&ignored) && !is_started_by_others && !is_measurement(line))
     });
 }
 

@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `cluster`, `datacenters`, `health`, `keys`, `many` and `page` before the binaries select other measurements,
-//! described in their modules.
+//! The subcommands `cluster`, `datacenters`, `health`, `keys`, `many` and `page` before the binaries select other
+//! measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -123,7 +123,7 @@ fn measure_server(binary: &str, sample: &mut Samples) -> Result<()> {
     let data = data.to_str().context("the temporary folder's name is not UTF-8")?;
     let agent = Agent::spawn(binary, directory.path(), &["-server", "-bootstrap-expect=1", "-data-dir", data])?;
     agent.wait_for_leader()?;
-    std::thread::sleep(Duration::from_secs(1)); // idle: the work after the election is done the election is done
+    std::thread::sleep(Duration::from_secs(1)); // idle: the work after the election is done
     sample.rss_mib.push(agent.rss_mib()?);
     sample.single.push(agent.registrations(1)?);
     sample.many.push(agent.registrations(32)?);
