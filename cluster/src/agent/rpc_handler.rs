@@ -96,9 +96,13 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
-            RpcRequest::Fetch { interest: key, at_least, consistent, tokens } => {
-                self.fetch(key, at_least, consistent, tokens).boxed()
+            RpcRequest::Fetch { interest: key, at_least, consistent, tokens, newer_than } => async move {
+                if let Some(index) = newer_than {
+                    self.feed.wait_for_progress(index).await;
+                }
+                self.fetch(key, at_least, consistent, tokens).await
             }
+            .boxed(),
             RpcRequest::FetchRemote { datacenter, interest: key, tokens } => async move {
                 let catalog = self.router.catalog(&datacenter).ok_or_else(no_path)?;
                 let found = subscription::relay_once(&catalog, key, self.subscriber_acl(&tokens)).await;

@@ -15,6 +15,9 @@ use usher_catalog::{
     command::{Command, CommandOutcome},
 };
 
+/// Longest time that a server waits for news about its log.
+pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
+
 /// The complete data of a subscription at one applied index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubscriptionUpdate {
@@ -102,6 +105,10 @@ pub(crate) enum RpcRequest {
         /// Secrets of the caller's tokens, whose permissions are combined.
         #[serde(default)]
         tokens: Vec<Secret>,
+        /// Applied index that the caller knows. The server responds once it has a later one, has lost its leader, or after
+        /// [`PROGRESS_HOLD`]. Servers of the version before respond at once.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        newer_than: Option<u64>,
     },
     /// Handles an HTTP API request as if the receiver had got it from the client.
     Api {

@@ -1,35 +1,38 @@
-//! Polls the current server every second for its applied index and last leader contact, whether subscribed data changed
-//! or not. The applied index is the serial of the DNS zone, which has to be equal on all agents. Without a leader the
-//! server's data may be stale: if another server has a leader the agent switches to that.
+//! Learns the applied index of the current server and its last leader contact, whether subscribed data changed or not. The
+//! server responds when either changes, so a cluster at rest causes hardly any requests. The applied index is the serial of
+//! the DNS zone, which has to be equal on all agents. Without a leader the server's data may be stale: if another server
+//! has a leader the agent switches to that.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 
-use super::{SubscriptionContext, upstream::PROBE_KEY, upstream_servers::UpstreamServers};
+use super::{SubscriptionContext, upstream_servers::UpstreamServers};
 use crate::rpc::{CallError, message::LeaderPresence};
 
-/// Pause between polls.
+/// Pause between requests.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between polls while the server has no leader.
+/// Pause between requests while the server has no leader.
 const LEADERLESS_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for a response.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
-/// Servers polled at the same time.
+/// Servers asked for their leader at the same time.
 const AT_ONCE: usize = 8;
 
-/// Result of the last poll.
+/// Result of the last request.
 struct ServerMonitor {
     context: Arc<SubscriptionContext>,
+    /// The server that responded to it.
+    server: Option<SocketAddr>,
     /// The server's applied index.
     applied_index: u64,
     /// Whether the server had no leader.
     is_leaderless: bool,
 }
 
-/// Polls until the future is dropped.
+/// Runs until the future is dropped.
 pub(super) async fn run(context: Arc<SubscriptionContext>) {
-    let mut monitor = ServerMonitor { context, applied_index: 0, is_leaderless: false };
+    let mut monitor = ServerMonitor { context, server: None, applied_index: 0, is_leaderless: false };
     loop {
         let pause = if monitor.is_leaderless { LEADERLESS_PROBE_INTERVAL } else { PROBE_INTERVAL };
         tokio::time::sleep(pause.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
@@ -43,7 +46,11 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
 impl ServerMonitor {
     async fn probe(&mut self, server: SocketAddr) -> Result<(), CallError> {
         let SubscriptionContext { catalog, servers, .. } = &*self.context;
-        let update = servers.upstream.fetch(server, PROBE_KEY, 0, ANSWER_DEADLINE).await?;
+        let is_known = self.server.replace(server) == Some(server) && !self.is_leaderless;
+        let update = tokio::select! {
+            update = servers.upstream.progress(server, is_known.then_some(self.applied_index)) => update?,
+            () = servers.wait_until_gone(server) => return Ok(()),
+        };
         catalog.advance_applied_index(update.applied_index);
         // A growing log has a leader.
         let grows = std::mem::replace(&mut self.applied_index, update.applied_index) < update.applied_index;
@@ -54,7 +61,7 @@ impl ServerMonitor {
         };
         let is_leaderless = leader != LeaderPresence::Present;
         let was_leaderless = std::mem::replace(&mut self.is_leaderless, is_leaderless);
-        // Switch only at the second poll without a leader: an election is over by then.
+        // Switch only at the second response without a leader: an election is over by then.
         if was_leaderless
             && is_leaderless
             && let Some(better) = server_with_leader(servers, server).await

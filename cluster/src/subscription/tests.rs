@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -29,7 +29,7 @@ use super::{
     upstream_servers::{ServerTimeouts, UpstreamServers},
 };
 use crate::{
-    raft::ProposeError,
+    raft::{Leadership, ProposeError},
     rpc::{CallError, message::LeaderPresence},
     tasks::Tasks,
 };
@@ -195,6 +195,10 @@ impl SubscriptionUpstream for Cluster {
             Ok(current_update(&server.catalog, key))
         }
         .boxed()
+    }
+
+    fn progress(&self, address: SocketAddr, _: Option<u64>) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
+        self.fetch(address, PROBE_KEY, 0, Duration::from_secs(1))
     }
 
     fn leader_presence(&self, address: SocketAddr, _: Duration) -> BoxFuture<'_, Result<LeaderPresence, CallError>> {
@@ -533,7 +537,8 @@ async fn subscriptions_end_when_the_leader_is_lost_and_when_it_is_back() {
     server.register("n1", "web");
     let contact = Arc::new(Mutex::new(Some(Duration::ZERO)));
     let known = contact.clone();
-    let feed = UpdateFeed::start(server.catalog.clone(), move || *known.lock(), &tasks, &stop);
+    let leadership = move || Leadership { last_contact: *known.lock(), ..Leadership::default() };
+    let feed = UpdateFeed::start(server.catalog.clone(), leadership, &tasks, &stop);
     let mut updates = feed.subscribe(SubscriptionKey::service("web"), SubscriberAcl::default());
     assert!(updates.next().await.is_some());
     *contact.lock() = Some(Duration::from_secs(1));
@@ -577,4 +582,29 @@ async fn changes_are_merged_into_one_update() {
     assert_eq!(start.elapsed().as_millis(), 20, "a large one rests before it is told again");
     let third = tokio::time::timeout(Duration::from_secs(60), updates.next()).await;
     assert!(third.is_err(), "nothing more happened");
+}
+
+#[tokio::test(start_paused = true)]
+async fn news_about_the_log_wait_for_an_entry_or_the_loss_of_the_leader() {
+    let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+    let server = Server::default();
+    let index = server.register("n1", "web");
+    let has_leader = Arc::new(AtomicBool::new(true));
+    let known = has_leader.clone();
+    let leadership = move || Leadership { is_known: known.load(Ordering::SeqCst), ..Leadership::default() };
+    let feed = UpdateFeed::start(server.catalog.clone(), leadership, &tasks, &stop);
+    let second = Duration::from_secs(1);
+    let has_news = |index| tokio::time::timeout(second, feed.wait_for_progress(index));
+    assert!(has_news(index - 1).await.is_ok(), "an entry that the caller does not know");
+    let start = tokio::time::Instant::now();
+    feed.wait_for_progress(index).await;
+    assert_eq!(start.elapsed().as_secs(), 30);
+    let (news, ()) = tokio::join!(has_news(index), async { server.advance_to(index + 1) });
+    assert!(news.is_ok());
+    let (news, ()) = tokio::join!(has_news(index + 1), async { has_leader.store(false, Ordering::SeqCst) });
+    assert!(news.is_ok());
+    assert!(has_news(index + 1).await.is_ok(), "without a leader there is nothing to wait for");
+    stop.cancel();
+    tasks.close();
+    tasks.wait().await;
 }

@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
-use crate::tasks::Tasks;
+use crate::{raft::Leadership, rpc::message::PROGRESS_HOLD, tasks::Tasks};
 use usher_catalog::{Catalog, CatalogState, TopicWatch};
 
 /// Pause after an update for each item in it: a large service that changes constantly is sent less often, a small one
@@ -51,28 +51,49 @@ pub(crate) fn current_update(catalog: &Catalog, key: SubscriptionKey) -> Subscri
 #[derive(Clone)]
 pub(crate) struct UpdateFeed {
     catalog: Arc<Catalog>,
-    /// Whether this server is without a leader, so that its data may be stale.
+    /// Whether this server has been without a leader for long, so that its data may be stale.
     cut_off: watch::Receiver<bool>,
+    /// Whether this server knows a leader.
+    has_leader: watch::Receiver<bool>,
 }
 
 impl UpdateFeed {
-    /// Serves `catalog` until `stop`. `last_contact` returns the time since the last leader contact.
+    /// Serves `catalog` until `stop`.
     pub(crate) fn start(
         catalog: Arc<Catalog>,
-        last_contact: impl Fn() -> Option<Duration> + Send + 'static,
+        leadership: impl Fn() -> Leadership + Send + 'static,
         tasks: &Tasks,
         stop: &CancellationToken,
     ) -> Self {
-        let check = move || last_contact().is_none_or(|ago| ago > SILENCE);
-        let (sender, cut_off) = watch::channel(check());
+        let check = move || {
+            let Leadership { is_known, last_contact, .. } = leadership();
+            (last_contact.is_none_or(|ago| ago > SILENCE), is_known)
+        };
+        let (is_cut_off, is_known) = check();
+        let ((cut_off_sender, cut_off), (leader_sender, has_leader)) =
+            (watch::channel(is_cut_off), watch::channel(is_known));
         tasks.spawn_until(stop, async move {
+            let set = |known: &mut bool, current: bool| std::mem::replace(known, current) != current;
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
-                let is_cut_off = check();
-                sender.send_if_modified(|known| std::mem::replace(known, is_cut_off) != is_cut_off);
+                let (is_cut_off, is_known) = check();
+                cut_off_sender.send_if_modified(|known| set(known, is_cut_off));
+                leader_sender.send_if_modified(|known| set(known, is_known));
             }
         });
-        Self { catalog, cut_off }
+        Self { catalog, cut_off, has_leader }
+    }
+
+    /// Waits until an entry after `index` is applied or there is no leader, for [`PROGRESS_HOLD`] at most.
+    pub(crate) async fn wait_for_progress(&self, index: u64) {
+        let mut has_leader = self.has_leader.clone();
+        let news = async {
+            tokio::select! {
+                () = self.catalog.wait_for_index(index.saturating_add(1)) => {}
+                _stopping = has_leader.wait_for(|has_leader| !has_leader) => {}
+            }
+        };
+        let _timeout = tokio::time::timeout(PROGRESS_HOLD, news).await;
     }
 
     /// The current state of `key`, and an update whenever it changes. Ends when this server loses its leader or

@@ -16,10 +16,14 @@ use futures_util::{
 use super::{SubscriptionKey, SubscriptionUpdate, subscriber_acl::own_tokens};
 use crate::rpc::{
     CallError, ServerConnections, UpdateStream,
-    message::{ApiRequest, ApiResponse, LeaderPresence, RpcFailure, RpcRequest, RpcResponse, SubscribeRequest},
+    message::{
+        ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcFailure, RpcRequest, RpcResponse, SubscribeRequest,
+    },
 };
 use usher_catalog::authz::AclResolver;
 
+/// Time limit for a response about the server's progress, beside the time that it waits for news.
+const PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
 /// A key with next to no data, for requests of which only the applied index and the leader matter.
 pub(super) const PROBE_KEY: SubscriptionKey = SubscriptionKey::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
 
@@ -48,6 +52,14 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         server: SocketAddr,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<LeaderPresence, CallError>>;
+
+    /// The server's applied index, with next to no data. With `newer_than` the server responds once it has a later one or
+    /// has lost its leader, if its version can wait for that.
+    fn progress(
+        &self,
+        server: SocketAddr,
+        newer_than: Option<u64>,
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>>;
 }
 
 /// A read that any server answers from its own state, with its leader contact in the header.
@@ -89,17 +101,24 @@ impl SubscriptionUpstream for RpcUpstream {
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
         let tokens = own_tokens(&self.acl_resolver);
         let request = match &self.relayed {
-            None => RpcRequest::Fetch { interest: key, at_least, consistent: false, tokens },
+            None => RpcRequest::Fetch { interest: key, at_least, consistent: false, tokens, newer_than: None },
             Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), interest: key, tokens },
         };
-        async move {
-            match self.connections.call(server, &request, deadline).await? {
-                RpcResponse::View(update) => Ok(update),
-                // The response is of another kind than the request.
-                _ => Err(CallError::Failed(RpcFailure::Unknown)),
-            }
+        self.request_update(server, request, deadline).boxed()
+    }
+
+    fn progress(
+        &self,
+        server: SocketAddr,
+        newer_than: Option<u64>,
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
+        if self.relayed.is_some() {
+            return self.fetch(server, PROBE_KEY, 0, PROGRESS_DEADLINE);
         }
-        .boxed()
+        let tokens = Vec::new();
+        let request = RpcRequest::Fetch { interest: PROBE_KEY, at_least: 0, consistent: false, tokens, newer_than };
+        let hold = newer_than.map_or(Duration::ZERO, |_| PROGRESS_HOLD);
+        self.request_update(server, request, hold + PROGRESS_DEADLINE).boxed()
     }
 
     fn leader_presence(
@@ -121,6 +140,21 @@ impl SubscriptionUpstream for RpcUpstream {
             }
         }
         .boxed()
+    }
+}
+
+impl RpcUpstream {
+    async fn request_update(
+        &self,
+        server: SocketAddr,
+        request: RpcRequest,
+        deadline: Duration,
+    ) -> Result<SubscriptionUpdate, CallError> {
+        match self.connections.call(server, &request, deadline).await? {
+            RpcResponse::View(update) => Ok(update),
+            // The response is of another kind than the request.
+            _ => Err(CallError::Failed(RpcFailure::Unknown)),
+        }
     }
 }
 

@@ -89,7 +89,7 @@ impl ServerRole {
     ) -> SubscriberRegistry {
         let AgentBase { options, catalog, tasks, stop, .. } = base;
         let consensus = self.consensus.clone();
-        let feed = UpdateFeed::start(catalog.clone(), move || consensus.status().last_contact, tasks, stop);
+        let feed = UpdateFeed::start(catalog.clone(), move || consensus.leadership(), tasks, stop);
         let handler = ServerRpcHandler {
             own: identity::own_server(options, &base.node_id, self.consensus.raft_id()),
             datacenter: options.datacenter.clone(),
