@@ -24,7 +24,7 @@ use crate::{
     backoff::Backoff,
     gossip::Gossip,
     leader::server_member::ServerMember,
-    membership::Member,
+    membership::MemberList,
     raft::Consensus,
     rpc::{
         ServerConnections,
@@ -47,7 +47,7 @@ pub(super) struct Bootstrap {
     pub(super) expect: u32,
     pub(super) consensus: Consensus,
     pub(super) connections: ServerConnections,
-    pub(super) members: watch::Receiver<Arc<Vec<Member>>>,
+    pub(super) members: watch::Receiver<Arc<MemberList>>,
     /// Agents that may know an existing cluster. Joined before a server bootstraps alone.
     pub(super) join_first: JoinFirst,
     /// This server.
@@ -114,7 +114,7 @@ impl Bootstrap {
         let alone = self.expect == 1;
         let servers: Vec<ServerMember> = {
             let members = self.members.borrow();
-            let servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
+            let servers = members.servers().iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
             servers.filter(|server| server.datacenter == self.datacenter).collect()
         };
         if let Some(other) = servers.iter().find(|server| server.bootstrap && !alone) {

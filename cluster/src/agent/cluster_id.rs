@@ -24,7 +24,7 @@ use crate::simulation;
 use crate::{
     datadir::write_atomically,
     gossip::Gossip,
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberList, MemberStatus},
     raft::{Consensus, RaftStatus},
 };
 
@@ -78,7 +78,7 @@ impl ClusterIdTracker {
         mut self,
         gossip: Gossip,
         consensus: Option<Consensus>,
-        published: watch::Sender<Arc<Vec<Member>>>,
+        published: watch::Sender<Arc<MemberList>>,
         on_other_cluster: impl Fn() + Send,
     ) {
         metrics::gauge!(GAUGE).set(0.0);
@@ -89,9 +89,9 @@ impl ClusterIdTracker {
             let status = consensus.as_ref().map(Consensus::status);
             let id = match (&consensus, &status) {
                 (Some(consensus), _) if consensus.is_pristine() => None,
-                (_, Some(status)) => server_cluster_id(self.id.as_deref(), status, &current),
-                (_, None) if self.may_miss_own_servers(&current, Instant::now()) => self.id.clone(),
-                (_, None) => client_cluster_id(self.id.as_deref(), &current),
+                (_, Some(status)) => server_cluster_id(self.id.as_deref(), status, current.servers()),
+                (_, None) if self.may_miss_own_servers(current.servers(), Instant::now()) => self.id.clone(),
+                (_, None) => client_cluster_id(self.id.as_deref(), current.servers()),
             };
             if id != self.id {
                 let is_other = self.id.is_some() && id.is_some();
@@ -101,7 +101,7 @@ impl ClusterIdTracker {
                 }
                 gossip.set_tags(self.tags());
             }
-            self.report_other_clusters(&current, Instant::now());
+            self.report_other_clusters(current.servers(), Instant::now());
             let visible = own_members(self.id.as_deref(), status.as_ref(), current);
             published.send_if_modified(|before| {
                 let differs = !Arc::ptr_eq(before, &visible) && *before != visible;
@@ -131,7 +131,7 @@ impl ClusterIdTracker {
     /// Whether servers of this agent's cluster may exist that gossip has not reported yet.
     fn may_miss_own_servers(&mut self, members: &[Member], now: Instant) -> bool {
         let Some(own) = self.id.as_deref() else { return false };
-        let mut servers = members.iter().filter(|it| is_server(it)).peekable();
+        let mut servers = members.iter().filter(|it| it.is_server()).peekable();
         if servers.peek().is_none() {
             return self.grace_until.is_none();
         }
@@ -211,11 +211,7 @@ const GAUGE: &str = "usher.members.other_clusters";
 
 /// The cluster id in a server's tags.
 fn cluster_of(member: &Member) -> Option<&str> {
-    member.tags.get(CLUSTER_TAG).map(String::as_str).filter(|id| is_server(member) && !id.is_empty())
-}
-
-fn is_server(member: &Member) -> bool {
-    member.tags.get("role").is_some_and(|role| role == "consul")
+    member.tags.get(CLUSTER_TAG).map(String::as_str).filter(|id| member.is_server() && !id.is_empty())
 }
 
 fn is_alive(member: &Member) -> bool {
@@ -241,7 +237,7 @@ fn server_cluster_id(known: Option<&str>, status: &RaftStatus, members: &[Member
 /// Cluster id of a client agent: the known one while a server of that cluster may be a member, alive or failed; else
 /// the oldest.
 fn client_cluster_id(known: Option<&str>, members: &[Member]) -> Option<String> {
-    let servers = || members.iter().filter(|it| is_server(it) && !has_left(it));
+    let servers = || members.iter().filter(|it| it.is_server() && !has_left(it));
     if known.is_some() && servers().any(|it| cluster_of(it).is_none_or(|id| Some(id) == known)) {
         return known.map(str::to_owned);
     }
@@ -272,24 +268,25 @@ fn others<'a>(own: Option<&str>, members: &'a [Member]) -> BTreeMap<&'a str, Vec
 /// tag runs a version without ids, or it is new and will be added to the oldest cluster, even while that cannot be
 /// reached: it may come back. On a client agent servers without a tag stay only while no server of its own cluster is
 /// alive.
-fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<Vec<Member>>) -> Arc<Vec<Member>> {
+fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<MemberList>) -> Arc<MemberList> {
     let Some(own) = own else { return members };
     #[cfg(test)]
     if simulation::bug() == Some(simulation::Bug::AnyCluster) {
         return members;
     }
-    let is_own_alive = members.iter().any(|it| is_alive(it) && cluster_of(it) == Some(own));
-    let is_oldest = members.iter().filter(|it| !has_left(it)).filter_map(cluster_of).all(|id| id >= own);
+    let servers = members.servers();
+    let is_own_alive = servers.iter().any(|it| is_alive(it) && cluster_of(it) == Some(own));
+    let is_oldest = servers.iter().filter(|it| !has_left(it)).filter_map(cluster_of).all(|id| id >= own);
     let belongs = |member: &Member| match (cluster_of(member), status) {
         (id, Some(status)) => {
             id == Some(own)
-                || id.is_none() && (is_oldest || !is_server(member))
+                || id.is_none() && (is_oldest || !member.is_server())
                 || status.peers.iter().any(|peer| peer.node_id.eq_ignore_ascii_case(member.id()))
         }
         (Some(id), None) => id == own,
-        (None, None) => !is_own_alive || !is_server(member),
+        (None, None) => !is_own_alive || !member.is_server(),
     };
-    if members.iter().all(belongs) {
+    if servers.iter().all(belongs) {
         return members;
     }
     Arc::new(members.iter().filter(|member| belongs(member)).cloned().collect())

@@ -10,7 +10,13 @@ fn member(name: &str, cluster: &str, status: MemberStatus) -> Member {
     if !cluster.is_empty() {
         tags.insert(CLUSTER_TAG.to_owned(), cluster.to_owned());
     }
-    Member::from(MemberInfo { name: name.to_owned(), address: "10.0.0.1".parse().unwrap(), port: 8301, tags, status })
+    Member::from(MemberInfo {
+        name: name.to_owned(),
+        address: "10.0.0.1".parse().unwrap(),
+        port: 8301,
+        tags: Arc::new(tags),
+        status,
+    })
 }
 
 fn alive(name: &str, cluster: &str) -> Member {
@@ -99,7 +105,8 @@ fn a_client_that_starts_waits_for_its_own_servers() {
 #[test]
 fn servers_of_other_clusters_are_hidden() {
     let pool = vec![alive("c1", "b"), alive("s1", "a"), alive("s2", "b"), alive("s3", "b"), alive("s4", "")];
-    let visible = |own, status: Option<&RaftStatus>| own_members(own, status, Arc::new(pool.clone())).to_vec();
+    let visible =
+        |own, status: Option<&RaftStatus>| own_members(own, status, Arc::new(pool.iter().cloned().collect())).to_vec();
     assert_eq!(names(&visible(Some("a"), None)), ["c1", "s1"], "who tells nothing may be of any");
     assert_eq!(names(&visible(Some("x"), None)), ["c1", "s4"], "but is asked where nobody else can be");
     assert_eq!(visible(None, None), pool);
@@ -110,7 +117,7 @@ fn servers_of_other_clusters_are_hidden() {
     let younger = own_members(
         Some("b"),
         Some(&younger),
-        Arc::new(vec![member("s1", "a", MemberStatus::Failed), alive("s4", "")]),
+        Arc::new(MemberList::from_iter([member("s1", "a", MemberStatus::Failed), alive("s4", "")])),
     );
     assert!(younger.is_empty(), "also while nobody of that is alive");
     assert_eq!(others(Some("a"), &pool), BTreeMap::from([("b", vec!["s2", "s3"])]));

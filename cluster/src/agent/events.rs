@@ -26,7 +26,7 @@ use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     gossip::{Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner},
     leader::server_member::ServerMember,
-    membership::Member,
+    membership::{Member, MemberList},
     raft::ProposeError,
     rpc::message::RpcRequest,
 };
@@ -50,7 +50,7 @@ pub(super) struct EventService {
     acl_resolver: Arc<AclResolver>,
     /// The servers of a client agent, which judge what it does; `None` on a server.
     servers: Option<SigningServers>,
-    members: watch::Receiver<Arc<Vec<Member>>>,
+    members: watch::Receiver<Arc<MemberList>>,
     /// Set when gossip has started.
     gossip: OnceLock<Gossip>,
     delivered: broadcast::Sender<Arc<UserEvent>>,
@@ -82,7 +82,7 @@ impl EventService {
         catalog: Arc<Catalog>,
         acl_resolver: Arc<AclResolver>,
         servers: Option<Arc<ClientForwarder>>,
-        members: watch::Receiver<Arc<Vec<Member>>>,
+        members: watch::Receiver<Arc<MemberList>>,
     ) -> Self {
         Self {
             node_name: node_name.to_owned(),
@@ -239,7 +239,7 @@ impl EventService {
     /// Whether this agent or one of its servers has access control.
     pub(super) fn has_access_control(&self) -> bool {
         let is_closed = |member: &Member| ServerMember::of(member).is_some_and(|server| server.has_acl);
-        self.acl_resolver.settings().enabled || self.members.borrow().iter().any(is_closed)
+        self.acl_resolver.settings().enabled || self.members.borrow().servers().iter().any(is_closed)
     }
 
     /// Whether a server has allowed something, which is signed if `has_signed` says so. A client agent asks a server

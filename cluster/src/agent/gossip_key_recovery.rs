@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     backoff::Backoff,
     gossip::{Gossip, Keyring},
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberList, MemberStatus},
     rpc::{
         admission::{AgentIdentity, JoinReply, JoinRequest},
         certificate_rpc,
@@ -35,9 +35,9 @@ impl<I: Fn() -> AgentIdentity> GossipKeyRecovery<I> {
     /// Asks for the key whenever this agent knows no living server, until the future is dropped.
     pub(super) async fn run(self) {
         let own = (self.identity)().node;
-        let is_cut_off = |members: &[Member]| {
+        let is_cut_off = |members: &MemberList| {
             let is_server = |it: &Member| it.status == MemberStatus::Alive && it.server_address().is_some();
-            !members.iter().any(|member| member.name != own && is_server(member))
+            !members.servers().iter().any(|member| member.name != own && is_server(member))
         };
         let mut members = self.gossip.watch_members();
         let mut pauses = Backoff::new(CUT_OFF_FOR, MAX_PAUSE);

@@ -23,7 +23,7 @@ use crate::{
     clock,
     gossip::Keyring,
     leader::server_member::ServerMember,
-    membership::Member,
+    membership::{Member, MemberList},
     rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
 };
 use usher_catalog::{
@@ -47,7 +47,7 @@ pub(super) struct ServerAdmission {
     pub(super) acl_resolver: Arc<AclResolver>,
     pub(super) forwarder: Arc<ServerForwarder>,
     pub(super) keyring: Arc<Keyring>,
-    pub(super) members: watch::Receiver<Arc<Vec<Member>>>,
+    pub(super) members: watch::Receiver<Arc<MemberList>>,
     /// One host at a time, so that two new ones cannot get the same name.
     pub(super) admitting: Mutex<()>,
 }

@@ -15,7 +15,7 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::{
     leader::server_member::ServerMember,
-    membership::{Member, MemberStatus},
+    membership::{MemberList, MemberStatus},
     subscription::server_selector::ServerSelector,
 };
 
@@ -27,7 +27,7 @@ const AVOID: Duration = Duration::from_secs(10);
 /// The servers of one datacenter. Clones share the current choice.
 #[derive(Clone)]
 pub(crate) struct KnownServers {
-    members: watch::Receiver<Arc<Vec<Member>>>,
+    members: watch::Receiver<Arc<MemberList>>,
     datacenter: Arc<str>,
     /// Whether failed members are called if no server is alive: gossip may notice much later that they are back.
     tries_failed: bool,
@@ -43,7 +43,7 @@ struct ServerChoice {
 
 impl KnownServers {
     /// The servers of `datacenter` among `members`.
-    pub(crate) fn new(members: watch::Receiver<Arc<Vec<Member>>>, datacenter: &str) -> Self {
+    pub(crate) fn new(members: watch::Receiver<Arc<MemberList>>, datacenter: &str) -> Self {
         Self { members, datacenter: Arc::from(datacenter), tries_failed: false, choice: Arc::default() }
     }
 
@@ -60,7 +60,7 @@ impl KnownServers {
     /// Every server of the datacenter, in any status.
     pub(crate) fn all(&self) -> Vec<ServerMember> {
         let members = self.members.borrow();
-        let servers = members.iter().filter_map(ServerMember::of);
+        let servers = members.servers().iter().filter_map(ServerMember::of);
         servers.filter(|server| *server.datacenter == *self.datacenter).collect()
     }
 

@@ -31,7 +31,7 @@ use self::remote_datacenter::{RemoteCatalogContext, RemoteDatacenter};
 use crate::{
     gossip::{Gossip, PoolCoordinates, ServerKey},
     leader::server_member::ServerMember,
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberList, MemberStatus},
     rpc::{
         ServerConnections,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
@@ -89,7 +89,7 @@ struct Inner {
 /// The way other datacenters are reached.
 enum RouteMode {
     /// By a server: directly. The members are the servers of all datacenters.
-    Directly(watch::Sender<Arc<Vec<Member>>>),
+    Directly(watch::Sender<Arc<MemberList>>),
     /// By a client agent: through the servers of its own datacenter.
     Through { servers: KnownServers, list: DatacenterListCache },
 }
@@ -126,7 +126,7 @@ impl Router {
     /// The router of a client agent, among `members` of its own datacenter.
     pub(crate) fn of_client(
         local: &str,
-        members: watch::Receiver<Arc<Vec<Member>>>,
+        members: watch::Receiver<Arc<MemberList>>,
         connections: ServerConnections,
         acl_resolver: &Arc<AclResolver>,
         tasks: &Tasks,
@@ -336,7 +336,7 @@ mod tests {
             name: format!("{name}.{datacenter}"),
             address: [10, 0, 0, 1].into(),
             port: 8302,
-            tags: tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            tags: Arc::new(tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
             status,
         })
     }

@@ -1,7 +1,7 @@
 //! foca's handler for custom broadcasts: member records and user events, which travel with foca's own updates. It
 //! decides whether a broadcast is new and has to be spread further.
 
-use std::net::SocketAddr;
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 
 use foca::{BroadcastHandler, Invalidates};
 
@@ -16,6 +16,9 @@ use super::{
 /// User events broadcast by datagram at a time. A further one replaces the oldest, which the members it has not reached
 /// get by push/pull. So a flood of events does not hold up member records.
 const MAX_INFLIGHT_EVENTS: usize = 64;
+/// Records of other members broadcast by datagram at a time. A further one replaces the oldest, which the members it has
+/// not reached get by a pull.
+pub(super) const MAX_INFLIGHT_RECORDS: usize = 16;
 
 /// Handler of foca's custom broadcasts.
 #[derive(Clone, Debug)]
@@ -24,31 +27,39 @@ pub(super) struct GossipBroadcastHandler {
     events: SharedUserEventBuffer,
     /// Number of events accepted for broadcast.
     events_passed: usize,
+    /// The other members whose records were accepted for broadcast last, oldest first.
+    records_passed: VecDeque<SocketAddr>,
 }
 
 /// Key of a broadcast. A later broadcast replaces an earlier one with the same key.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BroadcastKey {
-    /// Record of the member at this address.
-    Member(SocketAddr),
+    /// Record of the member at `address`. It also replaces that of `evicted`.
+    Member { address: SocketAddr, evicted: Option<SocketAddr> },
     /// User event in this slot.
     Event(usize),
 }
 
 impl GossipBroadcastHandler {
     pub(super) fn new(table: SharedMemberTable, events: SharedUserEventBuffer) -> Self {
-        Self { table, events, events_passed: 0 }
+        Self { table, events, events_passed: 0, records_passed: VecDeque::new() }
     }
 
-    fn receive_record(&self, data: &[u8], is_own: bool) -> Result<Option<BroadcastKey>, WireError> {
+    fn receive_record(&mut self, data: &[u8], is_own: bool) -> Result<Option<BroadcastKey>, WireError> {
         let record = MemberRecord::decode(data)?;
-        let mut table = self.table.lock();
-        let key = BroadcastKey::Member(record.address);
+        let (address, mut table) = (record.address, self.table.lock());
         // A record that this member adds about itself is always broadcast.
-        if is_own && record.address == table.own().address {
-            return Ok(Some(key));
+        if is_own && address == table.own().address {
+            return Ok(Some(BroadcastKey::Member { address, evicted: None }));
         }
-        Ok(table.merge_record(record).then_some(key))
+        if !table.merge_record(Arc::new(record)) {
+            return Ok(None);
+        }
+        self.records_passed.retain(|other| *other != address);
+        self.records_passed.push_back(address);
+        let is_full = self.records_passed.len() > MAX_INFLIGHT_RECORDS;
+        let evicted = if is_full { self.records_passed.pop_front() } else { None };
+        Ok(Some(BroadcastKey::Member { address, evicted }))
     }
 
     fn receive_event(&mut self, data: &[u8], is_own: bool) -> Result<Option<BroadcastKey>, WireError> {
@@ -66,7 +77,12 @@ impl GossipBroadcastHandler {
 
 impl Invalidates for BroadcastKey {
     fn invalidates(&self, other: &Self) -> bool {
-        self == other
+        match (self, other) {
+            (Self::Member { address, evicted }, Self::Member { address: other, .. }) => {
+                address == other || *evicted == Some(*other)
+            }
+            _ => self == other,
+        }
     }
 }
 

@@ -13,6 +13,8 @@ pub(super) struct ClaimCounts {
     counts: HashMap<u64, u32>,
     /// Names and ids that more than one member claims.
     contested: usize,
+    /// Whether a contested name or id has got or lost a claim since this was last taken.
+    contests_changed: bool,
 }
 
 impl ClaimCounts {
@@ -21,6 +23,7 @@ impl ClaimCounts {
             let count = self.counts.entry(claim).or_default();
             *count += 1;
             self.contested += usize::from(*count == 2);
+            self.contests_changed |= *count > 1;
         }
     }
 
@@ -29,10 +32,16 @@ impl ClaimCounts {
             let Some(count) = self.counts.get_mut(&claim) else { continue };
             *count -= 1;
             self.contested -= usize::from(*count == 1);
+            self.contests_changed |= *count > 0;
             if *count == 0 {
                 self.counts.remove(&claim);
             }
         }
+    }
+
+    /// Whether [`ClaimCounts::is_contested`] may have changed for any member since the last call.
+    pub(super) fn take_contests_changed(&mut self) -> bool {
+        std::mem::take(&mut self.contests_changed)
     }
 
     /// Whether a member other than the one with the `former` record may have claimed this name or id before.

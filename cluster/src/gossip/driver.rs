@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    membership::Member,
+    membership::MemberList,
     net::{TcpListener, TcpStream, UdpSocket},
     tasks::Tasks,
 };
@@ -99,7 +99,7 @@ pub(super) struct GossipDriver {
     pub(super) shared: GossipShared,
     pub(super) commands: mpsc::Receiver<DriverCommand>,
     pub(super) tags: watch::Receiver<BTreeMap<String, String>>,
-    pub(super) members: watch::Sender<Arc<Vec<Member>>>,
+    pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) events: broadcast::Sender<SignedEvent>,
     pub(super) request_permits: Arc<Semaphore>,
     /// Callers that wait until this member has left.

@@ -2,15 +2,20 @@
 //! checks of identity, and key operations. A connection has one request and one reply; `stream` does the framing and
 //! encryption.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashSet},
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use bytes::{Buf, BufMut};
 use foca::{Member, State};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    codec::{WireError, get_address, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
+    codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
     event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
+    fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
     keyring::{KeyringOperation, KeyringReply},
     record::{MAX_RECORD_BYTES, MemberRecord},
@@ -19,6 +24,8 @@ use crate::event::ServerSignature;
 
 /// Members or records in one state; more are refused.
 const MAX_STATE_ENTRIES: usize = 2 * super::table::MAX_MEMBERS;
+/// Fingerprints in one pull; more are refused.
+const MAX_FINGERPRINTS: usize = 2 * MAX_STATE_ENTRIES + MAX_BUFFERED_EVENTS;
 const MAX_TEXT_BYTES: usize = 1024;
 const MAX_KEYS: usize = 256;
 /// Datagrams in the reply to a TCP probe.
@@ -59,14 +66,12 @@ pub(super) enum ExchangeRequest {
     },
     /// Asks how the receiver is secured.
     DescribeSecurity,
-    /// Asks for the records of the members at these addresses.
-    Records(Vec<SocketAddr>),
 }
 
 /// Reply to an [`ExchangeRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum ExchangeReply {
-    /// To `PushPull`: the state of the receiver before the merge.
+    /// To `PushPull`: the state of the receiver before the merge, without the items that the sender knows.
     PushPull(PushPullState),
     /// To `CompareDigest`: whether the digests are equal.
     DigestMatches(bool),
@@ -88,8 +93,6 @@ pub(super) enum ExchangeReply {
     Keyring(KeyringReply),
     /// To `DescribeSecurity`.
     Security(Vec<u8>),
-    /// To `Records`: those that the receiver knows.
-    Records(Vec<Arc<MemberRecord>>),
     /// The request is refused, for this reason.
     Refused(String),
 }
@@ -103,6 +106,9 @@ pub(super) struct PushPullState {
     pub(super) records: Vec<Arc<MemberRecord>>,
     /// Buffered user events.
     pub(super) events: Vec<WireEvent>,
+    /// Further items that the sender has, and does not need in the reply. Members of the version before pass over them,
+    /// and reply with their whole state.
+    pub(super) known: Vec<Fingerprint>,
 }
 
 impl ExchangeRequest {
@@ -111,11 +117,7 @@ impl ExchangeRequest {
         match self {
             Self::PushPull { state, .. } => state.sender().map(|(sender, _)| sender.address),
             Self::TcpPing { asker, .. } => Some(asker.id().address),
-            Self::CompareDigest(_)
-            | Self::Identify
-            | Self::Keyring { .. }
-            | Self::DescribeSecurity
-            | Self::Records(_) => None,
+            Self::CompareDigest(_) | Self::Identify | Self::Keyring { .. } | Self::DescribeSecurity => None,
         }
     }
 
@@ -154,11 +156,6 @@ impl ExchangeRequest {
                 buf.put_slice(digest);
             }
             Self::DescribeSecurity => buf.put_u8(5),
-            Self::Records(addresses) => {
-                buf.put_u8(6);
-                put_count(&mut buf, addresses.len());
-                addresses.iter().for_each(|address| put_address(&mut buf, *address));
-            }
         }
         buf
     }
@@ -183,10 +180,6 @@ impl ExchangeRequest {
             }
             4 => Ok(Self::CompareDigest(buf.try_get_u128()?.to_be_bytes())),
             5 => Ok(Self::DescribeSecurity),
-            6 => {
-                let count = get_count(buf, MAX_STATE_ENTRIES, "the list of addresses")?;
-                Ok(Self::Records((0..count).map(|_| get_address(buf)).collect::<Result<_, _>>()?))
-            }
             kind => Err(WireError::Unknown("request", kind)),
         }
     }
@@ -231,10 +224,6 @@ impl ExchangeReply {
                 buf.put_u8(6);
                 put_packet(&mut buf, settings);
             }
-            Self::Records(records) => {
-                buf.put_u8(7);
-                put_records(&mut buf, records);
-            }
         }
         buf
     }
@@ -263,7 +252,6 @@ impl ExchangeReply {
             4 => Ok(Self::Refused(get_text(buf, MAX_TEXT_BYTES, "a reason")?)),
             5 => Ok(Self::DigestMatches(buf.try_get_u8()? != 0)),
             6 => Ok(Self::Security(get_packet(buf)?)),
-            7 => Ok(Self::Records(get_records(buf)?)),
             kind => Err(WireError::Unknown("reply", kind)),
         }
     }
@@ -282,13 +270,17 @@ impl PushPullState {
             put_packet(buf, &WireEvent { signature: None, ..event.clone() }.encode());
         }
         self.put_signatures(buf);
+        if !self.known.is_empty() {
+            put_count(buf, self.known.len());
+            self.known.iter().for_each(|fingerprint| buf.put_u64(*fingerprint));
+        }
     }
 
     /// Signatures follow all events: members of the version before pass over what they do not know there.
     fn put_signatures(&self, buf: &mut Vec<u8>) {
         let signed = self.events.iter().enumerate().filter_map(|(at, event)| Some((at, event.signature?)));
         let signed: Vec<(usize, ServerSignature)> = signed.collect();
-        if signed.is_empty() {
+        if signed.is_empty() && self.known.is_empty() {
             return;
         }
         put_count(buf, signed.len());
@@ -322,7 +314,30 @@ impl PushPullState {
         let mut events: Vec<WireEvent> =
             (0..count).map(|_| WireEvent::decode(&get_packet(buf)?)).collect::<Result<_, _>>()?;
         Self::get_signatures(buf, &mut events)?;
-        Ok(Self { members, records, events })
+        let count = if buf.is_empty() { 0 } else { get_count(buf, MAX_FINGERPRINTS, "the list of fingerprints")? };
+        let known = (0..count).map(|_| buf.try_get_u64()).collect::<Result<_, _>>()?;
+        Ok(Self { members, records, events, known })
+    }
+
+    /// The request of a pull: only the sender itself, and the fingerprints of all items.
+    pub(super) fn into_pull(mut self) -> Self {
+        self.known.extend(self.members.iter().map(|(member, _)| fingerprint::of_liveness(member)));
+        self.known.extend(self.records.iter().map(|record| fingerprint::of_record(record)));
+        self.known.extend(self.events.drain(..).map(|event| fingerprint::of_event(&event)));
+        self.members.truncate(1);
+        self.records.truncate(1);
+        self
+    }
+
+    /// The reply to a pull: only the items that are not `known`.
+    pub(super) fn without(mut self, known: &[Fingerprint]) -> Self {
+        if !known.is_empty() {
+            let known: HashSet<Fingerprint> = known.iter().copied().collect();
+            self.members.retain(|(member, _)| !known.contains(&fingerprint::of_liveness(member)));
+            self.records.retain(|record| !known.contains(&fingerprint::of_record(record)));
+            self.events.retain(|event| !known.contains(&fingerprint::of_event(event)));
+        }
+        self
     }
 
     /// Digest of the state, whatever its order. Suspicions are left out because they come and go, and ages because each
@@ -432,7 +447,7 @@ mod tests {
             leave_intent: LeaveIntent::Staying,
             name: format!("n{last}"),
             node_id: String::new(),
-            tags: [("role".to_owned(), "node".to_owned())].into(),
+            tags: Arc::new([("role".to_owned(), "node".to_owned())].into()),
         })
     }
 
@@ -448,6 +463,7 @@ mod tests {
             members: vec![member(1, State::Alive), member(2, State::Suspect), member(3, State::Down)],
             records: vec![record(1), record(2), record(3)],
             events: vec![event(1, 5), event(2, 6)],
+            known: Vec::new(),
         }
     }
 
@@ -464,7 +480,6 @@ mod tests {
             ExchangeRequest::Keyring { operation: KeyringOperation::Use("b".into()), signature: None },
             ExchangeRequest::Keyring { operation: KeyringOperation::Remove("c".into()), signature: None },
             ExchangeRequest::DescribeSecurity,
-            ExchangeRequest::Records(vec![address(1), address(2)]),
         ];
         for request in requests {
             let bytes = request.encode();
@@ -482,7 +497,6 @@ mod tests {
             ExchangeReply::Keyring(keys),
             ExchangeReply::Refused("no".into()),
             ExchangeReply::Security(vec![1, 2]),
-            ExchangeReply::Records(vec![record(1), record(2)]),
         ];
         for reply in replies {
             let bytes = reply.encode();
@@ -506,6 +520,27 @@ mod tests {
         for end in unsigned.len() + 1..bytes.len() {
             assert_eq!(ExchangeReply::decode(&bytes[..end]), Err(WireError::Short), "{end}");
         }
+    }
+
+    #[test]
+    fn the_reply_to_a_pull_has_only_what_its_sender_misses() {
+        let pull = ExchangeRequest::PushPull { join: false, state: full_state().into_pull() };
+        let Ok(ExchangeRequest::PushPull { state: pull, .. }) = ExchangeRequest::decode(&pull.encode()) else {
+            panic!()
+        };
+        assert_eq!((pull.records.len(), pull.sender()), (1, full_state().sender()));
+        assert_eq!(full_state().without(&pull.known), PushPullState::default());
+        let mut later = full_state();
+        later.members[0].0 = Member::down(*later.members[0].0.id());
+        later.records[1] = Arc::new(MemberRecord { version: 2, ..(*record(2)).clone() });
+        later.events.push(event(3, 0));
+        let news = PushPullState {
+            members: later.members[..1].to_vec(),
+            records: later.records[1..2].to_vec(),
+            events: later.events[2..].to_vec(),
+            known: Vec::new(),
+        };
+        assert_eq!(later.without(&pull.known), news);
     }
 
     #[test]

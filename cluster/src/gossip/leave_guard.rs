@@ -69,6 +69,11 @@ impl LeaveGuard {
         self.0.as_ref().map(|guard| guard.announced.lock().iter().copied().collect()).unwrap_or_default()
     }
 
+    /// Whether this guard ever needs a signature.
+    pub(super) fn is_checking(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Whether a member with this record has left, if it is down. `None` if no signature is needed now.
     pub(super) fn confirms(&self, record: &MemberRecord) -> Option<bool> {
         let guard = self.0.as_ref()?;
@@ -101,7 +106,7 @@ fn fingerprints(record: &MemberRecord) -> impl Iterator<Item = u64> {
 impl MemberRecord {
     /// Adds the signature of a server that confirms that the member leaves.
     pub(super) fn confirm_leave(&mut self, signature: ServerSignature) {
-        self.tags.insert(SIGNATURE_TAG.to_owned(), STANDARD.encode(signature));
+        Arc::make_mut(&mut self.tags).insert(SIGNATURE_TAG.to_owned(), STANDARD.encode(signature));
     }
 }
 

@@ -30,10 +30,11 @@ mod driver;
 mod envelope;
 mod event_buffer;
 mod exchange;
+mod fingerprint;
 mod identity;
 mod keyring;
 mod leave_guard;
-mod member_list;
+mod liveness;
 mod name_registry;
 mod record;
 mod security_reporter;
@@ -81,7 +82,7 @@ pub use self::{
 use crate::{
     backoff::Backoff,
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberList, MemberStatus},
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
 };
@@ -179,7 +180,7 @@ const MAX_REJOIN_PAUSE: Duration = Duration::from_secs(30);
 /// A running pool member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Gossip {
-    members: watch::Receiver<Arc<Vec<Member>>>,
+    members: watch::Receiver<Arc<MemberList>>,
     events: broadcast::Sender<SignedEvent>,
     #[cfg_attr(not(test), allow(dead_code, reason = "what an agent tells does not change while it runs so far"))]
     tags: Arc<watch::Sender<BTreeMap<String, String>>>,
@@ -259,19 +260,19 @@ impl Gossip {
     }
 
     /// All known members, this one included, ordered by name. Left and failed ones stay until they are reaped.
-    pub(crate) fn members(&self) -> Arc<Vec<Member>> {
+    pub(crate) fn members(&self) -> Arc<MemberList> {
         self.members.borrow().clone()
     }
 
     /// Subscribes to changes of [`Gossip::members`].
-    pub(crate) fn watch_members(&self) -> watch::Receiver<Arc<Vec<Member>>> {
+    pub(crate) fn watch_members(&self) -> watch::Receiver<Arc<MemberList>> {
         self.members.clone()
     }
 
     /// Addresses of the other servers' RPC ports: at most [`MAX_SERVERS`] of the members, or else those before the restart.
     pub(crate) fn server_addresses(&self) -> Vec<SocketAddr> {
         let members = self.members.borrow();
-        let others = members.iter().filter(|member| *member.name != *self.name);
+        let others = members.servers().iter().filter(|member| *member.name != *self.name);
         let servers: Vec<SocketAddr> = others.filter_map(|it| it.server_address()).take(MAX_SERVERS).collect();
         if servers.is_empty() { self.former_servers.to_vec() } else { servers }
     }

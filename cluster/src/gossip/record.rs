@@ -3,7 +3,7 @@
 //! A member writes its own record. Others may only mark it as left or pruned (`force-leave`). Of two records for one
 //! address the later one wins on every member, whatever the order of their arrival.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use bytes::{Buf, BufMut};
 
@@ -45,8 +45,8 @@ pub(super) struct MemberRecord {
     pub(super) name: String,
     /// Node UUID.
     pub(super) node_id: String,
-    /// Advertised tags.
-    pub(super) tags: BTreeMap<String, String>,
+    /// Advertised tags, shared with the published member.
+    pub(super) tags: Arc<BTreeMap<String, String>>,
 }
 
 impl MemberRecord {
@@ -95,7 +95,7 @@ impl MemberRecord {
         for _ in 0..count {
             tags.insert(get_text(buf, MAX_TAG_BYTES, "a tag")?, get_text(buf, MAX_TAG_BYTES, "a tag")?);
         }
-        Ok(Self { address, started, version, leave_intent, name, node_id: id, tags })
+        Ok(Self { address, started, version, leave_intent, name, node_id: id, tags: Arc::new(tags) })
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
             leave_intent: LeaveIntent::Leaving,
             name: "n1".to_owned(),
             node_id: "some-id".to_owned(),
-            tags: [("role".to_owned(), "consul".to_owned()), ("segment".to_owned(), String::new())].into(),
+            tags: Arc::new([("role".to_owned(), "consul".to_owned()), ("segment".to_owned(), String::new())].into()),
         }
     }
 
@@ -138,11 +138,11 @@ mod tests {
         assert_eq!(long(|it| it.name = "x".repeat(513)), Err(WireError::TooLong("a member's name")));
         assert_eq!(long(|it| it.node_id = "x".repeat(129)), Err(WireError::TooLong("a member's id")));
         assert_eq!(
-            long(|it| it.tags = (0..200).map(|n| (n.to_string(), String::new())).collect()),
+            long(|it| it.tags = Arc::new((0..200).map(|n| (n.to_string(), String::new())).collect())),
             Err(WireError::TooLong("the list of a member's tags"))
         );
         assert_eq!(
-            long(|it| it.tags = (0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect()),
+            long(|it| it.tags = Arc::new((0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect())),
             Err(WireError::TooLong("a member's record"))
         );
     }

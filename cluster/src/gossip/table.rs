@@ -10,7 +10,9 @@
 //! ```
 //!
 //! If record and liveness belong to different processes, the member keeps its status until the missing counterpart
-//! arrives. Pure. foca's broadcast handler shares the table, and adds the records that arrive in datagrams.
+//! arrives. A refresh works out only the members that have changed.
+//!
+//! Pure. foca's broadcast handler shares the table, and adds the records that arrive in datagrams.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -19,7 +21,6 @@ use std::{
     time::Duration,
 };
 
-use foca::State;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -27,6 +28,7 @@ use super::{
     claims::ClaimCounts,
     identity::MemberIdentity,
     leave_guard::LeaveGuard,
+    liveness::{Liveness, LivenessTracker},
     name_registry::NameRegistry,
     record::{LeaveIntent, MemberRecord},
 };
@@ -52,6 +54,13 @@ pub(super) struct MemberTable {
     entries: BTreeMap<SocketAddr, MemberEntry>,
     /// Names and ids of all records, the own one included.
     claims: ClaimCounts,
+    /// Members whose name or id is contested.
+    claimants: BTreeSet<SocketAddr>,
+    liveness: LivenessTracker,
+    /// Members that the next refresh has to work out.
+    outdated: BTreeSet<SocketAddr>,
+    /// Living members whose record is missing, as of the last refresh.
+    missing_records: BTreeSet<SocketAddr>,
     /// Whether anything changed since the last [`MemberTable::refresh`].
     changed: bool,
     /// Version of a record about this process that another member wrote. The own record has to exceed it.
@@ -74,8 +83,6 @@ pub(super) struct MemberEntry {
     pub(super) status: MemberStatus,
     /// The member as it is in the published list.
     published: Option<Member>,
-    /// Whether `published` has another record or status.
-    is_outdated: bool,
     /// Whether the member owns its name, whoever else claims it.
     owns_name: bool,
     /// Whether the record says rightly that the member has left; `None` before that was checked.
@@ -87,30 +94,17 @@ pub(super) struct MemberEntry {
 }
 
 impl MemberEntry {
-    fn new(record: MemberRecord, since: Instant) -> Self {
+    fn new(record: Arc<MemberRecord>, since: Instant) -> Self {
         let status = MemberStatus::None;
-        Self {
-            record: Arc::new(record),
-            status,
-            published: None,
-            is_outdated: true,
-            owns_name: false,
-            has_left: None,
-            since,
-            since_is_reported: false,
-        }
+        Self { record, status, published: None, owns_name: false, has_left: None, since, since_is_reported: false }
     }
 
-    /// The leave intent that counts if the member is down.
+    /// The leave intent that takes effect for a member that is down, and whose record says that it leaves.
     fn confirmed_intent(&mut self, guard: &LeaveGuard) -> LeaveIntent {
-        let intent = self.record.leave_intent;
-        if intent == LeaveIntent::Staying {
-            return intent;
-        }
         if self.has_left.is_none() {
             self.has_left = guard.confirms(&self.record);
         }
-        if self.has_left == Some(false) { LeaveIntent::Staying } else { intent }
+        if self.has_left == Some(false) { LeaveIntent::Staying } else { self.record.leave_intent }
     }
 }
 
@@ -123,8 +117,6 @@ pub(super) struct TableChanges {
     pub(super) added: Vec<Member>,
     /// Conflicts that were not logged yet.
     pub(super) conflicts: Vec<MemberConflict>,
-    /// Addresses of living members whose record is missing.
-    pub(super) missing_records: BTreeSet<SocketAddr>,
 }
 
 /// Two members that claim the same name or id.
@@ -171,6 +163,10 @@ impl MemberTable {
             now,
             entries: BTreeMap::new(),
             claims,
+            claimants: BTreeSet::new(),
+            liveness: LivenessTracker::default(),
+            outdated: BTreeSet::new(),
+            missing_records: BTreeSet::new(),
             changed: false,
             disputed: None,
             later_start: None,
@@ -252,29 +248,29 @@ impl MemberTable {
     }
 
     /// Merges a record. Returns whether it is new.
-    pub(super) fn merge_record(&mut self, record: MemberRecord) -> bool {
+    pub(super) fn merge_record(&mut self, record: Arc<MemberRecord>) -> bool {
         self.leave_guard.observe(&record);
         if record.address == self.own.address {
             self.check_own_record(&record);
             return false;
         }
-        let is_full = self.entries.len() >= MAX_MEMBERS;
-        match self.entries.get_mut(&record.address) {
+        let (address, is_full) = (record.address, self.entries.len() >= MAX_MEMBERS);
+        match self.entries.get_mut(&address) {
             Some(entry) if entry.record.precedence() >= record.precedence() => return false,
             Some(entry) => {
                 // A member that changes its name does not own the new one yet.
                 entry.owns_name &= entry.record.name == record.name;
                 self.claims.remove(&entry.record);
                 self.claims.add(&record);
-                (entry.record, entry.is_outdated, entry.has_left) = (Arc::new(record), true, None);
+                (entry.record, entry.has_left) = (record, None);
             }
             None if is_full => return false,
             None => {
-                let (address, now) = (record.address, self.now);
                 self.claims.add(&record);
-                self.entries.insert(address, MemberEntry::new(record, now));
+                self.entries.insert(address, MemberEntry::new(record, self.now));
             }
         }
+        self.outdated.insert(address);
         self.changed = true;
         true
     }
@@ -284,13 +280,9 @@ impl MemberTable {
         self.entries.get(&record.address).is_some_and(|entry| entry.record.precedence() >= record.precedence())
     }
 
-    /// The records of the members at these addresses.
-    pub(super) fn records(&self, addresses: &[SocketAddr]) -> Vec<Arc<MemberRecord>> {
-        let record = |address: &SocketAddr| match self.entries.get(address) {
-            Some(entry) => Some(entry.record.clone()),
-            None => (*address == self.own.address).then(|| Arc::new(self.own.clone())),
-        };
-        addresses.iter().filter_map(record).collect()
+    /// Addresses of the living members whose record is missing, as of the last refresh.
+    pub(super) fn missing_records(&self) -> &BTreeSet<SocketAddr> {
+        &self.missing_records
     }
 
     /// Sets the time of the last status change, as reported by a member that knew this one before.
@@ -304,6 +296,7 @@ impl MemberTable {
         if let Some(entry) = self.entries.remove(&address) {
             self.claims.remove(&entry.record);
             self.removed.extend(entry.published);
+            self.outdated.insert(address);
             self.changed = true;
         }
     }
@@ -314,60 +307,67 @@ impl MemberTable {
         liveness: impl Iterator<Item = &'a foca::Member<MemberIdentity>>,
     ) -> TableChanges {
         self.changed = false;
-        let missing_records = self.update_statuses(liveness);
-        let conflicts = self.settle_names();
-        let mut changes = TableChanges { missing_records, conflicts, ..TableChanges::default() };
-        changes.removed.append(&mut self.removed);
+        let mut outdated = std::mem::take(&mut self.outdated);
+        outdated.extend(self.liveness.update(liveness));
+        outdated.remove(&self.own.address);
+        outdated.iter().for_each(|address| self.update_status(*address));
+        outdated.extend(&self.claimants);
+        if self.claims.take_contests_changed() {
+            let contested = self.entries.iter().filter(|(_, entry)| self.claims.is_contested(&entry.record));
+            self.claimants = contested.map(|(address, _)| *address).collect();
+            outdated.extend(&self.claimants);
+        }
+        let (holders, conflicts) = self.settle_names();
+        let mut changes = TableChanges { removed: std::mem::take(&mut self.removed), added: Vec::new(), conflicts };
         let own = member(&self.own, self.own_status);
         if self.own_published.as_ref() != Some(&own) {
             self.own_published = Some(own.clone());
             changes.added.push(own);
         }
-        for entry in self.entries.values_mut() {
-            if std::mem::take(&mut entry.is_outdated) || entry.owns_name != entry.published.is_some() {
-                let member = entry.owns_name.then(|| member(&entry.record, entry.status));
-                if member != entry.published {
-                    changes.added.extend(member.clone());
-                    changes.removed.extend(std::mem::replace(&mut entry.published, member));
-                }
+        for address in outdated {
+            let Some(entry) = self.entries.get_mut(&address) else { continue };
+            entry.owns_name = entry.status != MemberStatus::None
+                && (!self.claimants.contains(&address) || holders.contains(&address));
+            let member = entry.owns_name.then(|| member(&entry.record, entry.status));
+            if member != entry.published {
+                changes.added.extend(member.clone());
+                changes.removed.extend(std::mem::replace(&mut entry.published, member));
             }
         }
         changes
     }
 
-    /// Returns the living members whose record is missing.
-    fn update_statuses<'a>(
-        &mut self,
-        liveness: impl Iterator<Item = &'a foca::Member<MemberIdentity>>,
-    ) -> BTreeSet<SocketAddr> {
-        let mut liveness: HashMap<SocketAddr, (u64, bool)> = liveness
-            .map(|member| (member.id().address, (member.id().started, member.state() != State::Down)))
-            .collect();
-        liveness.remove(&self.own.address);
-        let mut missing_records = BTreeSet::new();
-        for (address, entry) in &mut self.entries {
-            let liveness = liveness.remove(address);
-            let is_alive = liveness.is_some_and(|(_, is_alive)| is_alive);
-            if is_alive && liveness.is_some_and(|(started, _)| entry.record.started < started) {
-                missing_records.insert(*address);
-            }
-            let intent = if is_alive { entry.record.leave_intent } else { entry.confirmed_intent(&self.leave_guard) };
-            let status = status(entry.record.started, intent, liveness, entry.status);
-            if status == entry.status {
-                continue;
-            }
-            if !std::mem::take(&mut entry.since_is_reported) || is_active(status) {
-                entry.since = self.now;
-            }
-            (entry.status, entry.is_outdated) = (status, true);
+    /// Combines the record and the liveness of the member at `address`.
+    fn update_status(&mut self, address: SocketAddr) {
+        let (entry, liveness) = (self.entries.get_mut(&address), self.liveness.get(address));
+        let living = liveness.filter(|it| it.is_alive);
+        if living.is_some_and(|it| entry.as_ref().is_none_or(|entry| entry.record.started < it.started)) {
+            self.missing_records.insert(address);
+        } else {
+            self.missing_records.remove(&address);
         }
-        missing_records.extend(liveness.into_iter().filter(|(_, (_, is_alive))| *is_alive).map(|(address, _)| address));
-        missing_records
+        let Some(entry) = entry else { return };
+        let mut intent = entry.record.leave_intent;
+        if living.is_none() && intent != LeaveIntent::Staying {
+            intent = entry.confirmed_intent(&self.leave_guard);
+            // The guard may need a signature later, when it knows the cluster's key.
+            if entry.has_left.is_none() && self.leave_guard.is_checking() {
+                self.outdated.insert(address);
+            }
+        }
+        let status = status(entry.record.started, intent, liveness, entry.status);
+        if status == entry.status {
+            return;
+        }
+        if !std::mem::take(&mut entry.since_is_reported) || is_active(status) {
+            entry.since = self.now;
+        }
+        entry.status = status;
     }
 
-    /// Decides which members own their name, and returns the conflicts not logged yet. Of several members with one name
+    /// Returns the claimants that own their name, and the conflicts not logged yet. Of several members with one name
     /// the living one owns it, and of several living ones the one that had it first.
-    fn settle_names(&mut self) -> Vec<MemberConflict> {
+    fn settle_names(&mut self) -> (HashSet<SocketAddr>, Vec<MemberConflict>) {
         let mut names: HashMap<&str, SocketAddr> = HashMap::new();
         let mut ids: HashMap<&str, SocketAddr> = HashMap::new();
         let (mut conflicts, mut superseded) = (Vec::new(), Vec::new());
@@ -403,11 +403,7 @@ impl MemberTable {
             self.supersede(address);
         }
         conflicts.retain(|it| self.conflicts.len() < MAX_CONFLICTS && self.conflicts.insert((it.holder, it.claimant)));
-        for (address, entry) in &mut self.entries {
-            entry.owns_name = entry.status != MemberStatus::None
-                && (!self.claims.is_contested(&entry.record) || holders.contains(address));
-        }
-        conflicts
+        (holders, conflicts)
     }
 
     /// Whether another member may have the name or id of this one.
@@ -454,11 +450,8 @@ impl MemberTable {
     /// whose name is registered for them, then owners of their name. Of active ones the earliest start comes first, of
     /// others the latest.
     fn in_order_of_claim(&self) -> Vec<(SocketAddr, &MemberEntry)> {
-        let is_claimant = |(_, entry): &(&SocketAddr, &MemberEntry)| {
-            entry.status != MemberStatus::None && self.claims.is_contested(&entry.record)
-        };
-        let mut entries: Vec<_> =
-            self.entries.iter().filter(is_claimant).map(|(address, entry)| (*address, entry)).collect();
+        let claimants = self.claimants.iter().filter_map(|address| Some((*address, self.entries.get(address)?)));
+        let mut entries: Vec<_> = claimants.filter(|(_, entry)| entry.status != MemberStatus::None).collect();
         let mut names = HashSet::with_capacity(entries.len());
         let contested: HashSet<&str> =
             entries.iter().map(|(_, entry)| &*entry.record.name).filter(|name| !names.insert(*name)).collect();
@@ -483,8 +476,7 @@ impl MemberTable {
     fn supersede(&mut self, address: SocketAddr) {
         if let Some(entry) = self.entries.get_mut(&address) {
             entry.record = Arc::new(MemberRecord { leave_intent: LeaveIntent::Pruned, ..(*entry.record).clone() });
-            (entry.status, entry.is_outdated, entry.owns_name) = (MemberStatus::None, true, false);
-            entry.has_left = Some(true);
+            (entry.status, entry.has_left) = (MemberStatus::None, Some(true));
         }
     }
 
@@ -501,12 +493,11 @@ pub(super) fn is_active(status: MemberStatus) -> bool {
     matches!(status, MemberStatus::Alive | MemberStatus::Leaving)
 }
 
-/// Status of a member whose record has this start time and intent. `liveness` has the start time of the process that foca
-/// knows, and whether it is alive.
+/// Status of a member whose record has this start time and intent.
 fn status(
     record_started: u64,
     leave_intent: LeaveIntent,
-    liveness: Option<(u64, bool)>,
+    liveness: Option<Liveness>,
     before: MemberStatus,
 ) -> MemberStatus {
     let down = match leave_intent {
@@ -514,7 +505,7 @@ fn status(
         LeaveIntent::Leaving | LeaveIntent::Left => MemberStatus::Left,
         LeaveIntent::Pruned => MemberStatus::None,
     };
-    match liveness {
+    match liveness.map(|it| (it.started, it.is_alive)) {
         Some((started, true)) if started == record_started && leave_intent == LeaveIntent::Leaving => {
             MemberStatus::Leaving
         }

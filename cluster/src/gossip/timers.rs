@@ -17,8 +17,8 @@ pub(super) enum TimerTask {
     Reconnect,
     /// Publish the member list.
     RefreshMembers,
-    /// Fetch missing records.
-    FetchRecords,
+    /// Pull the news that this member misses.
+    Pull,
     /// Reap members.
     Reap,
     /// Next step of a graceful leave.

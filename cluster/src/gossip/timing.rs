@@ -20,8 +20,8 @@ pub(super) struct PoolTiming {
     pub(super) push_pull: Duration,
     /// Interval of attempts to reach failed members by UDP. Every sixth one also goes over TCP.
     pub(super) reconnect: Duration,
-    /// Delay before a missing record is fetched.
-    pub(super) fetch: Duration,
+    /// Interval of pulls while news is missing. The first one follows after a quarter of it.
+    pub(super) pull: Duration,
     /// Interval between the steps of a graceful leave.
     pub(super) leave_step: Duration,
     /// Interval of reaping.
@@ -32,14 +32,14 @@ pub(super) struct PoolTiming {
 
 impl PoolTiming {
     pub(super) fn of(pool: GossipPool) -> Self {
-        let (push_pull, reconnect, fetch, leave_step, exchange) = match pool {
-            GossipPool::Lan => (30_000, 5_000, 300, 200, 10_000),
-            GossipPool::Wan => (60_000, 15_000, 1_000, 500, 30_000),
+        let (push_pull, reconnect, pull, leave_step, exchange) = match pool {
+            GossipPool::Lan => (30_000, 5_000, 1_200, 200, 10_000),
+            GossipPool::Wan => (60_000, 15_000, 4_000, 500, 30_000),
         };
         Self {
             push_pull: Duration::from_millis(push_pull),
             reconnect: Duration::from_millis(reconnect),
-            fetch: Duration::from_millis(fetch),
+            pull: Duration::from_millis(pull),
             leave_step: Duration::from_millis(leave_step),
             reap: Duration::from_secs(15),
             exchange: Duration::from_millis(exchange),
@@ -56,7 +56,7 @@ impl PoolTiming {
 /// Pools of up to this size publish every change at once.
 const SMALL_POOL: usize = 32;
 /// Shortest time between two publications of the member list, for each member of a larger pool.
-const REFRESH_PAUSE_EACH: Duration = Duration::from_micros(200);
+const REFRESH_PAUSE_EACH: Duration = Duration::from_micros(500);
 /// Longest time that a change waits for its publication.
 const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(1);
 

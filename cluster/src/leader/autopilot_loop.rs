@@ -103,7 +103,7 @@ fn log_health_changes(before: Option<&ClusterHealth>, now: &ClusterHealth) {
 /// The servers of this datacenter.
 fn servers_of(context: &LeaderContext) -> Vec<ServerMember> {
     let members = context.members.borrow();
-    let servers = members.iter().filter_map(ServerMember::of);
+    let servers = members.servers().iter().filter_map(ServerMember::of);
     servers.filter(|server| server.datacenter == context.local_server.datacenter).collect()
 }
 

@@ -10,7 +10,7 @@ use super::{
     LeaderContext, RETRY_PAUSES, acl, autopilot_loop, disk_full_handover, dnssec_keys, reconcile,
     server_member::ServerMember, sessions, stale_restores,
 };
-use crate::{local::catalog_sync::comparison::CONSUL_SERVICE, membership::Member};
+use crate::{local::catalog_sync::comparison::CONSUL_SERVICE, membership::{Member, MemberList}};
 use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
@@ -68,7 +68,7 @@ async fn maintain_catalog(context: &LeaderContext) {
     initialize_autopilot(context).await;
     let mut members = context.members.clone();
     let mut restored = context.catalog.watch(Topic::Restored);
-    let mut before: Arc<Vec<Member>> = Arc::default();
+    let mut before: Arc<MemberList> = Arc::default();
     let mut absent = AbsentNodes::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.catalog.state());
     if let Some(command) = takeover
@@ -135,7 +135,7 @@ async fn initialize_autopilot(context: &LeaderContext) {
 async fn reconcile(
     context: &LeaderContext,
     before: &[Member],
-    members: &[Member],
+    members: &MemberList,
     absent: &mut AbsentNodes,
 ) -> Result<bool, String> {
     let mut commands = Vec::new();
@@ -158,9 +158,12 @@ async fn reconcile(
             reconcile::plan_reconciliation(&context.local_server, members, &state, consul_is_taken, may_take_over);
         commands.extend(plan.commands);
         awaits_registration = plan.awaits_registration;
+        // Names are compared only with the few members that were reaped since the last run.
+        let is_reaped = |old: &&Member| !plan.missing.is_empty() && members.named(&old.name).is_none();
+        let reaped: Vec<&Member> = before.iter().filter(is_reaped).collect();
         let was_member = |entry: &NodeEntry| {
-            let has_name = |old: &&Member| old.name.eq_ignore_ascii_case(&entry.node.name);
-            before.iter().filter(has_name).any(|old| !is_closed || reconcile::is_registered_as(old, entry))
+            let mut namesakes = reaped.iter().filter(|old| old.name.eq_ignore_ascii_case(&entry.node.name));
+            namesakes.any(|old| !is_closed || reconcile::is_registered_as(old, entry))
         };
         for entry in absent.due(&plan.missing, Instant::now()) {
             let name = entry.node.name.clone();
@@ -215,14 +218,10 @@ struct AbsentNodes {
 impl AbsentNodes {
     /// The nodes of `missing` that have been absent for long enough.
     fn due(&mut self, missing: &[Arc<NodeEntry>], now: Instant) -> Vec<Arc<NodeEntry>> {
-        self.since.retain(|name, _| missing.iter().any(|entry| entry.node.name == *name));
-        let mut due = Vec::new();
-        for entry in missing {
-            let since = *self.since.entry(entry.node.name.clone()).or_insert(now);
-            if now.duration_since(since) >= ABSENT_AFTER {
-                due.push(entry.clone());
-            }
-        }
+        let since = |entry: &Arc<NodeEntry>| self.since.get(&entry.node.name).copied().unwrap_or(now);
+        let is_due = |entry: &&Arc<NodeEntry>| now.duration_since(since(entry)) >= ABSENT_AFTER;
+        let due = missing.iter().filter(is_due).cloned().collect();
+        self.since = missing.iter().map(|entry| (entry.node.name.clone(), since(entry))).collect();
         due
     }
 

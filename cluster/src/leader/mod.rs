@@ -43,7 +43,7 @@ use tokio::sync::watch;
 use crate::{
     backoff::Backoff,
     local::{LocalRegistry, Proposer},
-    membership::Member,
+    membership::MemberList,
     raft::Consensus,
     rpc::ServerConnections,
 };
@@ -60,7 +60,7 @@ pub(crate) struct LeaderContext {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) proposer: Arc<dyn Proposer>,
     pub(crate) local: Arc<LocalRegistry>,
-    pub(crate) members: watch::Receiver<Arc<Vec<Member>>>,
+    pub(crate) members: watch::Receiver<Arc<MemberList>>,
     pub(crate) connections: ServerConnections,
     /// Autopilot settings for a cluster without any.
     pub(crate) autopilot: AutopilotConfig,

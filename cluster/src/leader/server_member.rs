@@ -97,7 +97,9 @@ mod tests {
             name: "n1".to_owned(),
             address: "10.0.0.1".parse().unwrap(),
             port: 8301,
-            tags: tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            tags: std::sync::Arc::new(
+                tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            ),
             status: MemberStatus::Alive,
         })
     }

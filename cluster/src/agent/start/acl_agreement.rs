@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::{
     leader::server_member::ServerMember,
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberList, MemberStatus},
     raft::{Consensus, RaftPeer},
 };
 
@@ -23,7 +23,7 @@ pub(super) struct AclAgreement {
     /// Whether it is enabled here.
     is_enabled: bool,
     consensus: Consensus,
-    members: watch::Receiver<Arc<Vec<Member>>>,
+    members: watch::Receiver<Arc<MemberList>>,
 }
 
 /// Whether this server may serve reads.
@@ -38,7 +38,7 @@ pub(super) enum ServingDecision {
 }
 
 impl AclAgreement {
-    pub(super) fn new(is_enabled: bool, consensus: &Consensus, members: &watch::Receiver<Arc<Vec<Member>>>) -> Self {
+    pub(super) fn new(is_enabled: bool, consensus: &Consensus, members: &watch::Receiver<Arc<MemberList>>) -> Self {
         Self { is_enabled, consensus: consensus.clone(), members: members.clone() }
     }
 
@@ -55,7 +55,7 @@ impl AclAgreement {
         if !self.is_in_question() {
             return ServingDecision::Serve;
         }
-        decide(self.consensus.raft_id(), &self.consensus.status().peers, &self.members.borrow())
+        decide(self.consensus.raft_id(), &self.consensus.status().peers, self.members.borrow().servers())
     }
 
     /// Waits until the cluster has access control and this server has not.
@@ -68,7 +68,7 @@ impl AclAgreement {
     /// A living server with access control, if this one has none: its cluster does not take this one in.
     pub(super) fn closed_server(&self) -> Option<String> {
         let members = self.members.borrow();
-        let mut servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
+        let mut servers = members.servers().iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
         servers.find(|server| !self.is_enabled && server.has_acl).map(|server| server.name)
     }
 }
@@ -109,7 +109,7 @@ mod tests {
             let (id, port) = (*id, "8300".to_owned());
             let tags =
                 [("role", "consul".to_owned()), ("port", port), ("id", format!("ID{id}")), ("acls", (*acls).into())];
-            let tags = tags.map(|(key, value)| (key.to_owned(), value)).into();
+            let tags = Arc::new(tags.map(|(key, value)| (key.to_owned(), value)).into());
             Member::from(MemberInfo {
                 name: format!("s{id}"),
                 address: [10, 0, 0, 1].into(),

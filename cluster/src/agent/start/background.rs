@@ -17,7 +17,7 @@ use crate::{
     gossip::Gossip,
     leader::{self, LeaderContext, reconcile::LocalServer, server_member::ServerMember},
     local::{self, LocalRegistry, Proposer, node::OwnNode},
-    membership::{self, Member},
+    membership::{self, MemberList},
     raft::{Consensus, RaftNode},
 };
 
@@ -31,7 +31,7 @@ impl Inner {
     /// Starts all of them. `members` are those of this agent's cluster.
     pub(super) fn start_background_tasks(
         self: Arc<Self>,
-        members: watch::Receiver<Arc<Vec<Member>>>,
+        members: watch::Receiver<Arc<MemberList>>,
         proposer: Arc<dyn Proposer>,
     ) {
         if !self.options.disable_coordinates {
@@ -56,7 +56,7 @@ impl Inner {
     fn start_server_tasks(
         self: &Arc<Self>,
         server: &ServerRole,
-        members: &watch::Receiver<Arc<Vec<Member>>>,
+        members: &watch::Receiver<Arc<MemberList>>,
         proposer: Arc<dyn Proposer>,
     ) {
         let (options, consensus) = (&self.options, &server.consensus);
@@ -88,7 +88,7 @@ impl Inner {
     fn leader_context(
         &self,
         consensus: &Consensus,
-        members: &watch::Receiver<Arc<Vec<Member>>>,
+        members: &watch::Receiver<Arc<MemberList>>,
         proposer: Arc<dyn Proposer>,
     ) -> LeaderContext {
         let options = &self.options;
@@ -171,10 +171,10 @@ impl Inner {
 }
 
 /// Tells Raft which servers are alive, and their addresses, which may have changed since the last configuration.
-async fn track_live_servers(mut lan: watch::Receiver<Arc<Vec<Member>>>, consensus: Consensus) {
+async fn track_live_servers(mut lan: watch::Receiver<Arc<MemberList>>, consensus: Consensus) {
     loop {
         let members = lan.borrow_and_update().clone();
-        let servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
+        let servers = members.servers().iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
         let live = servers
             .map(|it| RaftNode { node_id: it.node_id, name: it.name, address: it.address.to_string() })
             .collect();
@@ -187,15 +187,15 @@ async fn track_live_servers(mut lan: watch::Receiver<Arc<Vec<Member>>>, consensu
 
 /// Requests a full sync of this agent's registrations when it meets the first server, and when more join. This repairs
 /// changes made while no server was reachable, without waiting for the next regular sync.
-async fn compare_on_new_servers(mut lan: watch::Receiver<Arc<Vec<Member>>>, local: Arc<LocalRegistry>) {
+async fn compare_on_new_servers(mut lan: watch::Receiver<Arc<MemberList>>, local: Arc<LocalRegistry>) {
     let mut known = BTreeSet::new();
     loop {
-        // A server that was wiped is a new one at the old address, and may have founded another cluster.
+        // A server that was wiped is a new one at the old address, and may have bootstrapped another cluster.
         let servers: BTreeSet<(String, SocketAddr, Option<String>)> = lan
             .borrow_and_update()
+            .servers()
             .iter()
             .filter(|member| member.status == membership::MemberStatus::Alive)
-            .filter(|member| member.tags.get("role").is_some_and(|role| role == "consul"))
             .map(|member| {
                 let cluster = member.tags.get(CLUSTER_TAG).cloned();
                 (member.name.clone(), SocketAddr::new(member.address, member.port), cluster)
@@ -218,11 +218,12 @@ async fn compare_on_new_servers(mut lan: watch::Receiver<Arc<Vec<Member>>>, loca
 
 /// Joins the servers of the own datacenter in the WAN pool, so that one configured WAN address is enough for all of
 /// them.
-async fn flood_join(mut lan: watch::Receiver<Arc<Vec<Member>>>, wan: Gossip) {
+async fn flood_join(mut lan: watch::Receiver<Arc<MemberList>>, wan: Gossip) {
     loop {
         let known = wan.members();
         let unknown: Vec<SocketAddr> = lan
             .borrow_and_update()
+            .servers()
             .iter()
             .filter(|member| member.status == membership::MemberStatus::Alive)
             .filter_map(|member| {

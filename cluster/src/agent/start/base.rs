@@ -9,7 +9,7 @@ use crate::{
     agent::{Options, identity},
     datacenter::{KnownServers, Router},
     local::node::OwnNode,
-    membership::Member,
+    membership::MemberList,
     rpc::{ServerConnections, admission::AgentIdentity},
     tasks::Tasks,
     transport::AgentTransport,
@@ -25,7 +25,7 @@ pub(super) struct AgentBase {
     pub(super) transport: AgentTransport,
     pub(super) connections: ServerConnections,
     /// Members of the datacenter's gossip pool; empty until gossip has started.
-    pub(super) members: watch::Receiver<Arc<Vec<Member>>>,
+    pub(super) members: watch::Receiver<Arc<MemberList>>,
     /// The servers among them.
     pub(super) servers: KnownServers,
     pub(super) router: Router,
@@ -40,7 +40,7 @@ impl AgentBase {
         options: Options,
         node_id: String,
         acl_resolver: Arc<AclResolver>,
-        members: watch::Receiver<Arc<Vec<Member>>>,
+        members: watch::Receiver<Arc<MemberList>>,
     ) -> Self {
         let catalog = Arc::new(Catalog::default());
         let (datacenter, tasks, stop) = (&options.datacenter, Tasks::default(), CancellationToken::new());

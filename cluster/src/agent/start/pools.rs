@@ -16,7 +16,7 @@ use crate::{
         gossip_key_recovery::GossipKeyRecovery, identity, join_strings, listen::PoolSockets, security,
     },
     gossip::{self, Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter},
-    membership::Member,
+    membership::MemberList,
     raft::Consensus,
 };
 use usher_catalog::{Catalog, model::SERF_HEALTH};
@@ -49,7 +49,7 @@ pub(super) fn start(
     (lan, wan): (PoolSockets, Option<PoolSockets>),
     role: &AgentRole,
     events: &Arc<EventService>,
-    published: watch::Sender<Arc<Vec<Member>>>,
+    published: watch::Sender<Arc<MemberList>>,
 ) -> (Gossip, Option<Gossip>) {
     let AgentBase { options, node_id, tasks, stop, .. } = base;
     let consensus = role.consensus().cloned();

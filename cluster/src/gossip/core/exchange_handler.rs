@@ -1,7 +1,7 @@
 //! Requests and replies over TCP: push/pull, probes of members that datagrams do not reach, and checks of identity.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{HashMap, HashSet},
     net::SocketAddr,
     sync::Arc,
     time::Duration,
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::GossipCore;
 use crate::gossip::{
+    broadcast_handler::MAX_INFLIGHT_RECORDS,
     core::CoreOutput,
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
     identity::MemberIdentity,
@@ -67,9 +68,6 @@ impl GossipCore {
                 RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
             }
             ExchangeRequest::Identify => RequestOutcome::Reply(self.identity_reply()),
-            ExchangeRequest::Records(addresses) => {
-                RequestOutcome::Reply(ExchangeReply::Records(self.table.lock().records(&addresses)))
-            }
             ExchangeRequest::Keyring { .. } | ExchangeRequest::DescribeSecurity => {
                 RequestOutcome::Reply(ExchangeReply::Refused("this member cannot answer that".to_owned()))
             }
@@ -104,14 +102,6 @@ impl GossipCore {
                         debug,
                         "{name} responds over TCP but not over UDP: packets are lost or blocked"
                     );
-                }
-            }
-            // The others ask for records that they miss, too.
-            ExchangeReply::Records(records) => {
-                self.awaits_records = false;
-                let mut table = self.table.lock();
-                for record in records {
-                    table.merge_record((*record).clone());
                 }
             }
             ExchangeReply::DigestMatches(false) => self.push_pull(now, from),
@@ -175,7 +165,7 @@ impl GossipCore {
                 }
             };
         }
-        let reply = ExchangeReply::PushPull(self.push_pull_state(now));
+        let reply = ExchangeReply::PushPull(self.push_pull_state(now).without(&state.known));
         self.merge_state(now, state, true);
         RequestOutcome::Reply(reply)
     }
@@ -234,15 +224,18 @@ impl GossipCore {
     }
 
     /// The whole local state, with this member first.
-    fn push_pull_state(&self, now: Instant) -> PushPullState {
+    pub(super) fn push_pull_state(&self, now: Instant) -> PushPullState {
         let table = self.table.lock();
         let mut state = PushPullState {
             members: vec![(self.own_member(), 0)],
             records: vec![Arc::new(table.own().clone())],
             events: self.events.lock().to_wire(now),
+            known: Vec::new(),
         };
         for member in self.foca.iter_membership_state().filter(|it| it.id().address != self.settings.advertise) {
-            let since = table.entry(member.id().address).map_or(now, |entry| entry.since);
+            // Receivers read the time only of members that are down.
+            let entry = if member.state() == State::Down { table.entry(member.id().address) } else { None };
+            let since = entry.map_or(now, |entry| entry.since);
             let seconds = now.saturating_duration_since(since).as_secs();
             state.members.push((member.clone(), u32::try_from(seconds).unwrap_or(u32::MAX)));
         }
@@ -250,38 +243,19 @@ impl GossipCore {
         state
     }
 
-    /// Merges the state of another member. With `spread`, news is broadcast.
-    fn merge_state(&mut self, now: Instant, state: PushPullState, spread: bool) {
+    /// Merges the state of another member. With `spread`, news is broadcast as far as the backlog has room.
+    fn merge_state(&mut self, now: Instant, mut state: PushPullState, spread: bool) {
         let own = self.settings.advertise;
-        let PushPullState { mut members, mut records, events } = state;
+        self.drop_unconfirmed(&mut state);
+        let PushPullState { members, records, events, .. } = state;
         self.merge_events(now, events);
-        // Members without a record may be made up. Real ones are seen again.
-        let reap_after: BTreeMap<SocketAddr, Duration> = {
-            let (table, reap_timeouts) = (self.table.lock(), self.settings.reap_timeouts);
-            let known = table.entries().map(|(address, entry)| (*address, reap_timeouts.of(&entry.record)));
-            known.chain(records.iter().map(|it| (it.address, reap_timeouts.of(it)))).collect()
-        };
-        members.retain(|(member, _)| member.id().address == own || reap_after.contains_key(&member.id().address));
-        // Members that have been gone for longer than they are remembered are not added again.
-        let expired: BTreeSet<SocketAddr> = members
-            .iter()
-            .filter(|(member, seconds)| {
-                let address = member.id().address;
-                let reap_after = reap_after.get(&address).copied().unwrap_or_default();
-                member.state() == State::Down
-                    && self.foca_member(address).is_none()
-                    && Duration::from_secs(u64::from(*seconds)) >= reap_after
-            })
-            .map(|(member, _)| member.id().address)
-            .collect();
-        members.retain(|(member, _)| !expired.contains(&member.id().address));
-        records.retain(|record| !expired.contains(&record.address));
+        let mut broadcasts_left = if spread { MAX_INFLIGHT_RECORDS } else { 0 };
         for record in records {
-            let is_news = record.address != own && !self.table.lock().is_known(&record);
-            if spread && is_news {
-                self.broadcast_record((*record).clone());
+            if broadcasts_left > 0 && record.address != own && !self.table.lock().is_known(&record) {
+                broadcasts_left -= 1;
+                self.broadcast_record(record);
             } else {
-                self.table.lock().merge_record((*record).clone());
+                self.table.lock().merge_record(record);
             }
         }
         for (member, seconds) in members.iter().filter(|(member, _)| member.state() == State::Down) {
@@ -295,9 +269,34 @@ impl GossipCore {
         {
             self.advance_start(started);
         }
-        let result = self.foca.apply_many(members.into_iter().map(|(member, _)| member), spread, &mut self.effects);
-        self.log_foca_error(result);
+        for (member, _) in members {
+            let spread = spread && self.has_room_for_updates();
+            let result = self.foca.apply_many(std::iter::once(member), spread, &mut self.effects);
+            self.log_foca_error(result);
+        }
         self.evict_unknown_members();
         self.flush_effects(now);
+    }
+
+    /// Drops the members without a record, which may be made up; real ones are seen again. Also drops those that have been
+    /// gone for longer than they are remembered, so that they are not added again.
+    fn drop_unconfirmed(&self, state: &mut PushPullState) {
+        let table = self.table.lock();
+        let received: HashMap<SocketAddr, &MemberRecord> = state.records.iter().map(|it| (it.address, &**it)).collect();
+        let mut expired = HashSet::new();
+        state.members.retain(|(member, seconds)| {
+            let address = member.id().address;
+            let Some(record) = received.get(&address).copied().or_else(|| Some(&*table.entry(address)?.record)) else {
+                return address == self.settings.advertise;
+            };
+            let is_expired = member.state() == State::Down
+                && Duration::from_secs(u64::from(*seconds)) >= self.settings.reap_timeouts.of(record)
+                && self.foca_member(address).is_none();
+            if is_expired {
+                expired.insert(address);
+            }
+            !is_expired
+        });
+        state.records.retain(|record| !expired.contains(&record.address));
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::GossipCore;
 use crate::{
-    gossip::{GossipPool, table::MemberConflict},
+    gossip::table::MemberConflict,
     membership::{Member, MemberStatus},
 };
 
@@ -38,9 +38,9 @@ impl GossipCore {
         pool_log!(pool, error, "{claim} is claimed by two living members, {holder} and {claimant}: {holder} keeps it");
     }
 
-    /// Logs a change of a member in serf's words, which operators search for.
-    pub(super) fn log_change(pool: GossipPool, before: Option<&Member>, member: &Member) {
-        let event = match (before.map(|it| it.status), member.status) {
+    /// Logs how a member differs from the published one, in serf's words, which operators search for.
+    pub(super) fn log_change(&self, member: &Member) {
+        let event = match (self.members.named(&member.name).map(|it| it.status), member.status) {
             (before, now) if before == Some(now) => "Update",
             (Some(MemberStatus::Leaving), MemberStatus::Alive) | (_, MemberStatus::None | MemberStatus::Leaving) => {
                 return;
@@ -49,6 +49,6 @@ impl GossipCore {
             (_, MemberStatus::Left) => "Leave",
             (_, MemberStatus::Failed) => "Failed",
         };
-        pool_log!(pool, info, "serf: EventMember{event}: {} {}", member.name, member.address);
+        pool_log!(self.settings.pool, info, "serf: EventMember{event}: {} {}", member.name, member.address);
     }
 }

@@ -11,6 +11,7 @@
 //! The driver calls [`GossipCore::on_timer`] at [`GossipCore::next_due`], and [`GossipCore::take_outputs`] after every
 //! call.
 
+mod catch_up;
 mod coordinates;
 mod effects;
 mod events;
@@ -19,12 +20,7 @@ mod leave;
 mod logging;
 mod periodic;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use foca::{Foca, State};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -32,7 +28,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
-use self::{effects::FocaEffects, leave::LeaveProgress};
+use self::{catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress};
 use super::{
     GossipPool,
     awareness::{HealthAwareness, LATE},
@@ -42,7 +38,6 @@ use super::{
     exchange::ExchangeRequest,
     identity::MemberIdentity,
     leave_guard::LeaveGuard,
-    member_list::apply_changes,
     name_registry::NameRegistry,
     record::{LeaveIntent, MemberRecord},
     server_signature::ServerSigner,
@@ -50,7 +45,7 @@ use super::{
     timers::{TimerQueue, TimerTask},
     timing::{self, GossipTuning, PoolTiming, foca_config},
 };
-use crate::{event::SignedEvent, membership::Member};
+use crate::{event::SignedEvent, membership::MemberList};
 use usher_catalog::coordinate::CoordinateEstimator;
 
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
@@ -87,7 +82,7 @@ pub(super) enum CoreOutput {
     /// Send a request over TCP, and pass the reply to [`GossipCore::on_reply`].
     Request { to: SocketAddr, request: ExchangeRequest, deadline: Duration },
     /// Publish the new member list.
-    Members(Arc<Vec<Member>>),
+    Members(Arc<MemberList>),
     /// Deliver a user event on this agent.
     Event(SignedEvent),
     /// This member has left the pool.
@@ -110,17 +105,12 @@ pub(super) struct GossipCore {
     rng: StdRng,
     effects: FocaEffects,
     outputs: Vec<CoreOutput>,
-    members: Arc<Vec<Member>>,
+    members: Arc<MemberList>,
     /// Time from which on changes may be published.
     next_refresh: Instant,
     /// Whether [`TimerTask::RefreshMembers`] is scheduled.
     refresh_scheduled: bool,
-    /// Addresses of members whose record is missing.
-    missing_records: BTreeSet<SocketAddr>,
-    /// Whether [`TimerTask::FetchRecords`] is scheduled.
-    fetch_scheduled: bool,
-    /// Whether a request for records has no reply yet.
-    awaits_records: bool,
+    pulls: PullSchedule,
     /// Members suspected by this one, with their incarnation at that time.
     suspects: Vec<(MemberIdentity, foca::Incarnation)>,
     codec: DatagramCodec,
@@ -147,7 +137,7 @@ impl GossipCore {
                 leave_intent: LeaveIntent::Staying,
                 name: settings.name.clone(),
                 node_id: settings.node_id.clone(),
-                tags: settings.tags.clone(),
+                tags: Arc::new(settings.tags.clone()),
             },
             now,
         );
@@ -162,7 +152,7 @@ impl GossipCore {
             codec.clone(),
             GossipBroadcastHandler::new(table.clone(), events.clone()),
         );
-        let members = table.lock().refresh(std::iter::empty()).added;
+        let members = table.lock().refresh(std::iter::empty()).added.into_iter().collect();
         let timing = PoolTiming::of(settings.pool);
         let mut timers = TimerQueue::default();
         timers.schedule(now + timing.push_pull.mul_f64(rng.random_range(0.1..1.0)), TimerTask::PushPull);
@@ -184,9 +174,7 @@ impl GossipCore {
             members: Arc::new(members),
             next_refresh: now,
             refresh_scheduled: false,
-            missing_records: BTreeSet::new(),
-            fetch_scheduled: false,
-            awaits_records: false,
+            pulls: PullSchedule::default(),
             suspects: Vec::new(),
             codec,
             coordinates: CoordinateEstimator::default(),
@@ -199,7 +187,7 @@ impl GossipCore {
     }
 
     /// All known members, this one included, ordered by name.
-    pub(super) fn members(&self) -> &Arc<Vec<Member>> {
+    pub(super) fn members(&self) -> &Arc<MemberList> {
         &self.members
     }
 
@@ -213,6 +201,12 @@ impl GossipCore {
     #[cfg(test)]
     pub(super) fn foca_member_count(&self) -> usize {
         self.foca.iter_membership_state().len()
+    }
+
+    /// Number of updates and broadcasts that wait for transmission.
+    #[cfg(test)]
+    pub(super) fn backlog(&self) -> usize {
+        self.foca.updates_backlog() + self.foca.custom_broadcast_backlog()
     }
 
     /// Time at which [`GossipCore::on_timer`] has to be called.
@@ -262,7 +256,7 @@ impl GossipCore {
         }
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
-        let result = self.foca.handle_data(payload, &mut self.effects);
+        let result = self.pass_to_foca(payload);
         self.log_foca_error(result);
         self.evict_unknown_members();
         self.process_new_events(now);
@@ -272,10 +266,10 @@ impl GossipCore {
     /// Replaces the advertised tags.
     pub(super) fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
         self.table.lock().set_now(now);
-        if self.table.lock().own().tags == tags {
+        if *self.table.lock().own().tags == tags {
             return;
         }
-        self.table.lock().change_own(|own| own.tags = tags);
+        self.table.lock().change_own(|own| own.tags = Arc::new(tags));
         self.broadcast_own_record();
         self.flush_effects(now);
     }
@@ -309,7 +303,7 @@ impl GossipCore {
             // It takes the place of a record without a signature that says the same.
             record.version = record.version.saturating_add(1);
         }
-        self.broadcast_record(record);
+        self.broadcast_record(Arc::new(record));
         self.gossip();
         self.flush_effects(now);
         Ok(())
@@ -345,7 +339,7 @@ impl GossipCore {
             }
             // The list is published when the effects of this task are applied.
             TimerTask::RefreshMembers => self.refresh_scheduled = false,
-            TimerTask::FetchRecords => self.fetch_missing_records(now),
+            TimerTask::Pull => self.pull_if_due(now),
             TimerTask::Reap => {
                 self.timers.schedule(now + self.timing.reap, TimerTask::Reap);
                 self.reap();
@@ -440,14 +434,14 @@ impl GossipCore {
             }
         }
         self.apply_effects(now);
-        if !self.effects.changed && !self.table.lock().has_changed() {
-            return;
+        if self.effects.changed || self.table.lock().has_changed() {
+            if now >= self.next_refresh {
+                self.refresh_members(now);
+            } else if !std::mem::replace(&mut self.refresh_scheduled, true) {
+                self.timers.schedule(self.next_refresh, TimerTask::RefreshMembers);
+            }
         }
-        if now >= self.next_refresh {
-            self.refresh_members(now);
-        } else if !std::mem::replace(&mut self.refresh_scheduled, true) {
-            self.timers.schedule(self.next_refresh, TimerTask::RefreshMembers);
-        }
+        self.review_pulls(now);
     }
 
     fn apply_effects(&mut self, now: Instant) {
@@ -480,23 +474,20 @@ impl GossipCore {
     fn refresh_members(&mut self, now: Instant) {
         self.effects.changed = false;
         let changes = self.table.lock().refresh(self.foca.iter_membership_state());
-        self.missing_records = changes.missing_records;
         changes.conflicts.iter().for_each(|conflict| self.log_conflict(conflict));
-        if !self.missing_records.is_empty() && !std::mem::replace(&mut self.fetch_scheduled, true) {
-            self.timers.schedule(now + self.timing.fetch, TimerTask::FetchRecords);
-        }
         if !changes.added.is_empty() || !changes.removed.is_empty() {
-            let (pool, mut members) = (self.settings.pool, (*self.members).clone());
-            let log = |before: Option<&Member>, member: &Member| Self::log_change(pool, before, member);
-            apply_changes(&mut members, &changes.removed, changes.added, log);
-            self.members = Arc::new(members);
+            changes.added.iter().for_each(|member| self.log_change(member));
+            self.members = Arc::new(self.members.with_changes(&changes.removed, &changes.added));
             self.outputs.push(CoreOutput::Members(self.members.clone()));
         }
-        let members = self.foca.num_members() + 1;
-        self.next_refresh = now + timing::refresh_pause(members);
-        let config = foca_config(self.settings.pool, self.settings.tuning, members, self.settings.overhead);
-        let result = self.foca.set_config(config);
+        self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1);
+        let result = self.foca.set_config(self.foca_config());
         self.log_foca_error(result);
+    }
+
+    /// foca's settings for the current size of the pool.
+    fn foca_config(&self) -> foca::Config {
+        foca_config(self.settings.pool, self.settings.tuning, self.foca.num_members() + 1, self.settings.overhead)
     }
 
     /// Refutes false claims of other members about this one. Returns whether there were any.
@@ -539,7 +530,7 @@ impl GossipCore {
     }
 
     /// Merges a record, and broadcasts it if it is new.
-    pub(super) fn broadcast_record(&mut self, record: MemberRecord) {
+    pub(super) fn broadcast_record(&mut self, record: Arc<MemberRecord>) {
         let bytes = record.encode();
         if bytes.len() > MAX_BROADCAST_BYTES {
             self.table.lock().merge_record(record);

@@ -1,4 +1,4 @@
-//! Periodic tasks: reconnecting to failed members, fetching missing records, and reaping.
+//! Periodic tasks: reconnecting to failed members, and reaping.
 
 use std::net::SocketAddr;
 
@@ -6,18 +6,13 @@ use foca::State;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use tokio::time::Instant;
 
-use super::{CoreOutput, GossipCore};
-use crate::{
-    gossip::{exchange::ExchangeRequest, identity::MemberIdentity, timers::TimerTask},
-    membership::MemberStatus,
-};
+use super::GossipCore;
+use crate::{gossip::identity::MemberIdentity, membership::MemberStatus};
 
 /// Failed members contacted at a time.
 const RECONNECTS_AT_ONCE: usize = 2;
 /// One in this many attempts also goes over TCP.
 const TCP_RECONNECT_EVERY: u64 = 6;
-/// Missing records fetched at a time.
-const MAX_RECORDS: usize = 1000;
 
 impl GossipCore {
     pub(super) fn reconnect_failed(&mut self, now: Instant) {
@@ -38,25 +33,6 @@ impl GossipCore {
         {
             self.push_pull(now, *address);
         }
-    }
-
-    /// Asks one of the members whose record is missing for all of them.
-    pub(super) fn fetch_missing_records(&mut self, now: Instant) {
-        self.fetch_scheduled = false;
-        let missing: Vec<SocketAddr> = self.missing_records.iter().copied().collect();
-        let Some(to) = missing.choose(&mut self.rng).copied() else { return };
-        if std::mem::replace(&mut self.awaits_records, false) {
-            // Members of the version before do not know that request.
-            self.push_pull(now, to);
-        } else {
-            self.awaits_records = true;
-            let mut addresses: Vec<SocketAddr> = missing.sample(&mut self.rng, MAX_RECORDS).copied().collect();
-            addresses.push(to);
-            let request = ExchangeRequest::Records(addresses);
-            self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
-        }
-        self.fetch_scheduled = true;
-        self.timers.schedule(now + 4 * self.timing.fetch, TimerTask::FetchRecords);
     }
 
     pub(super) fn reap(&mut self) {

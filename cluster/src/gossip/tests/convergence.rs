@@ -307,8 +307,16 @@ fn members_that_never_announced_signatures_leave_without_one() {
         for (version, (started, node_id)) in (9..).zip([(start, "id of n1"), (start, "other"), (start + 1, "other")]) {
             let (name, node_id, tags) = (name(1), node_id.to_owned(), BTreeMap::new());
             let (address, leave_intent) = (address(1), LeaveIntent::Left);
-            let record = MemberRecord { address, started, version, leave_intent, name, node_id, tags };
-            pool.with_core(0, |core, _| core.broadcast_record(record));
+            let record = MemberRecord {
+                address,
+                started,
+                version,
+                leave_intent,
+                name,
+                node_id,
+                tags: std::sync::Arc::new(tags),
+            };
+            pool.with_core(0, |core, _| core.broadcast_record(record.into()));
             pool.run_for(10 * SECOND);
             assert!(pool.all_see("n1", Some(MemberStatus::Failed)));
         }
@@ -370,7 +378,7 @@ fn tags_reach_everybody_although_packets_are_lost() {
             let mut tags: std::collections::BTreeMap<_, _> = [("key".to_owned(), value.to_owned())].into();
             tags.extend((0..size / 500).map(|n| (format!("filler{n}"), "x".repeat(480))));
             pool.with_core(0, |core, now| core.set_tags(now, tags.clone()));
-            let everybody = |pool: &SimulatedPool| (0..10).all(|at| pool.members(at)[0].tags == tags);
+            let everybody = |pool: &SimulatedPool| (0..10).all(|at| *pool.members(at)[0].tags == tags);
             // A large record travels by push/pull alone.
             let time = pool.until("everybody has the tags", everybody);
             assert!(value == "large" || time < 5 * SECOND, "{time:?}");
@@ -503,7 +511,7 @@ fn members_that_are_made_up_are_forgotten() {
         let address = std::net::SocketAddr::from((std::net::Ipv4Addr::from_bits(0x0b00_0000 + number), 8301));
         (foca::Member::alive(MemberIdentity::new(address, 1)), 0)
     };
-    let state = PushPullState { members: (0..30_000).map(made_up).collect(), records: Vec::new(), events: Vec::new() };
+    let state = PushPullState { members: (0..30_000).map(made_up).collect(), ..PushPullState::default() };
     pool.with_core(0, |core, now| core.on_reply(now, address(1), ExchangeReply::PushPull(state)));
     assert!(pool.with_core(0, |core, _| core.foca_member_count()) < 10);
     assert!(pool.all_see_alive());

@@ -14,7 +14,7 @@ use crate::{
         EncryptionPolicy, Gossip, GossipPool, GossipTuning, JoinError, Keyring, KeyringGuard, KeyringOperation,
         LeaveGuard, NameRegistry, Options, SecurityReporter, ServerSigner, envelope::Envelope,
     },
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberList, MemberStatus},
     net::{TcpListener, TcpStream, UdpSocket},
     tasks::Tasks,
 };
@@ -81,7 +81,7 @@ impl TestMember {
         self.address
     }
 
-    async fn until(&self, expectation: &str, condition: impl FnMut(&Arc<Vec<Member>>) -> bool) {
+    async fn until(&self, expectation: &str, condition: impl FnMut(&Arc<MemberList>) -> bool) {
         let mut members = self.gossip.watch_members();
         if timeout(TIMEOUT, members.wait_for(condition)).await.is_err() {
             panic!("{expectation}: never, but {:#?}", self.gossip.members());
@@ -124,7 +124,7 @@ async fn members_meet_and_part() {
     }
     let members = one.gossip.members();
     assert_eq!(members.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["n1", "n2", "n3"]);
-    assert_eq!(members[1].tags, [("role".to_owned(), "node".to_owned())].into());
+    assert_eq!(*members[1].tags, [("role".to_owned(), "node".to_owned())].into());
     assert_eq!((members[1].address, members[1].port), (two.address.ip(), two.address.port()));
 
     three.gossip.leave(None).await;
@@ -150,7 +150,7 @@ async fn tags_reach_everybody() {
     one.gossip.join(two.address).await.unwrap();
     let tags: BTreeMap<_, _> = [("role".to_owned(), "consul".to_owned())].into();
     one.gossip.set_tags(tags.clone());
-    two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && it.tags == tags)).await;
+    two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && *it.tags == tags)).await;
 }
 
 #[tokio::test]

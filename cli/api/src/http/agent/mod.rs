@@ -151,7 +151,7 @@ mod tests {
                 name: name.to_owned(),
                 address: Ipv4Addr::LOCALHOST.into(),
                 port: 1,
-                tags: BTreeMap::from([("dc".to_owned(), "dc1".to_owned())]),
+                tags: BTreeMap::from([("dc".to_owned(), "dc1".to_owned())]).into(),
                 status: MemberStatus::Alive,
             })
         };

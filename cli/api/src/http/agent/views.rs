@@ -51,7 +51,7 @@ impl From<Member> for MemberView {
             name: member.name.clone(),
             addr: member.address.to_string(),
             port: member.port,
-            tags: member.tags.clone(),
+            tags: BTreeMap::clone(&member.tags),
             status: member.status as u8,
             protocol_min: 1,
             protocol_max: 5,
@@ -186,7 +186,7 @@ mod tests {
             name: "n1".into(),
             address: Ipv4Addr::LOCALHOST.into(),
             port: 8301,
-            tags: BTreeMap::from([("role".to_owned(), "consul".to_owned())]),
+            tags: BTreeMap::from([("role".to_owned(), "consul".to_owned())]).into(),
             status: MemberStatus::Failed,
         });
         assert_eq!(

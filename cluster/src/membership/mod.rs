@@ -1,6 +1,10 @@
 //! Gossip members as the other modules see them: name, address, tags and status. `gossip` keeps them up to date.
 
+mod member_list;
+
 use std::{collections::BTreeMap, net::SocketAddr, ops::Deref, sync::Arc};
+
+pub(crate) use self::member_list::MemberList;
 
 /// Version of Consul whose API agents implement. Clients read it where Consul reports its own version, and choose their
 /// requests by it.
@@ -61,15 +65,20 @@ pub struct MemberInfo {
     /// Gossip port.
     pub port: u16,
     /// Advertised tags: `role`, `dc`, `id`, `vsn`, `build`, `port`, …
-    pub tags: BTreeMap<String, String>,
+    pub tags: Arc<BTreeMap<String, String>>,
     /// Status in the pool.
     pub status: MemberStatus,
 }
 
 impl MemberInfo {
+    /// Whether it is a server, and not a client agent.
+    pub(crate) fn is_server(&self) -> bool {
+        self.tags.get("role").is_some_and(|role| role == "consul")
+    }
+
     /// Address of its server port, if it is a server.
     pub(crate) fn server_address(&self) -> Option<SocketAddr> {
-        let port = self.tags.get("port").filter(|_| self.tags.get("role").is_some_and(|role| role == "consul"))?;
+        let port = self.tags.get("port").filter(|_| self.is_server())?;
         let port = port.parse().ok().filter(|port| *port != 0)?;
         Some(SocketAddr::new(self.address, port))
     }
