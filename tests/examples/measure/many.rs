@@ -1,21 +1,18 @@
-//! Starts many client agents at once and measures until every agent knows all of them:
+//! Starts many client agents at once, lets them rest, kills one and then a third, and restarts all:
 //!
 //!     cargo run --release -p usher-tests --example measure -- many target/release/usher [OTHER-BINARY ...]
 //!
 //! All agents run on this machine, each on a loopback address of its own, with three servers. `MEASURE=60,600` selects the
-//! numbers of clients. Afterwards the agents are idle, and the processor time of a server and a client is measured again.
+//! numbers of clients. Bytes are those of the loopback interface, so nothing else should use it meanwhile.
 
 use std::{
     path::Path,
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use usher_tests::{
-    cluster::{ClusterHost, HostRole, TestCluster},
-    poll::eventually,
-};
+use usher_tests::cluster::{ClusterHost, HostRole, TestCluster};
 
 use crate::{
     cluster::plain,
@@ -27,16 +24,17 @@ use crate::{
 pub(crate) const PART: &str = "many";
 
 const PARTS: [(&str, Measure); 6] = [
-    ("60", start::<60>),
-    ("120", start::<120>),
-    ("240", start::<240>),
-    ("300", start::<300>),
-    ("600", start::<600>),
-    ("1000", start::<1000>),
+    ("60", measure::<60>),
+    ("100", measure::<100>),
+    ("180", measure::<180>),
+    ("300", measure::<300>),
+    ("600", measure::<600>),
+    ("1000", measure::<1000>),
 ];
 
+const SERVERS: usize = 3;
 const LIMIT: Duration = Duration::from_secs(300);
-const SETTLING: Duration = Duration::from_secs(30);
+const SETTLING: Duration = Duration::from_secs(25);
 const RESTING: Duration = Duration::from_secs(20);
 
 /// Measures every binary, number by number, and prints each figure with its ratio to the last binary's.
@@ -44,65 +42,103 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
     figures::compare(PART, &PARTS, binaries)
 }
 
-fn start<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
-    let mut cluster = plain(TestCluster::loopback(), binary).servers(3);
+fn measure<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
+    let mut cluster = plain(TestCluster::loopback(), binary).with(json!({"log_level": "info"})).servers(SERVERS);
     cluster.wait_until_formed();
-    let servers_before = total(cluster.hosts());
-    let began = Instant::now();
     for client in 1..=CLIENTS {
-        cluster.add(&format!("c{client}"), HostRole::Client, json!({}));
+        cluster.prepare(&format!("c{client}"), HostRole::Client, json!({}));
     }
-    let started = began.elapsed();
-    for host in cluster.hosts() {
-        while members(host) != Some(CLIENTS + 3) {
-            if began.elapsed() > LIMIT {
-                bail!("{} knows {:?} members after {LIMIT:?}", host.name, members(host));
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
-    }
-    let seconds = began.elapsed().as_secs_f64();
-    let (servers, clients) = cluster.hosts().split_at(3);
-    let used = (total(servers) - servers_before, total(clients));
-    let name = |what: &str| format!("{CLIENTS} clients at once: {what}");
-    let mut result = vec![
-        figure(name("all processes started after"), "s", started.as_secs_f64()),
-        figure(name("all know all after"), "s", seconds),
-        figure(name("processor time of all agents"), "s", (used.0 + used.1).as_secs_f64()),
-        figure(name("processor time of one client"), "ms", used.1.as_secs_f64() * 1000.0 / CLIENTS as f64),
-        figure(name("processor time of one server"), "ms", used.0.as_secs_f64() * 1000.0 / 3.0),
-    ];
-    eventually("all clients are in the catalog", || in_catalog(&cluster, CLIENTS + 3));
+    let (hosts, mut result) = (cluster.hosts_mut(), Vec::new());
+    let name = |event: &str| format!("{CLIENTS} clients, {event}");
+
+    let before = Usage::of(hosts);
+    hosts.iter_mut().skip(SERVERS).for_each(ClusterHost::start);
+    result.push(figure(name("all start: processes run after"), "s", before.at.elapsed().as_secs_f64()));
+    result.extend(until_known(hosts, &before, &name("all start"))?);
+
     std::thread::sleep(SETTLING);
-    let (before, began) = ((total(servers), total(clients)), Instant::now());
+    let before = Usage::of(hosts);
     std::thread::sleep(RESTING);
-    let share =
-        |time: Duration, hosts: usize| time.as_secs_f64() * 100.0 / began.elapsed().as_secs_f64() / hosts as f64;
-    let highest = servers.iter().map(|host| host.processor_time().as_secs_f64());
-    let memory: Vec<f64> = clients.iter().map(private_memory).collect();
-    result.extend([
-        figure(name("a server at rest, of a processor"), "%", share(total(servers) - before.0, 3)),
-        figure(name("a client at rest, of a processor"), "%", share(total(clients) - before.1, CLIENTS)),
-        figure(name("busiest server since its start"), "s", highest.fold(0.0, f64::max)),
-        figure(name("memory of a client without pages of files"), "MiB", median(&memory)),
-    ]);
+    result.extend(before.figures(hosts, &name("a second at rest"), before.at.elapsed().as_secs_f64()));
+    let (servers, clients) = hosts.split_at(SERVERS);
+    for (role, hosts) in [("server", servers), ("client", clients)] {
+        let memory: Vec<f64> = hosts.iter().map(private_memory).collect();
+        result.push(figure(name(&format!("memory of a {role} without pages of files")), "MiB", median(&memory)));
+    }
+
+    for (event, dead) in [("one dies", 1), ("a third dies", CLIENTS / 3)] {
+        hosts.iter_mut().rev().take(dead).filter(|host| host.is_running()).for_each(ClusterHost::kill);
+        result.extend(until_known(hosts, &Usage::of(hosts), &name(event))?);
+    }
+
+    hosts.iter_mut().filter(|host| host.is_running()).for_each(ClusterHost::kill);
+    let before = Usage::of(hosts);
+    hosts.iter_mut().for_each(ClusterHost::start);
+    result.extend(until_known(hosts, &before, &name("all restart"))?);
     Ok(result)
 }
 
-fn total(hosts: &[ClusterHost]) -> Duration {
-    hosts.iter().map(ClusterHost::processor_time).sum()
+/// Waits until every running agent knows which agents run, and returns the time and the cost since `before`.
+fn until_known(hosts: &[ClusterHost], before: &Usage, name: &str) -> Result<Vec<Figure>> {
+    let running = || hosts.iter().filter(|host| host.is_running());
+    let expected = Some(running().count());
+    for host in running() {
+        while alive(host) != expected {
+            ensure!(
+                before.at.elapsed() < LIMIT,
+                "{name}: {} knows {:?} members after {LIMIT:?}",
+                host.name,
+                alive(host)
+            );
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+    let mut figures = vec![figure(format!("{name}: all know it after"), "s", before.at.elapsed().as_secs_f64())];
+    figures.extend(before.figures(hosts, name, 1.0));
+    Ok(figures)
 }
 
-/// The number of members that the agent knows.
-fn members(host: &ClusterHost) -> Option<usize> {
+/// The number of members that the agent takes for alive.
+fn alive(host: &ClusterHost) -> Option<usize> {
     let own: Value = host.try_json("/v1/agent/self").ok()?;
-    own["Stats"]["serf_lan"]["members"].as_str()?.parse().ok()
+    let count = |key: &str| own.pointer(&format!("/Stats/serf_lan/{key}"))?.as_str()?.parse::<usize>().ok();
+    count("members")?.checked_sub(count("failed")?)
 }
 
-fn in_catalog(cluster: &TestCluster, expected: usize) -> Result<(), String> {
-    let nodes = cluster["s1"].try_json("/v1/catalog/nodes")?;
-    let count = nodes.as_array().map_or(0, Vec::len);
-    if count == expected { Ok(()) } else { Err(format!("{count} nodes")) }
+/// Resources used until one point in time.
+struct Usage {
+    at: Instant,
+    /// Processor time of the running servers, and of the running clients.
+    servers: Duration,
+    clients: Duration,
+    bytes: f64,
+}
+
+impl Usage {
+    fn of(hosts: &[ClusterHost]) -> Self {
+        let total = |is_server: bool| {
+            let running = hosts.iter().filter(|host| host.is_running() && host.is_server() == is_server);
+            running.map(ClusterHost::processor_time).sum()
+        };
+        let bytes = std::fs::read_to_string("/sys/class/net/lo/statistics/tx_bytes").unwrap_or_default();
+        let bytes = bytes.trim().parse().unwrap_or(f64::NAN);
+        Self { at: Instant::now(), servers: total(true), clients: total(false), bytes }
+    }
+
+    /// The use since then by one agent, divided by `seconds`.
+    fn figures(&self, hosts: &[ClusterHost], name: &str, seconds: f64) -> Vec<Figure> {
+        let (now, running) = (Self::of(hosts), hosts.iter().filter(|host| host.is_running()).count());
+        let each = |time: Duration, hosts: usize| time.as_secs_f64() * 1000.0 / hosts as f64 / seconds;
+        vec![
+            figure(format!("{name}: processor, client"), "ms", each(now.clients - self.clients, running - SERVERS)),
+            figure(format!("{name}: processor, server"), "ms", each(now.servers - self.servers, SERVERS)),
+            figure(
+                format!("{name}: sent by an agent"),
+                "KiB",
+                (now.bytes - self.bytes) / 1024.0 / running as f64 / seconds,
+            ),
+        ]
+    }
 }
 
 /// Anonymous resident memory in MiB.

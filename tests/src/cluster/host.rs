@@ -173,12 +173,13 @@ impl ClusterHost {
 
     /// CPU time used so far by all of its threads.
     pub fn processor_time(&self) -> Duration {
-        let path = format!("/proc/{}/stat", self.id());
-        let stat = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-        // The process name may contain blanks; the fields after it are numbered from 3.
-        let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let ticks = |number: usize| fields.get(number - 3).and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
-        Duration::from_secs_f64((ticks(14) + ticks(15)) as f64 / rustix::param::clock_ticks_per_second() as f64)
+        let pid = libc::pid_t::try_from(self.id()).expect("it is a process id");
+        let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+        // SAFETY: both pointers are valid for writing. Unlike `/proc`, this clock is not rounded to ticks.
+        let failed =
+            unsafe { libc::clock_getcpuclockid(pid, &mut clock) != 0 || libc::clock_gettime(clock, &mut time) != 0 };
+        assert!(!failed, "{} has no processor time", self.name);
+        Duration::from_secs(time.tv_sec.unsigned_abs()) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
     }
 
     /// The process id.

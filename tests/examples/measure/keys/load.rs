@@ -35,6 +35,29 @@ pub(super) fn puts(binary: &Path) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
+/// Writes per second and their processor time without and with an audit log, which only Usher has.
+pub(super) fn audited_puts(binary: &Path) -> Result<Vec<Figure>> {
+    let binary = binary.to_str().context("the binary's name is not UTF-8")?;
+    let mut figures = Vec::new();
+    for (name, is_enabled) in [("without audit log", false), ("with audit log", true)] {
+        let folder = tempfile::tempdir()?;
+        let [data, log] = ["data", "audit.json"].map(|name| folder.path().join(name).display().to_string());
+        let settings =
+            format!("acl {{ enabled = true }} audit {{ enabled = {is_enabled} sink \"all\" {{ path = {log:?} }} }}");
+        let flags = ["-server", "-bootstrap-expect=1", "-data-dir", &data, "-hcl", &settings];
+        let agent = Agent::spawn(binary, folder.path(), &flags)?;
+        if agent.wait_for_leader().is_err() {
+            return Ok(Vec::new());
+        }
+        let (began, before) = (Instant::now(), agent.processor_time()?);
+        let rate = put_for(&[SocketAddr::from((Ipv4Addr::LOCALHOST, agent.http))], MANY)?;
+        let each = (agent.processor_time()? - before).as_secs_f64() / (rate * began.elapsed().as_secs_f64());
+        figures.push(figure(format!("puts a second, {MANY} clients, {name}"), "/s", rate));
+        figures.push(figure(format!("processor time of a put, {name}"), "us", each * 1e6));
+    }
+    Ok(figures)
+}
+
 /// Durable writes per second with three servers and the clients spread over them.
 pub(super) fn puts_of_a_cluster(binary: &Path) -> Result<Vec<Figure>> {
     let cluster = plain(TestCluster::loopback(), binary).servers(3);

@@ -15,8 +15,9 @@ use crate::figures::{self, Measure};
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "keys";
 
-const PARTS: [(&str, Measure); 5] = [
+const PARTS: [(&str, Measure); 6] = [
     ("puts", load::puts),
+    ("audit", load::audited_puts),
     ("puts-cluster", load::puts_of_a_cluster),
     ("reads", load::reads),
     ("watchers", watchers::many),
