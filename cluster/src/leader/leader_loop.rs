@@ -10,7 +10,11 @@ use super::{
     LeaderContext, RETRY_PAUSES, acl, autopilot_loop, disk_full_handover, dnssec_keys, reconcile,
     server_member::ServerMember, sessions, stale_restores,
 };
-use crate::{local::catalog_sync::comparison::CONSUL_SERVICE, membership::{Member, MemberList}};
+use crate::{
+    local::catalog_sync::comparison::CONSUL_SERVICE,
+    membership::{Member, MemberList},
+    raft::RaftPeer,
+};
 use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
@@ -72,7 +76,7 @@ async fn maintain_catalog(context: &LeaderContext) {
     let mut absent = AbsentNodes::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.catalog.state());
     if let Some(command) = takeover
-        && let Err(reason) = write(context, context.local_server.name.clone(), command).await
+        && let Err(reason) = MemberWrite::new(context.local_server.name.clone(), command).propose(context).await
     {
         tracing::warn!(target: "agent.server", error = %reason, "cannot register this node's name yet, retrying");
     }
@@ -86,13 +90,14 @@ async fn maintain_catalog(context: &LeaderContext) {
         let current = members.borrow_and_update().clone();
         let written = reconcile(context, &before, &current, &mut absent).await;
         let pause = match written {
-            Ok(awaits_registration) => {
+            Ok(ReconcileOutcome::Overtaken) => continue,
+            Ok(outcome) => {
                 before = current;
                 pauses.reset();
-                match awaits_registration {
-                    true => REGISTRATION_INTERVAL,
-                    false if absent.is_waiting() => ABSENT_AFTER / 4,
-                    false => RECONCILE_INTERVAL,
+                match outcome {
+                    ReconcileOutcome::AwaitsRegistration => REGISTRATION_INTERVAL,
+                    _ if absent.is_waiting() => ABSENT_AFTER / 4,
+                    _ => RECONCILE_INTERVAL,
                 }
             }
             Err(reason) => {
@@ -130,21 +135,30 @@ async fn initialize_autopilot(context: &LeaderContext) {
     }
 }
 
-/// Writes the differences between members and catalog. `before` are the members of the last successful run. Returns whether
-/// a member has to register its node before that is shown as healthy.
+/// Result of a reconciliation. The greatest of its parts is that of the whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ReconcileOutcome {
+    Done,
+    /// A member has to register its node before that is shown as healthy.
+    AwaitsRegistration,
+    /// A node has changed since it was read, so the commands have to be planned again.
+    Overtaken,
+}
+
+/// Writes the differences between members and catalog. `before` are the members of the last successful run.
 async fn reconcile(
     context: &LeaderContext,
     before: &[Member],
     members: &MemberList,
     absent: &mut AbsentNodes,
-) -> Result<bool, String> {
+) -> Result<ReconcileOutcome, String> {
     let mut commands = Vec::new();
-    let awaits_registration;
-    {
+    let mut outcome = ReconcileOutcome::Done;
+    let commands: Vec<MemberWrite> = {
         let state = context.catalog.state();
         let consul_is_taken = context.local.has_service(CONSUL_SERVICE);
         let is_closed = context.acl_resolver.settings().enabled && !state.server_secret().is_empty();
-        let peers = if is_closed { context.consensus.status().peers } else { Vec::new() };
+        let peers = context.consensus.status().peers;
         // With access control gossip's word is enough only for servers, which have proved that they are of this
         // cluster.
         let may_take_over = |member: &Member| {
@@ -157,7 +171,9 @@ async fn reconcile(
         let plan =
             reconcile::plan_reconciliation(&context.local_server, members, &state, consul_is_taken, may_take_over);
         commands.extend(plan.commands);
-        awaits_registration = plan.awaits_registration;
+        if plan.awaits_registration {
+            outcome = ReconcileOutcome::AwaitsRegistration;
+        }
         // Names are compared only with the few members that were reaped since the last run.
         let is_reaped = |old: &&Member| !plan.missing.is_empty() && members.named(&old.name).is_none();
         let reaped: Vec<&Member> = before.iter().filter(is_reaped).collect();
@@ -175,38 +191,70 @@ async fn reconcile(
                 reconcile::deregister_reaped(&context.local_server, &name, &state).map(|command| (name, command)),
             );
         }
-    }
-    let mut writes = stream::iter(commands)
-        .map(|(name, command)| async move { write(context, name, command).await })
-        .buffer_unordered(MAX_WRITES);
+        let generation = known_generation(&peers, members);
+        let with_conditions = |(name, command)| {
+            let write = MemberWrite::new(name, command);
+            MemberWrite { command: reconcile::with_conditions(write.command, &state, generation), ..write }
+        };
+        commands.into_iter().map(with_conditions).collect()
+    };
+    let mut writes = stream::iter(commands).map(|write| write.propose(context)).buffer_unordered(MAX_WRITES);
     while let Some(written) = writes.next().await {
-        written?;
+        outcome = outcome.max(written?);
     }
-    Ok(awaits_registration)
+    Ok(outcome)
 }
 
-async fn write(context: &LeaderContext, name: String, command: Command) -> Result<(), String> {
-    let done = match &command {
-        Command::Transaction(_) => {
-            "member is a different host than the previous one with this name, replacing its node"
-        }
-        Command::Deregister(_) => "member is gone, deregistering",
-        Command::Register(registration)
-            if registration.checks.iter().any(|check| check.status == HealthStatus::Critical) =>
-        {
-            "member failed, marking health critical"
-        }
-        _ => "member joined, marking health alive",
-    };
-    let applied = context.proposer.propose(command).await.map_err(|error| error.to_string())?;
-    match applied.outcome {
-        Ok(_) => tracing::info!(target: "agent.server", "{done}: member={name}"),
-        // The node has changed since the commands were planned.
-        Err(CommandRefusal::Transaction(_)) => return Err(format!("the node of {name} is changing")),
-        // An immediate retry would be refused again; the next run repeats it.
-        Err(refusal) => tracing::error!(target: "agent.server", error = %refusal, "cannot reconcile member {name}"),
+/// The generation of commands that all servers know. One that gossip does not show may be of the first version.
+fn known_generation(peers: &[RaftPeer], members: &MemberList) -> u32 {
+    let servers: Vec<ServerMember> = members.servers().iter().filter_map(ServerMember::of).collect();
+    let is_known = |peer: &RaftPeer| servers.iter().any(|server| server.node_id.eq_ignore_ascii_case(&peer.node_id));
+    let oldest = servers.iter().map(|server| server.command_generation).min();
+    oldest.filter(|_| peers.iter().all(is_known)).unwrap_or(1)
+}
+
+/// A command for the node of a member.
+struct MemberWrite {
+    member: String,
+    command: Command,
+    /// Log message for its success.
+    message: &'static str,
+}
+
+impl MemberWrite {
+    fn new(member: String, command: Command) -> Self {
+        let message = match &command {
+            Command::Transaction(_) => {
+                "member is a different host than the previous one with this name, replacing its node"
+            }
+            Command::Deregister(_) => "member is gone, deregistering",
+            Command::Register(registration)
+                if registration.checks.iter().any(|check| check.status == HealthStatus::Critical) =>
+            {
+                "member failed, marking health critical"
+            }
+            _ => "member joined, marking health alive",
+        };
+        Self { member, command, message }
     }
-    Ok(())
+
+    async fn propose(self, context: &LeaderContext) -> Result<ReconcileOutcome, String> {
+        let Self { member, command, message } = self;
+        let applied = context.proposer.propose(command).await.map_err(|error| error.to_string())?;
+        match applied.outcome {
+            Ok(_) => tracing::info!(target: "agent.server", "{message}: member={member}"),
+            Err(refusal) if refusal.is_stale() => {
+                context.catalog.wait_for_index(applied.index).await;
+                return Ok(ReconcileOutcome::Overtaken);
+            }
+            Err(CommandRefusal::Transaction(_)) => return Err(format!("the node of {member} is changing")),
+            // An immediate retry would be refused again; the next run repeats it.
+            Err(refusal) => {
+                tracing::error!(target: "agent.server", error = %refusal, "cannot reconcile member {member}")
+            }
+        }
+        Ok(ReconcileOutcome::Done)
+    }
 }
 
 /// Nodes of the catalog that are not members, with the time of the first observation.

@@ -92,6 +92,20 @@ pub(crate) fn free_own_name(own: &LocalServer, members: &[Member], state: &Catal
     is_other_agents_node(entry, member.id()).then(|| Command::Transaction(vec![remove_node(entry)]))
 }
 
+/// Adds conditions to a command that writes or removes a node, so that it does not undo what the node's agent has registered
+/// since `state`. The servers have to know them: their commands are of `generation`. `serfHealth` alone needs none, because
+/// only the leader writes it.
+pub(crate) fn with_conditions(command: Command, state: &CatalogState, generation: u32) -> Command {
+    let operation = match &command {
+        Command::Register(registration) if !registration.skip_node_update => {
+            TxnOp::Register(Box::new(registration.clone()))
+        }
+        Command::Deregister(removal) => TxnOp::Deregister(removal.clone()),
+        _ => return command,
+    };
+    Some(state.conditional(vec![operation], &[])).filter(|it| it.generation() <= generation).unwrap_or(command)
+}
+
 fn register_alive(
     own: &LocalServer,
     member: &Member,
