@@ -48,6 +48,13 @@ fn a_server_without_access_control_is_not_taken_in() {
     let servers = cluster["s1"].json("/v1/operator/raft/configuration")["Servers"].as_array().map(Vec::len);
     assert_eq!(servers, Some(1));
 
+    // The default policy is "allow".
+    cluster["open"].kill();
+    cluster["open"].change_settings(json!({"acl": {"enabled": true, "default_policy": "allow"}}));
+    cluster["open"].start();
+    cluster["s1"].wait_for_output("allows requests without a token, but this cluster does not");
+    assert_eq!(cluster["s1"].json("/v1/operator/raft/configuration")["Servers"].as_array().map(Vec::len), Some(1));
+
     // With access control the server joins. After a restart without it, it ends and says why.
     cluster["open"].kill();
     cluster["open"].change_settings(closed());

@@ -57,6 +57,9 @@ pub(super) fn lan_tags(options: &Options, node_id: &str) -> BTreeMap<String, Str
     }
     if options.server {
         tags.insert("commands".to_owned(), Command::GENERATION.to_string());
+        if options.acl.settings.enabled && !options.acl.settings.denies_by_default() {
+            tags.insert("acl_allows".to_owned(), "1".to_owned());
+        }
     } else if let Some(timeout) = options.advertise_reconnect_timeout {
         tags.insert(RECONNECT_TIMEOUT.to_owned(), duration::format(timeout));
     }

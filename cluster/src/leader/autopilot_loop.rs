@@ -182,6 +182,13 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
             found.name, found.address
         ));
     }
+    if is_closed && server.acl_allows && context.acl_resolver.settings().denies_by_default() {
+        return Err(format!(
+            "server {} at {} allows requests without a token, but this cluster does not: it is added once \
+             acl.default_policy is \"deny\" there, and acl.enforce is not false",
+            found.name, found.address
+        ));
+    }
     // A wiped server joins as a new one. Its old id cannot come back, and would only count against the quorum.
     let is_old = |peer: &&RaftPeer| peer.raft_id != found.raft_id && peer.node_id.eq_ignore_ascii_case(&found.node_id);
     for old in peers.iter().filter(is_old) {

@@ -65,6 +65,7 @@ fn member(id: u64) -> ServerMember {
         version: "0.1.0".to_owned(),
         command_generation: 1,
         has_acl: false,
+        acl_allows: false,
         status: MemberStatus::Alive,
     }
 }

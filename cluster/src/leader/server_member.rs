@@ -27,6 +27,8 @@ pub(crate) struct ServerMember {
     pub(crate) command_generation: u32,
     /// Whether it has access control.
     pub(crate) has_acl: bool,
+    /// Whether its access control allows requests without a token, by its default policy or because it is not enforced.
+    pub(crate) acl_allows: bool,
     /// Its status in gossip.
     pub(crate) status: MemberStatus,
 }
@@ -46,6 +48,7 @@ impl ServerMember {
             version: membership::api_version(tag("build")).to_owned(),
             command_generation: tag("commands").parse().unwrap_or(1),
             has_acl: !matches!(tag("acls"), "" | "0"),
+            acl_allows: tag("acl_allows") == "1",
             status: member.status,
         })
     }

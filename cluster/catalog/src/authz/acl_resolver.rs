@@ -41,6 +41,13 @@ pub struct AclSettings {
     pub node: String,
 }
 
+impl AclSettings {
+    /// Whether requests are refused unless a rule allows them.
+    pub fn denies_by_default(&self) -> bool {
+        self.enabled && self.enforce && !self.allow_by_default
+    }
+}
+
 impl Default for AclSettings {
     fn default() -> Self {
         Self {
