@@ -38,13 +38,26 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
     let join = |file: &str| eventually(file, || Some(read(folder, file)).filter(|text| !text.is_empty()).ok_or(()));
     let s2 = agent(folder, "s2").env("USHER_JOIN", &join("s1/secure/join-servers")).spawn();
     let token = format!("-token={}", join("s1/secure/token"));
-    let ticket = eventually("a ticket", || {
-        let made = s1.cli(&["secure", "ticket", &token]);
-        if made.code == 0 { Ok(made.out().trim().to_owned()) } else { Err(made) }
+    let ticket = || {
+        eventually("a ticket", || {
+            let made = s1.cli(&["secure", "ticket", &token]);
+            if made.code == 0 { Ok(made.out().trim().to_owned()) } else { Err(made) }
+        })
+    };
+    // This host is gone when the secrets are replaced, and still has its token.
+    let lost = client(folder, "lost").env("USHER_JOIN", &ticket()).spawn();
+    lost.wait_for_output("Started DNS server");
+    s1.wait_for_output("EventMemberJoin: lost");
+    drop(lost);
+    eventually("the lost host is no member", || {
+        s1.cli(&["force-leave", "-prune", &token, "lost"]);
+        Some(s1.cli(&["members", &token])).filter(|it| it.code == 0 && !it.out().contains("lost")).ok_or("it is")
     });
+    let knows_lost = |token: &str| s1.get(&format!("/v1/acl/tokens?{}", &token[1..])).text().contains("\"lost\"");
+    assert!(knows_lost(&token));
     let service = json!({"Node": "web1", "Address": "10.0.0.1", "Service": {"Service": "web", "Port": 80}});
     s1.put_ok(&format!("/v1/catalog/register?{}", &token[1..]), &service);
-    let c1 = client(folder, "c1").env("USHER_JOIN", &ticket).spawn();
+    let c1 = client(folder, "c1").env("USHER_JOIN", &ticket()).spawn();
     // This one shares its token with others, until it gets one of its own.
     let c2 = client(folder, "c2").env("USHER_JOIN", &join("s1/secure/join-clients")).spawn();
     let agents = [&s1, &s2, &c1, &c2];
@@ -83,6 +96,7 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
         if checked.out().contains("No differences (agents: 4)") { Ok(()) } else { Err(checked) }
     };
     eventually("all agree", || all_agree(&s1));
+    assert!(!knows_lost(&token), "the token of the lost host is deleted");
 
     // The files are enough to start again.
     drop((s2, c1));

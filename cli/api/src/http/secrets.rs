@@ -79,7 +79,8 @@ async fn finish(cx: &AgentContext, members: &[MemberSecurity], secrets: &Cluster
     let state = cx.datacenter()?.catalog().load();
     let tokens: Vec<Arc<AclToken>> = state.tokens().value.into_iter().collect();
     let former = tokens.iter().filter(|token| secrets.former_tokens.contains(&token.secret)).map(|it| it.accessor);
-    let former = former.chain(replaced_host_tokens(&tokens)).collect();
+    let begun = state.token_by_secret(&secrets.management).map_or(0, |token| token.create_index);
+    let former = former.chain(former_host_tokens(&tokens, begun)).collect();
     for change in [AclChange::DeleteTokens(former), AclChange::ReplaceServerSecret(new_secret())] {
         cx.datacenter()?.change_acl(change).await?.outcome.map_err(acl::refusal_error)?;
     }
@@ -187,14 +188,11 @@ async fn create_tokens(cx: &AgentContext, secrets: &ClusterSecrets) -> Result<()
     Ok(())
 }
 
-/// The tokens of hosts that have a newer one.
-fn replaced_host_tokens(tokens: &[Arc<AclToken>]) -> Vec<Uuid> {
-    let node = |token: &AclToken| token.nodes.first().map(|node| node.name.to_ascii_lowercase());
-    let of_hosts = || tokens.iter().filter(|token| token.method == AclToken::HOST_METHOD);
-    let is_replaced = |token: &&Arc<AclToken>| {
-        of_hosts().any(|other| other.create_index > token.create_index && node(other) == node(token))
-    };
-    of_hosts().filter(is_replaced).map(|token| token.accessor).collect()
+/// The tokens that hosts got before the renewal began at the index `begun`. Hosts that are down lose theirs, too: they
+/// may be the lost ones.
+fn former_host_tokens(tokens: &[Arc<AclToken>], begun: u64) -> impl Iterator<Item = Uuid> {
+    let of_hosts = tokens.iter().filter(|token| token.method == AclToken::HOST_METHOD);
+    of_hosts.filter(move |token| token.create_index < begun).map(|token| token.accessor)
 }
 
 /// Has every server take a step.
@@ -223,7 +221,6 @@ fn new_secret() -> Secret {
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::acl::NodeIdentity;
     use usher_cluster::agent::security::SecuritySettings;
 
     use super::*;
@@ -264,15 +261,12 @@ mod tests {
     }
 
     #[test]
-    fn a_host_keeps_its_newest_token() {
-        let token = |number, node: &str, method: &str| {
-            let nodes = vec![NodeIdentity { name: node.to_owned(), datacenter: "dc1".to_owned() }];
-            let method = method.to_owned();
-            let accessor = Uuid::from_u128(number);
-            Arc::new(AclToken { accessor, create_index: number as u64, nodes, method, ..AclToken::default() })
+    fn only_tokens_of_hosts_from_before_the_renewal_are_former() {
+        let token = |number, method: &str| {
+            let (accessor, method) = (Uuid::from_u128(number), method.to_owned());
+            Arc::new(AclToken { accessor, create_index: number as u64, method, ..AclToken::default() })
         };
-        let host = AclToken::HOST_METHOD;
-        let tokens = [token(1, "Db1", host), token(2, "db1", host), token(3, "db2", host), token(4, "db1", "")];
-        assert_eq!(replaced_host_tokens(&tokens), [Uuid::from_u128(1)]);
+        let tokens = [token(1, AclToken::HOST_METHOD), token(2, ""), token(4, AclToken::HOST_METHOD)];
+        assert_eq!(former_host_tokens(&tokens, 3).collect::<Vec<_>>(), [Uuid::from_u128(1)]);
     }
 }
