@@ -95,6 +95,8 @@ impl ClusterIdTracker {
             };
             if id != self.id {
                 let is_other = self.id.is_some() && id.is_some();
+                #[cfg(test)]
+                let is_other = is_other && simulation::bug() != Some(simulation::Bug::FormerIndexes);
                 self.persist_id(id).await;
                 if is_other {
                     on_other_cluster();

@@ -215,7 +215,7 @@ async fn replicate_acl(context: &LeaderContext) {
                 pauses.reset();
                 tokio::select! {
                     () = changed.changed() => {}
-                    () = restored.changed() => {}
+                    () = restored.changed(), if follows_restores() => {}
                     () = sleep(CHECK_INTERVAL) => {}
                 }
             }
@@ -225,6 +225,15 @@ async fn replicate_acl(context: &LeaderContext) {
             }
         }
     }
+}
+
+/// Always true, unless a simulation has reintroduced the bug.
+fn follows_restores() -> bool {
+    #[cfg(test)]
+    if crate::simulation::bug() == Some(crate::simulation::Bug::RestoredTokensStay) {
+        return false;
+    }
+    true
 }
 
 /// Takes over the current records of the primary datacenter. Returns their index, and a watch for later ones.

@@ -65,6 +65,10 @@ pub(super) enum HostCommand {
     Probe,
     /// Its agent creates a session and a leased instance, and renews them.
     Renew,
+    /// Its agent writes the first register.
+    Write,
+    /// Its agent registers a leased instance, and again just before the lease ends.
+    RegisterLate,
 }
 
 thread_local! {

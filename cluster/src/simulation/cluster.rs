@@ -69,7 +69,9 @@ pub(super) fn run(setup: &ClusterSetup) -> SimulationReport {
     for violation in invariants::judge(&simulation.shared) {
         simulation.shared.violate(violation);
     }
-    simulation.report()
+    let summary = simulation.report().summary;
+    let _in_report = simulation.check_new_cluster_is_followed();
+    SimulationReport { summary, ..simulation.report() }
 }
 
 /// An invariant was violated; the board has the details.
@@ -219,7 +221,7 @@ impl ClusterSimulation {
             self.plan.extend(faults::forgotten_guards(&mut random, hosts, span));
             self.plan.sort_by_key(|planned| planned.from);
         }
-        while self.sim.elapsed() < from + STORM {
+        while self.sim.elapsed() < from + super::storm_time(STORM) {
             self.step()?;
         }
         Ok(())
@@ -238,6 +240,8 @@ impl ClusterSimulation {
             return Ok(());
         }
         self.check_suspension_ends_nothing()?;
+        self.check_lag_is_silence()?;
+        self.check_expiry_spares_registrations()?;
         for host in 0..self.hosts() {
             self.shared.send_command(host, HostCommand::Probe);
         }

@@ -57,11 +57,14 @@ fn policy(number: u32) -> Uuid {
     Uuid::from_u128(0x0011_0000_0000 + u128::from(number))
 }
 
-/// Creates and revokes credentials through a server of the primary datacenter.
-pub(super) async fn run(agent: Agent) {
+/// Creates and revokes credentials through a server of the primary datacenter, unless it `is_paused`.
+pub(super) async fn run(agent: Agent, is_paused: impl Fn() -> bool) {
     put(OF_MANAGEMENT, MANAGEMENT, (Resource::Acl, ""), true);
     loop {
         tokio::time::sleep(Duration::from_millis(rand::random_range(300..1_500))).await;
+        if is_paused() {
+            continue;
+        }
         let valid: Vec<u32> = CREDENTIALS.with_borrow(|credentials| {
             credentials.iter().filter(|(_, it)| it.is_valid).map(|(number, _)| *number).collect()
         });

@@ -54,6 +54,8 @@ const HEALED: Duration = Duration::from_secs(2);
 const FAR: Duration = Duration::from_millis(300);
 /// Time in which the agents check credentials after a change has spread.
 const CHECKING: Duration = Duration::from_secs(4);
+/// Deadline for a client agent that starts to find the only server that reaches the other datacenters.
+const SWITCHING: Duration = Duration::from_secs(20);
 /// Name of the service that holds each datacenter's number.
 const SERVICE: &str = "numbers";
 
@@ -173,7 +175,8 @@ async fn run_agent(setup: DatacenterSetup, position: HostPosition, options: Opti
         tokio::task::spawn_local(count(datacenter, agent.clone()));
     }
     if position == (0, 0) && setup.is_closed {
-        tokio::task::spawn_local(credentials::run(agent.clone()));
+        // Any change would also mend a restored catalog.
+        tokio::task::spawn_local(credentials::run(agent.clone(), || board(|board| board.is_restoring)));
     }
     if setup.is_closed {
         tokio::task::spawn_local(check_credentials(position, setup.pause, agent.clone()));
@@ -357,6 +360,8 @@ struct DatacenterSimulation {
     random: StdRng,
     /// Pairs of datacenters whose link is cut, with the end of the cut.
     cut: Vec<(usize, usize, Duration)>,
+    /// Servers that reach no other datacenter.
+    isolated: Vec<HostPosition>,
     /// Crashed servers, with the time of their restart.
     down: Vec<(HostPosition, Duration)>,
     _directory: tempfile::TempDir,
@@ -368,7 +373,7 @@ pub(super) fn run(seed: u64) -> Result<String, String> {
     let mut simulation = DatacenterSimulation::new(seed, setup);
     simulation.until("everybody knows everybody", MEETING, |simulation| simulation.lags().is_none())?;
     let former = board(|board| board.agents[&(1, 0)].catalog().state());
-    let until = simulation.sim.elapsed() + STORM;
+    let until = simulation.sim.elapsed() + super::storm_time(STORM);
     while simulation.sim.elapsed() < until {
         simulation.change_weather(until);
         simulation.step()?;
@@ -380,6 +385,7 @@ pub(super) fn run(seed: u64) -> Result<String, String> {
         simulation.restore_second(former)?;
         simulation.restart_all()?;
     }
+    simulation.isolate_relays()?;
     let across = board(|board| board.across);
     if across == 0 {
         return Err("no write went across".to_owned());
@@ -452,8 +458,16 @@ impl DatacenterSimulation {
         }
         board(|board| board.written = (0..setup.datacenters).map(|datacenter| (datacenter, 0)).collect());
         let random = StdRng::seed_from_u64(seed);
-        let mut simulation =
-            Self { sim, setup, disks, random, cut: Vec::new(), down: Vec::new(), _directory: directory };
+        let mut simulation = Self {
+            sim,
+            setup,
+            disks,
+            random,
+            cut: Vec::new(),
+            isolated: Vec::new(),
+            down: Vec::new(),
+            _directory: directory,
+        };
         simulation.apply();
         simulation
     }
@@ -539,7 +553,22 @@ impl DatacenterSimulation {
         self.pass_calm_time()
     }
 
-    /// Crashes a server until a time.
+    /// Cuts all servers of the first datacenter but one off from the others, and restarts its client agent, which then
+    /// asks any of them.
+    fn isolate_relays(&mut self) -> Result<(), String> {
+        let (servers, last) = (self.setup.servers, self.setup.datacenters - 1);
+        let (client, connected) = ((0, servers), self.random.random_range(0..servers));
+        self.isolated = (0..servers).filter(|host| *host != connected).map(|host| (0, host)).collect();
+        self.crash(client, self.sim.elapsed());
+        self.end_faults(true);
+        board(|board| board.calm_since = None);
+        // The isolated servers cannot have a number that is written a second later.
+        let later = board(|board| board.written[&last]) + 5;
+        let is_current = |_: &Self| board(|board| board.seen.get(&(client, last)).is_some_and(|seen| *seen >= later));
+        self.until("a client agent is current beside a server that is cut off", SWITCHING, is_current)
+    }
+
+    /// Crashes a host until a time.
     fn crash(&mut self, position: HostPosition, end: Duration) {
         self.disks[&position].crash(self.random.random());
         board(|board| {
@@ -604,7 +633,7 @@ impl DatacenterSimulation {
                 self.sim.set_link_max_message_latency(from, to, FAR / 3);
                 let is_cut =
                     |(a, b, _): &(usize, usize, Duration)| [one.0, other.0] == [*a, *b] || [other.0, one.0] == [*a, *b];
-                if self.cut.iter().any(is_cut) {
+                if self.cut.iter().any(is_cut) || self.isolated.contains(one) {
                     self.sim.hold(from, to);
                     cut.extend([(from, to), (to, from)]);
                 } else {

@@ -7,8 +7,10 @@ use super::{
     board::HostCommand,
     cluster::{ClusterSimulation, RECOVERY, Violated, name},
     faults::{Fault, Host, PlannedFault, RestartFlags},
-    invariants::{closed, completeness},
+    invariants::{closed, completeness, convergence},
+    observer, renewals,
 };
+use crate::raft::simulated::DiskHealth;
 
 /// Deadline for all hosts to notice a dead one.
 const NOTICING: Duration = Duration::from_secs(20);
@@ -16,6 +18,12 @@ const NOTICING: Duration = Duration::from_secs(20);
 const SUSPENSION: Duration = Duration::from_secs(40);
 /// How long a stranger acts on a host that is down: longer than it takes until a failed member is forgotten that wants so.
 const ABSENCE: Duration = Duration::from_secs(45);
+/// Deadline for client agents to leave a server whose disk hangs.
+const SWITCHING: Duration = Duration::from_secs(10);
+/// Writes while a follower's disk hangs.
+const WRITES_DURING_HANG: usize = 5;
+/// Deadline for a new cluster to form, and for client agents to register there.
+const STARTING_ANEW: Duration = Duration::from_secs(30);
 
 impl ClusterSimulation {
     /// Reinstalls a host, crashes it while all else is healthy, waits until all others notice, and restarts it.
@@ -77,6 +85,64 @@ impl ClusterSimulation {
         self.until_renewed()?;
         self.shared.end_renewals();
         self.until_well(RECOVERY, "after a suspension")
+    }
+
+    /// Has an instance register again as its lease ends, while all disks are slow.
+    pub(super) fn check_expiry_spares_registrations(&mut self) -> Result<(), Violated> {
+        let Some(leader) = self.leader() else { return Ok(()) };
+        self.disks.iter().for_each(|disk| disk.set_sync_time(Duration::from_millis(100), Duration::from_millis(150)));
+        self.shared.send_command(leader, HostCommand::RegisterLate);
+        self.run_for(3 * renewals::SHORT_LEASE)?;
+        self.disks.iter().for_each(|disk| disk.set_usual_sync_time());
+        Ok(())
+    }
+
+    /// Lets the disk of each follower hang in turn. Client agents have to get the next writes from another server.
+    pub(super) fn check_lag_is_silence(&mut self) -> Result<(), Violated> {
+        for follower in 0..self.setup.servers {
+            let Some(leader) = self.leader().filter(|leader| *leader != follower) else { continue };
+            self.disks[follower].set_health(DiskHealth::Hanging);
+            // The first writes are applied from memory.
+            for _ in 0..WRITES_DURING_HANG {
+                self.shared.send_command(leader, HostCommand::Write);
+                self.run_for(Duration::from_millis(200))?;
+            }
+            let until = self.sim.elapsed() + SWITCHING;
+            while let Err(reason) = convergence::clients_follow(&self.shared, &self.setup, leader) {
+                if self.sim.elapsed() >= until {
+                    self.shared.violate(format_args!("lag: the disk of host {follower} hangs, and {reason}"));
+                }
+                self.step()?;
+            }
+            self.disks[follower].set_health(DiskHealth::Good);
+            self.until_well(RECOVERY, "after a disk that hung")?;
+        }
+        Ok(())
+    }
+
+    /// Erases the disks of all servers. Client agents have to register at the new cluster, whose log is shorter. This ends
+    /// the history that the other invariants speak of.
+    pub(super) fn check_new_cluster_is_followed(&mut self) -> Result<(), Violated> {
+        // New servers join the cluster of a stranger, and a closed cluster would have other keys.
+        if self.setup.software == Software::Gossip || self.setup.stranger || self.setup.is_closed {
+            return Ok(());
+        }
+        let servers = self.setup.servers;
+        for host in 0..servers {
+            self.erase(host);
+            self.options[host].borrow_mut().bootstrap_expect = u32::try_from(servers).unwrap();
+        }
+        observer::begin();
+        (0..servers).for_each(|host| self.restart(host));
+        self.until_well(STARTING_ANEW, "following servers that return empty")
+    }
+
+    fn run_for(&mut self, time: Duration) -> Result<(), Violated> {
+        let until = self.sim.elapsed() + time;
+        while self.sim.elapsed() < until {
+            self.step()?;
+        }
+        Ok(())
     }
 
     /// Waits for the next renewal that succeeds.

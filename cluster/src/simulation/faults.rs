@@ -93,6 +93,14 @@ impl Fault {
             Bug::ConfiguredAddresses => matches!(self, Self::Exchange),
             Bug::AnyCluster | Bug::OwnForOthers | Bug::UnconditionalWrites | Bug::DeletedTokensReturn => true,
             Bug::OpenServers | Bug::UnsignedLeaves => ends,
+            // Drills bring these out, whatever came before.
+            Bug::SilentRelays
+            | Bug::RestoredTokensStay
+            | Bug::HiddenLag
+            | Bug::FormerIndexes
+            | Bug::UnconditionalExpiry => {
+                matches!(self, Self::Loss(_))
+            }
             Bug::SuspendedTimers => matches!(self, Self::ClockJump(..)),
         }
     }

@@ -110,6 +110,13 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, is_clo
                 });
             }
             Some(HostCommand::Renew) => drop(tokio::task::spawn_local(renewals::run(shared.clone(), agent.clone()))),
+            Some(HostCommand::Write) => {
+                let (shared, agent, value) = (shared.clone(), agent.clone(), Some(shared.fresh_value()));
+                tokio::task::spawn_local(async move { workload::write(&shared, host, &agent, 0, value).await });
+            }
+            Some(HostCommand::RegisterLate) => {
+                tokio::task::spawn_local(renewals::register_late(shared.clone(), agent.clone()));
+            }
             None => {}
         }
     }

@@ -46,7 +46,7 @@ mod workload;
 
 use std::{
     cell::Cell,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use usher_catalog::{command::Command, transaction::TxnOp};
@@ -85,10 +85,20 @@ pub(crate) enum Bug {
     OpenServers,
     /// Whoever says in gossip that a host has left is believed.
     UnsignedLeaves,
+    /// A client agent stays with a server that is cut off from the datacenter whose data it relays.
+    SilentRelays,
+    /// Tokens that a restored catalog brings back stay until the next change in the primary datacenter.
+    RestoredTokensStay,
+    /// A server whose disk hangs passes for current.
+    HiddenLag,
+    /// A client agent keeps the log indexes of a cluster that is gone.
+    FormerIndexes,
+    /// An instance is removed for its expired lease although it has registered again.
+    UnconditionalExpiry,
 }
 
 impl Bug {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 19] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
         Self::SilentSnapshot,
@@ -103,6 +113,11 @@ impl Bug {
         Self::DeletedTokensReturn,
         Self::OpenServers,
         Self::UnsignedLeaves,
+        Self::SilentRelays,
+        Self::RestoredTokensStay,
+        Self::HiddenLag,
+        Self::FormerIndexes,
+        Self::UnconditionalExpiry,
     ];
 
     fn named(name: &str) -> Option<Self> {
@@ -131,12 +146,29 @@ pub(crate) fn bug() -> Option<Bug> {
 
 /// Returns the command, without its conditions if that bug is reintroduced.
 pub(crate) fn without_conditions(command: Command) -> Command {
+    strip_conditions(command, Bug::UnconditionalWrites)
+}
+
+/// Returns the command for an expired lease, without its conditions if that bug is reintroduced.
+pub(crate) fn without_expiry_conditions(command: Command) -> Command {
+    strip_conditions(command, Bug::UnconditionalExpiry)
+}
+
+fn strip_conditions(command: Command, with: Bug) -> Command {
     match command {
-        Command::Transaction(mut operations) if bug() == Some(Bug::UnconditionalWrites) => {
+        Command::Transaction(mut operations) if bug() == Some(with) => {
             operations.retain(|operation| matches!(operation, TxnOp::Register(_) | TxnOp::Deregister(_)));
             Command::Transaction(operations)
         }
         command => command,
+    }
+}
+
+/// The time of faults: none if a drill brings out the reintroduced bug by itself.
+fn storm_time(usual: Duration) -> Duration {
+    match bug() {
+        Some(Bug::SilentRelays | Bug::HiddenLag | Bug::UnconditionalExpiry) => Duration::ZERO,
+        _ => usual,
     }
 }
 

@@ -54,6 +54,15 @@ impl ClusterSimulation {
         if self.setup.software == Software::Agents && !self.may_lose(host) {
             return self.shared.note(format_args!("host {host} is not wiped: the others need it"));
         }
+        self.erase(host);
+        let mut options = self.options[host].borrow_mut();
+        if options.server && flags == RestartFlags::Alone {
+            options.bootstrap_expect = 1;
+        }
+    }
+
+    /// Stops a host's agent and erases its data.
+    pub(super) fn erase(&mut self, host: Host) {
         self.crash(host);
         self.disks[host].wipe();
         self.forget_registered(host);
@@ -63,9 +72,6 @@ impl ClusterSimulation {
             let _ = fs::remove_dir_all(folder);
         }
         options.node_id = Some(format!("00000000-0000-4000-9{:03}-{host:012}", rand::random_range(0..1000)));
-        if options.server && flags == RestartFlags::Alone {
-            options.bootstrap_expect = 1;
-        }
     }
 
     /// Stops a server's agent and replaces its data by a copy of another host's, unless the cluster needs it.

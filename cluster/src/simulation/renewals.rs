@@ -1,4 +1,5 @@
-//! A session and a leased instance that are renewed in time: neither may end.
+//! A session and a leased instance that are renewed in time: neither may end. Nor may an instance that registers again
+//! just as its lease ends.
 
 use std::time::Duration;
 
@@ -29,12 +30,15 @@ pub(super) const RENEW: &str = "renew/";
 const BOTH: &str = "both";
 /// Name of the leased instance, its service and its node.
 const LEASED: &str = "leased";
+/// Name of the instance that registers again late, and the length of its first lease.
+const LATE: &str = "late";
+pub(super) const SHORT_LEASE: Duration = Duration::from_secs(1);
 
 /// Creates both and renews them until the board ends that.
 pub(super) async fn run(shared: SimulationBoard, agent: Agent) {
     let id = Uuid::from_u128(shared.fresh_value().into());
     let session = Session { id, node: LEASED.to_owned(), ttl: "5s".to_owned(), ttl_time: TTL, ..Session::default() };
-    for command in [Command::Register(instance()), Command::Session(SessionChange::Create(session))] {
+    for command in [Command::Register(instance(LEASED, LEASE)), Command::Session(SessionChange::Create(session))] {
         loop {
             match agent.local_datacenter().write(command.clone()).await {
                 Ok(AppliedCommand { outcome: Ok(_), .. }) => break,
@@ -72,14 +76,30 @@ pub(super) async fn renew(agent: &Agent, session: Uuid) -> Option<String> {
     Some(if session.is_some() && lease.is_some() { BOTH } else { ended }.to_owned())
 }
 
-fn instance() -> Registration {
-    let service = Service { id: LEASED.to_owned(), name: LEASED.to_owned(), ..Service::default() };
+/// Registers an instance with a short lease, and with a long one at the last moment. That is in the log, but not applied
+/// yet, when the leader decides that the first has ended.
+pub(super) async fn register_late(shared: SimulationBoard, agent: Agent) {
+    let register = async |lease| {
+        let written = agent.local_datacenter().write(Command::Register(instance(LATE, lease))).await;
+        written.is_ok_and(|applied| applied.outcome.is_ok())
+    };
+    register(SHORT_LEASE).await;
+    tokio::time::sleep(SHORT_LEASE - Duration::from_millis(50)).await;
+    let is_acknowledged = register(Duration::from_secs(3600)).await;
+    tokio::time::sleep(PAUSE).await;
+    if is_acknowledged && agent.catalog().load().lease_of(LATE, LATE).is_none() {
+        shared.violate("expiry: an instance is gone that has registered again");
+    }
+}
+
+fn instance(name: &str, lease: Duration) -> Registration {
+    let service = Service { id: name.to_owned(), name: name.to_owned(), ..Service::default() };
     Registration {
-        node: LEASED.to_owned(),
+        node: name.to_owned(),
         address: "10.9.9.7".to_owned(),
         datacenter: "dc1".to_owned(),
         service: Some(service),
-        checks: vec![lease::new_check(LEASED, LEASE)],
+        checks: vec![lease::new_check(name, lease)],
         ..Registration::default()
     }
 }

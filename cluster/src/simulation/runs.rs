@@ -232,6 +232,31 @@ fn a_suspension_that_ends_sessions_is_found() {
     finds(Bug::SuspendedTimers, "expiry: ");
 }
 
+#[test]
+fn a_client_agent_that_stays_with_a_cut_off_relay_is_found() {
+    finds_by(ONE_OF_DATACENTERS, Bug::SilentRelays, &["beside a server that is cut off"]);
+}
+
+#[test]
+fn a_revoked_token_that_a_restore_brings_back_is_found() {
+    finds_by(ONE_OF_DATACENTERS, Bug::RestoredTokensStay, &["access control: "]);
+}
+
+#[test]
+fn a_server_that_hides_its_lag_is_found() {
+    finds(Bug::HiddenLag, "lag: ");
+}
+
+#[test]
+fn indexes_of_a_former_cluster_are_found() {
+    finds(Bug::FormerIndexes, "servers that return empty");
+}
+
+#[test]
+fn an_expiry_that_takes_a_new_registration_is_found() {
+    finds(Bug::UnconditionalExpiry, "expiry: ");
+}
+
 /// Replays `USHER_SIM_SEED`.
 #[test]
 #[ignore = "one simulation, to be told its seed"]

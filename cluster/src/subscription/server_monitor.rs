@@ -37,29 +37,46 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
         let pause = if monitor.is_leaderless { LEADERLESS_PROBE_INTERVAL } else { PROBE_INTERVAL };
         tokio::time::sleep(pause.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
         let Some(server) = monitor.context.servers.selector.pick() else { continue };
-        if let Err(error) = monitor.probe(server).await {
-            tracing::debug!(target: "agent.client", %server, %error, "cannot request its applied index");
+        match monitor.probe(server).await {
+            Ok(Some(leader)) => monitor.review_server(server, Some(leader)).await,
+            Ok(None) => {}
+            Err(error) => {
+                tracing::debug!(target: "agent.client", %server, %error, "cannot request its applied index");
+                #[cfg(test)]
+                if crate::simulation::bug() == Some(crate::simulation::Bug::SilentRelays) {
+                    continue;
+                }
+                if monitor.context.servers.timeouts.abandons_silent {
+                    monitor.review_server(server, None).await;
+                }
+            }
         }
     }
 }
 
 impl ServerMonitor {
-    async fn probe(&mut self, server: SocketAddr) -> Result<(), CallError> {
+    /// Takes over the server's applied index, and returns whether it has a leader; `None` if it is gone meanwhile.
+    async fn probe(&mut self, server: SocketAddr) -> Result<Option<LeaderPresence>, CallError> {
         let SubscriptionContext { catalog, servers, .. } = &*self.context;
         let is_known = self.server.replace(server) == Some(server) && !self.is_leaderless;
         let update = tokio::select! {
             update = servers.upstream.progress(server, is_known.then_some(self.applied_index)) => update?,
-            () = servers.wait_until_gone(server) => return Ok(()),
+            () = servers.wait_until_gone(server) => return Ok(None),
         };
         catalog.advance_applied_index(update.applied_index);
         // A growing log has a leader.
         let grows = std::mem::replace(&mut self.applied_index, update.applied_index) < update.applied_index;
-        let leader = match update.leader_presence() {
+        Ok(Some(match update.leader_presence() {
             Some(leader) => leader,
             None if grows => LeaderPresence::Present,
             None => servers.upstream.leader_presence(server, ANSWER_DEADLINE).await?,
-        };
-        let is_leaderless = leader != LeaderPresence::Present;
+        }))
+    }
+
+    /// Switches to another server if only that has a leader. `leader` is `None` if this one has not responded.
+    async fn review_server(&mut self, server: SocketAddr, leader: Option<LeaderPresence>) {
+        let servers = &self.context.servers;
+        let is_leaderless = leader != Some(LeaderPresence::Present);
         let was_leaderless = std::mem::replace(&mut self.is_leaderless, is_leaderless);
         // Switch only at the second response without a leader: an election is over by then.
         if was_leaderless
@@ -69,10 +86,9 @@ impl ServerMonitor {
             tracing::info!(target: "agent.client", %server, %better, "the server has no leader, but another one has");
             servers.switch(server, better);
             self.is_leaderless = false;
-            return Ok(());
+        } else if let Some(leader) = leader {
+            servers.set_leader(leader);
         }
-        servers.set_leader(leader);
-        Ok(())
     }
 }
 

@@ -18,17 +18,25 @@ pub(super) struct ServerTimeouts {
     pub(super) retry_pause_max: Duration,
     /// Whether a query waits for a server while none is alive.
     pub(super) waits_for_server: bool,
+    /// Whether a server that does not report its progress is abandoned as one without a leader is. A relay fails so when
+    /// it is cut off from the other datacenter, while gossip shows it as alive.
+    pub(super) abandons_silent: bool,
 }
 
 impl ServerTimeouts {
     /// For servers of this datacenter. Many agents move to the remaining servers at the same time.
-    pub(super) const LOCAL: Self =
-        Self { first_update: Duration::from_secs(2), retry_pause_max: Duration::from_secs(2), waits_for_server: true };
+    pub(super) const LOCAL: Self = Self {
+        first_update: Duration::from_secs(2),
+        retry_pause_max: Duration::from_secs(2),
+        waits_for_server: true,
+        abandons_silent: false,
+    };
     /// For other datacenters. A round trip may take a second, and few agents make one.
     pub(super) const REMOTE: Self = Self {
         first_update: Duration::from_secs(4),
         retry_pause_max: Duration::from_millis(500),
         waits_for_server: false,
+        abandons_silent: true,
     };
 }
 

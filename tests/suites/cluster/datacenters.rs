@@ -117,6 +117,31 @@ fn a_cut_link_is_no_outage() {
     }
 }
 
+/// The server that is cut off still has the old instance. Each client agent asks one of the two servers at random.
+#[test]
+fn client_agents_leave_a_server_that_is_cut_off_from_the_other_datacenter() {
+    let Some(mut cluster) = cluster() else { return };
+    cluster.add("s1", HostRole::Server { bootstrap_expect: 2 }, joining(&[]));
+    let here = [cluster.address("s1").to_string()];
+    cluster.add("s2", HostRole::Server { bootstrap_expect: 2 }, joining(&here));
+    let clients = ["c1", "c2", "c3", "c4"];
+    clients.iter().for_each(|name| _ = cluster.add(name, HostRole::Client, joining(&here)));
+    let mut there = joining(&[]);
+    there["datacenter"] = "dc2".into();
+    there["retry_join_wan"] = json!(here);
+    cluster.add("t1", HostRole::Server { bootstrap_expect: 1 }, there);
+    eventually("a leader there", || cluster["t1"].try_put("/v1/catalog/register", &instance("web", "10.2.0.1")));
+    for host in ["s1", "s2"] {
+        answered(&cluster[host], "web.service.dc2.consul A", &["10.2.0.1"]);
+    }
+    cluster.network().cut(cluster.address("s2"), cluster.address("t1"));
+    cluster["t1"].put("/v1/catalog/register", &instance("web", "10.2.0.2"));
+    cluster["t1"].put("/v1/catalog/deregister", &json!({"Node": "node-10.2.0.1"}));
+    for host in clients {
+        answered(&cluster[host], "web.service.dc2.consul A", &["10.2.0.2"]);
+    }
+}
+
 /// Data replicated from the primary datacenter stays valid, and changes made meanwhile arrive later.
 #[test]
 fn tokens_outlive_a_cut_link() {

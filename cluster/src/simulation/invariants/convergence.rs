@@ -18,11 +18,11 @@ pub(in crate::simulation) fn check(shared: &SimulationBoard, setup: &ClusterSetu
         return Ok(());
     }
     let agents: Vec<(Host, Agent)> = shared.agents().into_iter().collect();
-    let (servers, clients) = agents.split_at(setup.servers);
+    let servers = &agents[..setup.servers];
     one_leader(servers)?;
     same_catalog(servers)?;
     registrations(&agents, &servers[0].1)?;
-    subscriptions(shared, clients, &servers[0].1)
+    clients_follow(shared, setup, 0)
 }
 
 pub(in crate::simulation) fn one_leader(servers: &[(Host, Agent)]) -> Result<(), String> {
@@ -90,11 +90,16 @@ fn registrations(agents: &[(Host, Agent)], server: &Agent) -> Result<(), String>
     Ok(())
 }
 
-fn subscriptions(shared: &SimulationBoard, clients: &[(Host, Agent)], server: &Agent) -> Result<(), String> {
-    let state = server.catalog().state();
-    for (host, _) in clients {
+/// `Ok` if all client agents see the registers as this server has them.
+pub(in crate::simulation) fn clients_follow(
+    shared: &SimulationBoard,
+    setup: &ClusterSetup,
+    server: Host,
+) -> Result<(), String> {
+    let state = shared.agents()[&server].catalog().state();
+    for host in setup.servers..setup.servers + setup.clients {
         for key in 0..workload::SERVICES {
-            let (seen, now) = (shared.seen_by_watcher(*host, key), workload::value_of(&state, key));
+            let (seen, now) = (shared.seen_by_watcher(host, key), workload::value_of(&state, key));
             if seen != Some(now) {
                 return Err(format!("host {host} sees {seen:?} in register {key}, which is {now:?}"));
             }
