@@ -67,9 +67,7 @@ fn a_node_keeps_its_id_and_services_whoever_uses_its_id() {
 
 #[test]
 fn two_datacenters_may_have_the_same_management_token() {
-    let primary = builder("dc1").start();
-    let there = json!({"retry_join_wan": [format!("127.0.0.1:{}", primary.ports.serf_wan)]});
-    let secondary = builder("dc2").config(there).start();
+    let (primary, secondary) = two_datacenters();
     let own = |agent: &TestAgent| -> Result<Vec<Value>, String> {
         let response = agent.http().get("/v1/acl/tokens").map_err(|error| error.to_string())?;
         if response.status != 200 {
@@ -86,4 +84,81 @@ fn two_datacenters_may_have_the_same_management_token() {
         found => Err(format!("{found:?}")),
     });
     secondary.put_ok("/v1/kv/a", &json!(1));
+}
+
+/// Starts a primary and a secondary datacenter.
+fn two_datacenters() -> (TestAgent, TestAgent) {
+    let primary = builder("dc1").start();
+    let there = json!({"retry_join_wan": [format!("127.0.0.1:{}", primary.ports.serf_wan)]});
+    let secondary = builder("dc2").config(there).start();
+    (primary, secondary)
+}
+
+/// Waits until the agent knows the token, or does not.
+fn wait_for_token(agent: &TestAgent, secret: &str, is_known: bool) {
+    eventually("the token is replicated", || match agent.get(&format!("/v1/acl/token/self?token={secret}")) {
+        response if (response.status == 200) == is_known => Ok(()),
+        response => Err(response.text()),
+    });
+}
+
+#[test]
+fn a_restore_in_the_secondary_datacenter_brings_no_revoked_token_back() {
+    let (primary, secondary) = two_datacenters();
+    let made = primary.put("/v1/acl/token", &json!({})).json();
+    let secret = made["SecretID"].as_str().unwrap();
+    wait_for_token(&secondary, secret, true);
+    let folder = tempfile::tempdir().unwrap();
+    let snapshot = folder.path().join("dc2.snap");
+    let run = |agent: &TestAgent, words: &[&str]| {
+        let finished = agent.cli(words);
+        assert_eq!(finished.code, 0, "{finished:?}");
+    };
+    run(&secondary, &["snapshot", "save", snapshot.to_str().unwrap()]);
+    run(&primary, &["acl", "token", "delete", "-id", made["AccessorID"].as_str().unwrap()]);
+    wait_for_token(&secondary, secret, false);
+    run(&secondary, &["snapshot", "restore", snapshot.to_str().unwrap()]);
+    wait_for_token(&secondary, secret, false);
+}
+
+#[test]
+fn rules_for_one_datacenter_show_nothing_of_another() {
+    let (primary, secondary) = two_datacenters();
+    let rules = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    primary.put_ok("/v1/acl/policy", &json!({"Name": "here", "Datacenters": ["dc1"], "Rules": rules}));
+    let made = primary.put("/v1/acl/token", &json!({"Policies": [{"Name": "here"}]})).json();
+    let secret = made["SecretID"].as_str().unwrap();
+    wait_for_token(&secondary, secret, true);
+    let instance = |name: &str| json!({"Node": "n", "Address": "10.2.0.1", "Service": {"Service": name, "Port": 1}});
+    primary.put_ok("/v1/catalog/register", &instance("web"));
+    secondary.put_ok("/v1/catalog/register", &instance("payroll"));
+    let query = json!({"Name": "pay", "Service": {"Service": "payroll", "Failover": {"Datacenters": ["dc2"]}}});
+    assert_eq!(primary.http().send(&Request::new("POST", "/v1/query").body(query.to_string())).unwrap().status, 200);
+    let queries = ["payroll.service.dc2.consul A", "pay.query.consul A"];
+    for query in queries {
+        eventually("the management token sees it", || match primary.dns_answers(query) {
+            answers if answers.len() == 1 => Ok(()),
+            answers => Err(format!("{answers:?}")),
+        });
+    }
+    primary.put_ok("/v1/agent/token/dns", &json!({"Token": secret}));
+    assert_eq!(primary.dns_answers("web.service.consul A").len(), 1);
+    for query in queries {
+        assert_eq!(primary.dns_answers(query), Vec::<String>::new(), "{query}");
+    }
+    assert_eq!(primary.get(&format!("/v1/query/pay/execute?token={secret}")).json()["Nodes"], json!([]));
+}
+
+#[test]
+fn a_datacenter_without_access_control_changes_no_keys_of_another() {
+    const KEY: &str = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
+    let closed = builder("dc1").config(json!({"encrypt": KEY})).start();
+    let there = [format!("127.0.0.1:{}", closed.ports.serf_wan)];
+    let settings = json!({"node_name": "open", "datacenter": "dc2", "encrypt": KEY, "retry_join_wan": there});
+    let open = AgentBuilder::dev().config(settings).start();
+    open.wait_for_output("EventMemberJoin: server-dc1.dc1");
+    let new = open.cli(&["keygen"]).out().trim().to_owned();
+    let refused = open.cli(&["keyring", "-install", &new]);
+    assert_ne!(refused.code, 0, "{refused:?}");
+    closed.wait_for_output("no server of this cluster has allowed it");
 }

@@ -7,6 +7,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{self, RunOptions},
     dns_frontend::find_program,
+    http::Request,
     poll::eventually,
 };
 
@@ -43,6 +44,9 @@ fn changes_and_refusals_are_in_the_file_of_the_settings() {
     assert_eq!(agent.put("/v1/acl/policy", &json!({"Name": "p"})).status, 403);
     let refused = wait_for_event(&log, "PUT /v1/acl/policy 403");
     assert!(refused["response"]["error"].as_str().unwrap().contains("acl:write"), "{refused}");
+    let login = Request::new("POST", "/ui/login").body("token=unknown");
+    let status = agent.http().send(&login).unwrap().status;
+    wait_for_event(&log, &format!("POST /ui/login {status}"));
 
     let mut config: Value = serde_json::from_str(&fs::read_to_string(&agent.config).unwrap()).unwrap();
     config["audit"]["sink"]["all"]["path"] = json!(other);

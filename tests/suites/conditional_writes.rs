@@ -1,6 +1,11 @@
 //! Concurrent changes of the same data by DNS updates and Eureka clients: no acknowledged change is lost.
 
-use std::{net::SocketAddr, sync::Barrier, thread};
+use std::{
+    net::SocketAddr,
+    sync::Barrier,
+    thread,
+    time::{Duration, Instant},
+};
 
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query},
@@ -113,6 +118,39 @@ fn metadata_by_eureka_that_is_set_at_once_is_all_there() {
         assert!(lost.is_empty() && told["instance"]["status"] == "OUT_OF_SERVICE", "{lost:?} are lost: {text}");
         assert_eq!(eureka(&agent, "DELETE", "/one/status", "").0, 200);
     }
+}
+
+/// The follower is frozen, so the second registration waits in the log while the leader finds that the lease has ended.
+#[test]
+fn an_instance_that_registers_again_as_its_lease_ends_stays() {
+    const LEASE: Duration = Duration::from_secs(2);
+    let mut cluster = TestCluster::loopback().with(json!({"performance": {"raft_multiplier": 10}})).servers(2);
+    cluster.wait_until_formed();
+    let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let http = cluster[&leader].http();
+    let register = |lease: Duration| {
+        let lease = json!({"durationInSecs": lease.as_secs()});
+        let body = json!({"instance": {"instanceId": "one", "ipAddr": "10.0.0.7", "status": "UP", "leaseInfo": lease}});
+        eventually("a registration", || {
+            match http.send(&Request::new("POST", "/eureka/apps/ORDERS").body(body.to_string())) {
+                Ok(response) if response.status == 204 => Ok(()),
+                other => Err(format!("{:?}", other.map(|response| response.text()))),
+            }
+        });
+    };
+    register(LEASE);
+    let registered = Instant::now();
+    let wait = |time| eventually("time passes", || if registered.elapsed() > time { Ok(()) } else { Err("not yet") });
+    wait(LEASE * 3 / 4);
+    cluster[&follower].freeze();
+    thread::scope(|scope| {
+        scope.spawn(|| register(100 * LEASE));
+        wait(LEASE * 5 / 4);
+        cluster[&follower].thaw();
+    });
+    // The removal comes before this write.
+    eventually("a write", || cluster[&leader].try_put("/v1/kv/after", &json!("x")));
+    assert_eq!(cluster[&leader].answers("orders.service.consul A").unwrap().len(), 1);
 }
 
 #[test]

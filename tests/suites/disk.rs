@@ -147,6 +147,9 @@ fn a_server_whose_disk_hangs_leaves_answering_to_the_others() {
         disks.push((name, disk));
         host.start();
     }
+    // Each asks any of the servers.
+    let clients = ["c1", "c2", "c3"];
+    clients.iter().for_each(|name| _ = cluster.add(name, HostRole::Client, json!({})));
     cluster.wait_until_formed();
     let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
     eventually("a registration", || cluster[&leader].try_register_external("web"));
@@ -164,6 +167,12 @@ fn a_server_whose_disk_hangs_leaves_answering_to_the_others() {
         }
     });
     cluster[&leader].wait_for_answer("web.service.consul A", &["10.9.9.9"]);
+    let stale = cluster[&follower].try_get("/v1/catalog/service/web?stale").unwrap();
+    assert_eq!(stale.header("x-consul-knownleader"), Some("false"));
+    let second = json!({"Node": "second", "Address": "10.9.9.8", "Service": {"Service": "web", "Port": 80}});
+    eventually("a second instance", || cluster[&leader].try_put("/v1/catalog/register", &second));
+    let both = ["10.9.9.8", "10.9.9.9"];
+    clients.iter().for_each(|name| cluster[*name].wait_for_answer("web.service.consul A", &both));
     disk.thaw();
-    cluster.wait_for_answer_everywhere("web.service.consul A", &["10.9.9.9"]);
+    cluster.wait_for_answer_everywhere("web.service.consul A", &both);
 }
