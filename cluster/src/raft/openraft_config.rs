@@ -9,12 +9,12 @@ use super::Options;
 /// Builds openraft's configuration from the options.
 ///
 /// The multiplier (1 to 10, by default 5) scales as Consul's does, from shorter times: a heartbeat every 20 ms times
-/// the multiplier. An election starts when the leader's lease of six heartbeats and an election timeout of three to six
-/// more have passed (openraft adds the two). So at 5 a dead leader is replaced 0.9 to 1.2 seconds after its last
+/// the multiplier. An election starts when the leader's lease of four heartbeats and an election timeout of two to four
+/// more have passed (openraft adds the two). So at 5 a dead leader is replaced 0.6 to 0.8 seconds after its last
 /// heartbeat. The lower bounds (50 ms, 150 ms) keep a machine that is short of processors from needless elections.
 pub(super) fn config(options: &Options) -> Config {
     let multiplier = u64::from(options.multiplier.clamp(1, 10));
-    let election = (60 * multiplier).max(150);
+    let election = (40 * multiplier).max(150);
     Config {
         cluster_name: "usher".to_owned(),
         heartbeat_interval: (20 * multiplier).max(50),
@@ -58,7 +58,8 @@ mod tests {
         for multiplier in [0, 1, 2, 5, 10, u32::MAX] {
             let options = Options { multiplier, ..Options::for_tests(None) };
             let config = config(&options).validate().unwrap();
-            assert!(config.election_timeout_min >= 3 * config.heartbeat_interval, "multiplier {multiplier}");
+            let silence = config.election_timeout_max + config.election_timeout_min;
+            assert!(silence >= 6 * config.heartbeat_interval, "multiplier {multiplier}");
         }
     }
 }

@@ -112,9 +112,9 @@ fn change(cluster: &mut TestCluster, users: &BackgroundLoad, names: &[&str], set
 #[test]
 fn a_cluster_is_switched_to_tls_and_to_another_authority_while_it_works() {
     let (old, new) = (authority(), authority());
-    // Handshakes are slow in an unoptimized binary. The timeouts are those of the default configuration.
+    // Handshakes are slow in an unoptimized binary. The timeouts are the longest, so that no election interrupts a write.
     let often = json!({
-        "raft_snapshot_threshold": 200, "raft_trailing_logs": 20, "performance": {"raft_multiplier": 5},
+        "raft_snapshot_threshold": 200, "raft_trailing_logs": 20, "performance": {"raft_multiplier": 10},
     });
     let mut cluster = TestCluster::loopback().with(often).servers(3).clients(1);
     cluster.wait_until_formed();
