@@ -96,13 +96,9 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
-            RpcRequest::Fetch { interest: key, at_least, consistent, tokens, newer_than } => async move {
-                if let Some(index) = newer_than {
-                    self.feed.wait_for_progress(index).await;
-                }
-                self.fetch(key, at_least, consistent, tokens).await
+            RpcRequest::Fetch { interest: key, at_least, consistent, tokens, newer_than } => {
+                self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
-            .boxed(),
             RpcRequest::FetchRemote { datacenter, interest: key, tokens } => async move {
                 let catalog = self.router.catalog(&datacenter).ok_or_else(no_path)?;
                 let found = subscription::relay_once(&catalog, key, self.subscriber_acl(&tokens)).await;
@@ -143,19 +139,7 @@ impl RpcHandler for ServerRpcHandler {
                 response.map(RpcResponse::DnsUpdated).ok_or_else(refusal)
             }
             .boxed(),
-            RpcRequest::RemoveServer { raft_id, token } => async move {
-                self.require(token.reveal(), &Permission::write(Resource::Operator, ""))?;
-                if !self.consensus.status().is_leader {
-                    return Err(RpcFailure::NotLeader);
-                }
-                let removed = self.consensus.remove_server(raft_id).await;
-                let is_member = || self.consensus.status().peers.iter().any(|peer| peer.raft_id == raft_id);
-                match removed {
-                    Err(error) if is_member() => Err(RpcFailure::Refused(error.to_string())),
-                    _ => Ok(RpcResponse::Done),
-                }
-            }
-            .boxed(),
+            RpcRequest::RemoveServer { raft_id, token } => self.remove_server(raft_id, token).boxed(),
         }
     }
 
@@ -242,9 +226,13 @@ impl ServerRpcHandler {
         &self,
         key: SubscriptionKey,
         at_least: u64,
+        newer_than: Option<u64>,
         consistent: bool,
         tokens: Vec<Secret>,
     ) -> Result<RpcResponse, RpcFailure> {
+        if let Some(index) = newer_than {
+            self.feed.wait_for_progress(index).await;
+        }
         if consistent {
             self.forwarder.linearize().await.map_err(failure)?;
         }
@@ -258,6 +246,19 @@ impl ServerRpcHandler {
         };
         let update = self.subscriber_acl(&tokens).filter(subscription::current_update(&self.catalog, key));
         Ok(RpcResponse::View(SubscriptionUpdate { since_leader_contact: Some(silence), ..update }))
+    }
+
+    async fn remove_server(&self, raft_id: u64, token: Secret) -> Result<RpcResponse, RpcFailure> {
+        self.require(token.reveal(), &Permission::write(Resource::Operator, ""))?;
+        if !self.consensus.status().is_leader {
+            return Err(RpcFailure::NotLeader);
+        }
+        let removed = self.consensus.remove_server(raft_id).await;
+        let is_member = || self.consensus.status().peers.iter().any(|peer| peer.raft_id == raft_id);
+        match removed {
+            Err(error) if is_member() => Err(RpcFailure::Refused(error.to_string())),
+            _ => Ok(RpcResponse::Done),
+        }
     }
 
     async fn api(&self, request: ApiRequest, leader: bool) -> Result<RpcResponse, RpcFailure> {

@@ -194,9 +194,10 @@ impl Recursors {
         self.inner.settings == RecursorSettings::of(policy)
     }
 
-    /// The cached reply to a client's query; `Some(None)` if a recent failure is cached. Does not wait.
-    pub(crate) fn cached_reply(&self, packet: &[u8]) -> Option<Option<RecursorReply>> {
-        self.inner.cached_reply(&UpstreamQuery::from_client(packet)?).ok()
+    /// The cached reply to a client's query, or the cached failure. Does not wait.
+    pub(crate) fn cached_reply(&self, packet: &[u8]) -> Option<Result<RecursorReply, LookupFailure>> {
+        let cached = self.inner.cached_reply(&UpstreamQuery::from_client(packet)?).ok()?;
+        Some(cached.ok_or(LookupFailure::NO_RECURSOR))
     }
 
     /// Forwards a client's query.

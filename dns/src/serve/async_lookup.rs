@@ -63,7 +63,7 @@ pub(crate) fn try_from_memory(
         AsyncLookup::Forward => match from_static_zone(state, packet) {
             // The target of the alias may have to be fetched.
             Some(reply) if alias_target_query(state, packet, &reply.message).is_some() => return None,
-            Some(reply) => Some(reply),
+            Some(reply) => Ok(reply),
             None => state.recursors().cached_reply(packet)?,
         },
         AsyncLookup::AskDatacenter(choice) => return try_other_datacenter(state, packet, client, choice),
@@ -72,8 +72,8 @@ pub(crate) fn try_from_memory(
         }
     };
     let reply = match cached {
-        Some(cached_reply) => recursor_reply(state, packet, cached_reply, client),
-        None => failure_reply(state, packet, LookupFailure::NO_RECURSOR, client),
+        Ok(cached_reply) => recursor_reply(state, packet, cached_reply, client),
+        Err(failure) => failure_reply(state, packet, failure, client),
     };
     state.count_lookup(client.transport, &reply, Duration::ZERO);
     Some(reply)
