@@ -57,14 +57,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} answers more than one question in a hundred with SERVFAIL"
+          summary: "{{ $labels.instance }} answers more than one query in a hundred with SERVFAIL"
           action: "usher dns explain NAME tells why. Mostly recursors do not answer"
       - alert: UsherNamesAreDropped
         expr: rate(consul_dns_overloaded[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} gets more questions than it can answer"
+          summary: "{{ $labels.instance }} gets more queries than it can answer"
           action: "Have clients keep answers (dns_config.service_ttl), or ask the agents of their own hosts"
       - alert: UsherTwoClustersMet
         expr: max(consul_usher_members_other_clusters) > 0

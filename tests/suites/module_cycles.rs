@@ -256,7 +256,7 @@ fn cycles_are_found() {
     // Files in a folder, and a folder with a re-export in another file.
     let inner = [root, ("a/mod.rs", "mod c;\nmod d;\npub use self::c::X;"), ("a/c.rs", "use super::d;"), ("b.rs", "")];
     assert_eq!(cycle(&[&inner[..], &[("a/d.rs", "use super::X;")]].concat()), found("a", "c d c"));
-    // What follows the declaration of a module of tests.
+    // The code after the declaration of a module of tests.
     let (declared, needing) = ("mod c;\n#[cfg(test)]\nmod tests;\npub use self::c::X;", "use super::X;");
     assert_eq!(
         cycle(&[root, ("a/mod.rs", declared), ("a/c.rs", "use super::d;"), ("a/d.rs", needing)]),

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!   gossip shows N servers that expect N ─► Identify to each: if one is in a cluster already, wait to be added to it
-//!     ─► the N servers with the smallest Raft ids are the founders; the one with the smallest id acts:
+//!     ─► the N servers with the smallest Raft ids are the initial servers; the one with the smallest id acts:
 //!     ─► VoteForBootstrap to each, itself first: the voter founds with exactly these servers (kept on disk)
 //!     ─► all voted ─► its log begins with the configuration of these N; the others are its followers
 //! ```
 //!
-//! A server votes once. Two sets of founders that share a server cannot both get its vote, so servers that see
-//! different parts of the pool cannot create two clusters. If a founder is lost for good before all have voted, the
-//! others wait: the log names the file to remove then.
+//! A server votes once. Two sets of initial servers that share a server cannot both get its vote, so servers that see
+//! different parts of the pool cannot create two clusters. If an initial server is lost for good before all have voted,
+//! the others wait: the log names the file to remove then.
 //!
 //! A server with `bootstrap_expect` 1 and addresses to join joins them first: its disk may be new while its cluster is
 //! alive. Without such addresses it bootstraps before gossip runs, and this module has nothing to do.
@@ -155,7 +155,7 @@ impl Bootstrap {
                  raft in its data directory and start it again"
             ));
         }
-        self.bootstrap_cluster(pick_founders(found, expect)).await
+        self.bootstrap_cluster(pick_initial_servers(found, expect)).await
     }
 
     async fn identify(&self, server: &ServerMember) -> Result<Identity, String> {
@@ -175,28 +175,28 @@ impl Bootstrap {
         }
     }
 
-    async fn bootstrap_cluster(&self, founders: Vec<ServerIdentity>) -> BootstrapProgress {
-        if founders.len() < self.expect as usize {
+    async fn bootstrap_cluster(&self, initial_servers: Vec<ServerIdentity>) -> BootstrapProgress {
+        if initial_servers.len() < self.expect as usize {
             return BootstrapProgress::Waiting(format!(
                 "{} of {} servers have reported their identity",
-                founders.len(),
+                initial_servers.len(),
                 self.expect
             ));
         }
-        let Some(first) = founders.first() else {
+        let Some(first) = initial_servers.first() else {
             return BootstrapProgress::Waiting("no server has reported its identity".to_owned());
         };
         if first.raft_id != self.own.raft_id {
             return BootstrapProgress::Waiting(format!("{} will bootstrap the cluster", first.name));
         }
-        for founder in &founders {
-            if let Err(reason) = self.request_vote(founder, &founders).await {
-                return BootstrapProgress::Waiting(format!("{} does not vote for it: {reason}", founder.name));
+        for server in &initial_servers {
+            if let Err(reason) = self.request_vote(server, &initial_servers).await {
+                return BootstrapProgress::Waiting(format!("{} does not vote for it: {reason}", server.name));
             }
         }
-        let names: Vec<&str> = founders.iter().map(|founder| founder.name.as_str()).collect();
+        let names: Vec<&str> = initial_servers.iter().map(|server| server.name.as_str()).collect();
         let names = names.join(", ");
-        match self.consensus.bootstrap_cluster(&founders).await {
+        match self.consensus.bootstrap_cluster(&initial_servers).await {
             Ok(()) => {
                 tracing::info!(target: "agent.server", "bootstrapped the cluster: {names}");
                 BootstrapProgress::Over("found expected number of peers, bootstrapping cluster")
@@ -205,12 +205,12 @@ impl Bootstrap {
         }
     }
 
-    async fn request_vote(&self, founder: &ServerIdentity, founders: &[ServerIdentity]) -> Result<(), String> {
-        if founder.raft_id == self.own.raft_id {
-            return self.consensus.vote_for_bootstrap(founders).await.map_err(|error| error.to_string());
+    async fn request_vote(&self, server: &ServerIdentity, initial_servers: &[ServerIdentity]) -> Result<(), String> {
+        if server.raft_id == self.own.raft_id {
+            return self.consensus.vote_for_bootstrap(initial_servers).await.map_err(|error| error.to_string());
         }
-        let address = founder.address.parse().map_err(|_| format!("its address {:?} is invalid", founder.address))?;
-        let request = RpcRequest::VoteForBootstrap { founders: founders.to_vec() };
+        let address = server.address.parse().map_err(|_| format!("its address {:?} is invalid", server.address))?;
+        let request = RpcRequest::VoteForBootstrap { initial_servers: initial_servers.to_vec() };
         match self.connections.call(address, &request, ANSWER_TIME).await {
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
@@ -226,11 +226,11 @@ fn duplicate_raft_ids(found: &[ServerIdentity]) -> Option<[&str; 2]> {
     })
 }
 
-/// The founders: the `expect` smallest Raft ids, in order. All servers that see the same members choose the same
-/// founders.
-fn pick_founders(mut found: Vec<ServerIdentity>, expect: usize) -> Vec<ServerIdentity> {
-    found.sort_by_key(|founder| founder.raft_id);
-    found.dedup_by_key(|founder| founder.raft_id);
+/// The initial servers: the `expect` smallest Raft ids, in order. All servers that see the same members choose the same
+/// initial servers.
+fn pick_initial_servers(mut found: Vec<ServerIdentity>, expect: usize) -> Vec<ServerIdentity> {
+    found.sort_by_key(|server| server.raft_id);
+    found.dedup_by_key(|server| server.raft_id);
     found.truncate(expect);
     found
 }
@@ -240,10 +240,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn founders_are_the_smallest_ids_in_order() {
-        let founder = |raft_id| ServerIdentity { raft_id, ..ServerIdentity::default() };
+    fn initial_servers_are_the_smallest_ids_in_order() {
+        let server = |raft_id| ServerIdentity { raft_id, ..ServerIdentity::default() };
         let ids = |found: Vec<u64>, expect| -> Vec<u64> {
-            pick_founders(found.into_iter().map(founder).collect(), expect).iter().map(|it| it.raft_id).collect()
+            pick_initial_servers(found.into_iter().map(server).collect(), expect).iter().map(|it| it.raft_id).collect()
         };
         assert_eq!(ids(vec![5, 3, 9, 1], 3), [1, 3, 5]);
         assert_eq!(ids(vec![2, 2, 1], 3), [1, 2], "one server that is seen twice is one");
@@ -251,9 +251,9 @@ mod tests {
 
     #[test]
     fn servers_with_the_same_raft_id_are_found() {
-        let founder =
+        let server =
             |raft_id, name: &str| ServerIdentity { raft_id, name: name.to_owned(), ..ServerIdentity::default() };
-        let (a, b, c) = (founder(1, "a"), founder(2, "b"), founder(1, "c"));
+        let (a, b, c) = (server(1, "a"), server(2, "b"), server(1, "c"));
         assert_eq!(
             duplicate_raft_ids(&[a.clone(), b.clone(), a.clone()]),
             None,

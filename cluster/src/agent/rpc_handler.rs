@@ -80,9 +80,9 @@ impl RpcHandler for ServerRpcHandler {
                 std::future::ready(Err(RpcFailure::Refused("this server is leaving".to_owned()))).boxed()
             }
             RpcRequest::Identify => async { Ok(RpcResponse::Identity(self.identity())) }.boxed(),
-            RpcRequest::VoteForBootstrap { founders } => async move {
+            RpcRequest::VoteForBootstrap { initial_servers } => async move {
                 self.consensus
-                    .vote_for_bootstrap(&founders)
+                    .vote_for_bootstrap(&initial_servers)
                     .await
                     .map_err(|error| RpcFailure::Refused(error.to_string()))?;
                 Ok(RpcResponse::Done)

@@ -1,8 +1,8 @@
 //! Bootstrap of a cluster: this server's bootstrap vote, and the initial configuration.
 //!
-//! The server that bootstraps first asks every founder for its vote. A server votes for one set of founders only, keeps
-//! the vote on disk beside the log, and votes only while its log is pristine. So two groups of servers can never
-//! bootstrap two clusters that share a server.
+//! The server that bootstraps first asks every initial server for its vote. A server votes for one set of initial
+//! servers only, keeps the vote on disk beside the log, and votes only while its log is pristine. So two groups of
+//! servers can never bootstrap two clusters that share a server.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,18 +28,18 @@ pub(crate) enum BootstrapError {
     /// This server is or was part of a cluster.
     #[error("this server is part of a cluster already")]
     NotPristine,
-    /// This server has voted for other founders.
+    /// This server has voted for other initial servers.
     #[error(
-        "this server has voted to bootstrap a cluster with other servers: {founders:?}. If one of these is gone for \
-         good, stop this server and remove {file}"
+        "this server has voted to bootstrap a cluster with other servers: {initial_servers:?}. If one of these is \
+         gone for good, stop this server and remove {file}"
     )]
     VotedForOthers {
-        /// Raft ids of the founders it voted for.
-        founders: BTreeSet<u64>,
+        /// Raft ids of the initial servers it voted for.
+        initial_servers: BTreeSet<u64>,
         /// File that keeps the vote.
         file: String,
     },
-    /// The founders do not include this server.
+    /// The initial servers do not include this server.
     #[error("this server ({0}) is not among the initial servers")]
     NotIncluded(u64),
     /// The vote cannot be written to disk.
@@ -53,7 +53,8 @@ pub(crate) enum BootstrapError {
 /// The bootstrap vote as stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct BootstrapVote {
-    founders: BTreeSet<u64>,
+    #[serde(rename = "founders")]
+    initial_servers: BTreeSet<u64>,
 }
 
 /// Storage of the bootstrap vote. Clones share it.
@@ -83,22 +84,22 @@ impl BootstrapVotes {
         Ok(Self { path: Some(path), vote: Arc::new(Mutex::new(stored)) })
     }
 
-    /// Votes for `founders`, unless there is a vote for others. The vote is on disk when this returns.
-    async fn cast(&self, founders: BTreeSet<u64>) -> Result<(), BootstrapError> {
+    /// Votes for `initial_servers`, unless there is a vote for others. The vote is on disk when this returns.
+    async fn cast(&self, initial_servers: BTreeSet<u64>) -> Result<(), BootstrapError> {
         let mut current = self.vote.lock().await;
         if let Some(vote) = &*current {
-            return match vote.founders == founders {
+            return match vote.initial_servers == initial_servers {
                 true => Ok(()),
                 false => {
                     let file = self
                         .path
                         .as_ref()
                         .map_or("nothing: it is in memory".to_owned(), |path| path.display().to_string());
-                    Err(BootstrapError::VotedForOthers { founders: vote.founders.clone(), file })
+                    Err(BootstrapError::VotedForOthers { initial_servers: vote.initial_servers.clone(), file })
                 }
             };
         }
-        let vote = BootstrapVote { founders };
+        let vote = BootstrapVote { initial_servers };
         if let Some(path) = self.path.clone() {
             let disk = |error: String| BootstrapError::Disk(format!("{}: {error}", path.display()));
             let record = codec::encode(RecordKind::BootstrapVote, &vote).map_err(|error| disk(error.to_string()))?;
@@ -118,8 +119,8 @@ impl Consensus {
     }
 
     /// Votes to bootstrap a cluster with exactly these servers, this one included. Repeating the same vote succeeds.
-    pub(crate) async fn vote_for_bootstrap(&self, founders: &[ServerIdentity]) -> Result<(), BootstrapError> {
-        let ids: BTreeSet<u64> = founders.iter().map(|founder| founder.raft_id).collect();
+    pub(crate) async fn vote_for_bootstrap(&self, initial_servers: &[ServerIdentity]) -> Result<(), BootstrapError> {
+        let ids: BTreeSet<u64> = initial_servers.iter().map(|server| server.raft_id).collect();
         if !ids.contains(&self.raft_id) {
             return Err(BootstrapError::NotIncluded(self.raft_id));
         }
@@ -129,13 +130,13 @@ impl Consensus {
         self.bootstrap_votes.cast(ids).await
     }
 
-    /// Bootstraps a cluster with exactly these servers as voters and starts an election. One founder calls this after
-    /// all have voted; the others receive the configuration by the log. A repeated call changes nothing.
-    pub(crate) async fn bootstrap_cluster(&self, founders: &[ServerIdentity]) -> Result<(), BootstrapError> {
+    /// Bootstraps a cluster with exactly these servers as voters and starts an election. One initial server calls this
+    /// after all have voted; the others receive the configuration by the log. A repeated call changes nothing.
+    pub(crate) async fn bootstrap_cluster(&self, initial_servers: &[ServerIdentity]) -> Result<(), BootstrapError> {
         let members: BTreeMap<u64, RaftNode> =
-            founders.iter().map(|founder| (founder.raft_id, RaftNode::from(founder))).collect();
+            initial_servers.iter().map(|server| (server.raft_id, RaftNode::from(server))).collect();
         let ids: BTreeSet<u64> = members.keys().copied().collect();
-        match self.vote_for_bootstrap(founders).await {
+        match self.vote_for_bootstrap(initial_servers).await {
             Ok(()) => {}
             Err(BootstrapError::NotPristine) if self.voter_ids() == ids => return Ok(()),
             Err(error) => return Err(error),
@@ -157,7 +158,7 @@ impl Consensus {
 }
 
 impl From<&ServerIdentity> for RaftNode {
-    fn from(founder: &ServerIdentity) -> Self {
-        Self { node_id: founder.node_id.clone(), name: founder.name.clone(), address: founder.address.clone() }
+    fn from(server: &ServerIdentity) -> Self {
+        Self { node_id: server.node_id.clone(), name: server.name.clone(), address: server.address.clone() }
     }
 }

@@ -42,7 +42,7 @@ pub(super) enum RecordKind {
     SnapshotRecord = 7,
     /// End of a snapshot.
     SnapshotTrailer = 8,
-    /// Founders that this server has voted to bootstrap a cluster with.
+    /// Initial servers that this server has voted to bootstrap a cluster with.
     BootstrapVote = 9,
     /// Start of a segment of the log.
     SegmentHeader = 10,

@@ -74,11 +74,13 @@ pub(crate) struct SubscribeRequest {
 pub(crate) enum RpcRequest {
     /// Asks for the server's identity and its view of the cluster.
     Identify,
-    /// Asks for a vote to bootstrap a cluster with exactly these servers. A server votes for one set of founders only.
+    /// Asks for a vote to bootstrap a cluster with exactly these servers. A server votes for one set of initial servers
+    /// only.
     #[serde(rename = "Pledge")]
     VoteForBootstrap {
-        /// All founders, the receiver included, ordered by Raft id.
-        founders: Vec<ServerIdentity>,
+        /// All initial servers, the receiver included, ordered by Raft id.
+        #[serde(rename = "founders")]
+        initial_servers: Vec<ServerIdentity>,
     },
     /// Commits a command, forwarding it to the leader if necessary.
     Propose {
@@ -105,8 +107,8 @@ pub(crate) enum RpcRequest {
         /// Secrets of the caller's tokens, whose permissions are combined.
         #[serde(default)]
         tokens: Vec<Secret>,
-        /// Applied index that the caller knows. The server responds once it has a later one, has lost its leader, or after
-        /// [`PROGRESS_HOLD`]. Servers of the version before respond at once.
+        /// Applied index that the caller knows. The server responds once it has a later one, has lost its leader, or
+        /// after [`PROGRESS_HOLD`]. Servers of the version before respond at once.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         newer_than: Option<u64>,
     },

@@ -1,6 +1,6 @@
 //! Follows the instances of a name, for parts of the agent that connect to services themselves.
 //!
-//! What is not held here is fetched as for any query, and kept up to date by the same subscriptions.
+//! Data that is not held here is fetched as for any query, and kept up to date by the same subscriptions.
 
 use std::{
     future::pending,

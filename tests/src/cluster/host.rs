@@ -105,10 +105,10 @@ impl ClusterHost {
             "node_name": self.name, "bind_addr": self.address.to_string(), "client_addr": self.address.to_string(),
             "data_dir": self.data_dir(),
         });
-        if let HostRole::Server { bootstrap_expect: founders } = self.role {
+        if let HostRole::Server { bootstrap_expect } = self.role {
             merge(&mut config, json!({"server": true}));
-            if founders > 0 {
-                merge(&mut config, json!({ "bootstrap_expect": founders }));
+            if bootstrap_expect > 0 {
+                merge(&mut config, json!({ "bootstrap_expect": bootstrap_expect }));
             }
         }
         merge(&mut config, self.settings.clone());

@@ -91,5 +91,5 @@ fn one_server_grows_to_three() {
     cluster.wait_for_answer_everywhere("web.service.consul A", &["10.9.9.9"]);
     cluster["s1"].kill();
     let leader = cluster.wait_for_leader();
-    eventually("a write without the founder", || cluster[&leader].try_register_external("after"));
+    eventually("a write without the server that bootstrapped", || cluster[&leader].try_register_external("after"));
 }

@@ -150,12 +150,12 @@ impl Cluster {
             change(&mut options);
             hosts.push(Host::start_with(options, directory).await);
         }
-        let founders: Vec<_> = hosts.iter().map(Host::identity).collect();
+        let initial_servers: Vec<_> = hosts.iter().map(Host::identity).collect();
         for host in &hosts {
             assert!(host.consensus().is_pristine());
-            host.consensus().vote_for_bootstrap(&founders).await.unwrap();
+            host.consensus().vote_for_bootstrap(&initial_servers).await.unwrap();
         }
-        hosts[0].consensus().bootstrap_cluster(&founders).await.unwrap();
+        hosts[0].consensus().bootstrap_cluster(&initial_servers).await.unwrap();
         let cluster = Self { hosts };
         cluster.leader().await;
         cluster

@@ -1,4 +1,4 @@
-//! Servers that lag, were wiped or removed, or have voted for other founders.
+//! Servers that lag, were wiped or removed, or have voted for other initial servers.
 
 use futures_util::FutureExt;
 
@@ -154,8 +154,8 @@ async fn a_bootstrap_vote_is_cast_once_and_kept() {
         host.consensus().vote_for_bootstrap(&others(&[own, 1, 2])).await.unwrap();
         host.consensus().vote_for_bootstrap(&others(&[2, own, 1])).await.unwrap();
         let promised = host.consensus().vote_for_bootstrap(&others(&[own, 1, 3])).await;
-        let Err(BootstrapError::VotedForOthers { founders, file }) = &promised else { panic!("{promised:?}") };
-        assert_eq!(*founders, [own, 1, 2].into());
+        let Err(BootstrapError::VotedForOthers { initial_servers, file }) = &promised else { panic!("{promised:?}") };
+        assert_eq!(*initial_servers, [own, 1, 2].into());
         assert_eq!(on_disk, std::path::Path::new(file).is_file(), "{file}");
         assert_eq!(host.consensus().bootstrap_cluster(&others(&[own, 3])).await, promised);
         assert!(host.consensus().is_pristine());
@@ -171,12 +171,12 @@ async fn a_bootstrap_vote_is_cast_once_and_kept() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_bootstrapped_once() {
     let cluster = Cluster::found(3, false).await;
-    let founders: Vec<_> = cluster.hosts.iter().map(Host::identity).collect();
+    let initial_servers: Vec<_> = cluster.hosts.iter().map(Host::identity).collect();
     for host in &cluster.hosts {
         until("it knows", || host.consensus().status().peers.len() == 3).await;
-        host.consensus().bootstrap_cluster(&founders).await.unwrap();
-        assert!(host.consensus().bootstrap_cluster(&founders[..1]).await.is_err());
-        assert_eq!(host.consensus().vote_for_bootstrap(&founders).await, Err(BootstrapError::NotPristine));
+        host.consensus().bootstrap_cluster(&initial_servers).await.unwrap();
+        assert!(host.consensus().bootstrap_cluster(&initial_servers[..1]).await.is_err());
+        assert_eq!(host.consensus().vote_for_bootstrap(&initial_servers).await, Err(BootstrapError::NotPristine));
     }
     cluster.register(0..3).await;
     cluster.all_show(0..3).await;
