@@ -129,8 +129,7 @@ impl UringReceiver {
         self.give_back();
         // All reported datagrams are answered before more are fetched, so that one arrival time holds for all of them.
         if !self.has_reported {
-            self.engine.fetch(self.busy)?;
-            self.has_unreported = self.engine.has_more() || self.engine.is_full();
+            self.has_unreported = self.engine.fetch(self.busy)? || self.engine.is_full();
             let is_queued = self.has_unreported || self.engine.arrivals.len() >= BATCH;
             self.newest = if is_queued { last_arrival(socket) } else { None };
         }
@@ -272,8 +271,8 @@ impl UringEngine {
         }
     }
 
-    /// Waits for datagrams, at most [`LOOK_UP`].
-    fn fetch(&mut self, busy: bool) -> io::Result<()> {
+    /// Waits for datagrams, at most [`LOOK_UP`]. Returns whether the kernel has more, which it has not reported.
+    fn fetch(&mut self, busy: bool) -> io::Result<bool> {
         let fetched = self.try_to_fetch(busy);
         if fetched.is_err() {
             self.close();
@@ -281,7 +280,7 @@ impl UringEngine {
         fetched
     }
 
-    fn try_to_fetch(&mut self, busy: bool) -> io::Result<()> {
+    fn try_to_fetch(&mut self, busy: bool) -> io::Result<bool> {
         if !self.armed {
             self.arm()?;
         }
@@ -291,17 +290,21 @@ impl UringEngine {
         }
         // The kernel reports only 32 datagrams of a long queue at once, and sets a flag if there are more.
         for _ in 0..GATHER_TRIES {
-            if !self.has_more() || self.arrivals.len() >= BATCH {
+            let reported = self.arrivals.len();
+            if !self.may_have_more() || reported >= BATCH {
                 break;
             }
             self.submit()?;
             self.reap();
+            if self.arrivals.len() == reported {
+                return Ok(false);
+            }
         }
-        Ok(())
+        Ok(self.may_have_more())
     }
 
-    /// Whether the kernel has datagrams that it has not reported.
-    fn has_more(&mut self) -> bool {
+    /// Whether the kernel may have datagrams that it has not reported. Linux 7.3 leaves the flag set after the last one.
+    fn may_have_more(&mut self) -> bool {
         self.ring.as_mut().is_some_and(|ring| ring.submission().taskrun())
     }
 
