@@ -16,6 +16,7 @@ use hickory_proto::{
 use usher_catalog::{
     ServiceInstance,
     authz::{Permission, Resource},
+    discoverability::parse_address,
     model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6},
     prepared_query::ServiceQuery,
 };
@@ -357,11 +358,11 @@ fn check_query_instance(instance: &ServiceInstance, query: &ServiceQuery, qtype:
 /// Whether a matching instance has a record of this type. Gives its weight, or the reason.
 fn check_record(instance: &ServiceInstance, qtype: u16) -> Result<String, String> {
     let address = service_address(instance);
-    match address.parse::<std::net::IpAddr>() {
-        Ok(ip) if qtype == rtype::A && !ip.is_ipv4() && !has(instance, LAN_IPV4) => {
+    match parse_address(address) {
+        Some(ip) if qtype == rtype::A && !ip.is_ipv4() && !has(instance, LAN_IPV4) => {
             return Err("it has no IPv4 address".into());
         }
-        Ok(ip) if qtype == rtype::AAAA && !ip.is_ipv6() && !has(instance, LAN_IPV6) => {
+        Some(ip) if qtype == rtype::AAAA && !ip.is_ipv6() && !has(instance, LAN_IPV6) => {
             return Err("it has no IPv6 address".into());
         }
         _ => {}

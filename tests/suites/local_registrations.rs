@@ -172,9 +172,9 @@ fn the_log_tells_what_becomes_of_registrations() {
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "redis_test", "Port": 1, "Tags": ["v_1", "v1.2"]}));
     assert_eq!(agent.dns_answers("v1.2.redis_test.service.consul SRV").len(), 1);
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "pay.api", "Port": 1}));
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "pay api", "Port": 1}));
     let warning = agent.wait_for_output("will not be discoverable via DNS");
-    assert!(warning.contains("pay.api"), "{warning}");
+    assert!(warning.contains("pay api"), "{warning}");
     agent.put_ok("/v1/agent/service/deregister/redis_test", &json!({}));
     agent.wait_for_output("Deregistered service: service=redis_test");
     let refused = agent.put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80_800}));

@@ -48,6 +48,7 @@ mod monitoring;
 mod packages;
 mod refused_starts;
 mod registration;
+mod registration_warnings;
 mod released_versions;
 mod resolvers;
 mod secure_check;

@@ -28,6 +28,7 @@ mod result_version;
 pub mod settings;
 pub mod tls;
 mod upload;
+mod warnings;
 
 use std::time::Duration;
 

@@ -47,6 +47,7 @@ pub(super) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
         coordinate_period: if dev { COORDINATE_PERIOD_DEV } else { COORDINATE_PERIOD },
         ..agent_options(&settings, &addresses, &mut warnings)?
     };
+    warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
     let dns = DnsSettings {
         policy: dns::policy(&settings)?,
         port: enabled_port(settings.ports.dns),

@@ -1,13 +1,14 @@
 //! Services and checks in configuration files. Pure.
 
 use usher_api::schema::InputSource;
+use usher_catalog::discoverability::DottedNames;
 use usher_cluster::local::{
     LocalError,
     definition::{CheckSpec, ServiceDefinition},
-    validate_declared_check, validate_declared_service,
+    service_warnings, validate_declared_check, validate_declared_service,
 };
 
-use super::{ConfigError, identity, invalid, keys::Settings};
+use super::{ConfigError, SourceContent, Warning, identity, invalid, keys::Settings};
 
 /// Definitions of services, which are validated except for their checks.
 pub(super) fn services(settings: &Settings) -> Result<Vec<ServiceDefinition>, ConfigError> {
@@ -31,6 +32,23 @@ pub(super) fn services(settings: &Settings) -> Result<Vec<ServiceDefinition>, Co
         services.push(service);
     }
     Ok(services)
+}
+
+/// Warnings of services that DNS cannot answer as they are meant, each with its source.
+pub(super) fn warnings(
+    services: &[ServiceDefinition],
+    contents: &[SourceContent],
+    dotted_names: DottedNames,
+) -> Vec<Warning> {
+    let of_service = |service: &ServiceDefinition| {
+        let id = if service.id.is_empty() { &service.name } else { &service.id };
+        let with_source = |warning: String| match contents.iter().rfind(|content| content.services.contains(id)) {
+            Some(content) => Warning(format!("{}: {warning}", content.source)),
+            None => Warning(warning),
+        };
+        service_warnings(service, dotted_names).into_iter().map(with_source).collect::<Vec<_>>()
+    };
+    services.iter().flat_map(of_service).collect()
 }
 
 /// Errors of definitions that run scripts although scripts are disabled. Their other errors are reported with their files.

@@ -7,7 +7,7 @@ use std::{
     path::PathBuf,
 };
 
-use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
+use usher_catalog::{acl::Secret, authz::DnsClientMatcher, discoverability::DottedNames};
 use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
 use usher_dns::{
     answer_config::AnswerConfig,
@@ -49,8 +49,7 @@ pub struct EncryptedDns {
 pub(super) fn policy(settings: &Settings) -> Result<DnsPolicy, ConfigError> {
     let dns = &settings.dns_config;
     let zone = |name: &str| name.trim_matches('.').to_lowercase();
-    let compat =
-        parse_choice("dns_config.compat", &dns.compat, [("rfc", CompatMode::Rfc), ("consul", CompatMode::Consul)])?;
+    let compat = compat_mode(settings)?;
     let defaults = match compat {
         CompatMode::Consul => DnsPolicy::consul_defaults(),
         CompatMode::Rfc => DnsPolicy::default(),
@@ -186,6 +185,16 @@ fn transfers(settings: &Settings) -> Result<Vec<(String, Vec<DnsClientMatcher>)>
 pub(super) fn is_known_key(clients: &DnsClientMatcher, settings: &Settings) -> bool {
     let DnsClientMatcher::TsigKey(key) = clients else { return true };
     settings.dns_config.keys.keys().any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(key))
+}
+
+fn compat_mode(settings: &Settings) -> Result<CompatMode, ConfigError> {
+    let modes = [("rfc", CompatMode::Rfc), ("consul", CompatMode::Consul)];
+    parse_choice("dns_config.compat", &settings.dns_config.compat, modes)
+}
+
+/// Whether DNS finds services whose names have dots.
+pub(super) fn dotted_names(settings: &Settings) -> Result<DottedNames, ConfigError> {
+    Ok(if compat_mode(settings)? == CompatMode::Rfc { DottedNames::Found } else { DottedNames::NotFound })
 }
 
 /// Name servers that receive NOTIFY messages.

@@ -7,7 +7,7 @@ use usher_api::http::{Options, RateLimits, UiOptions, is_ui_path};
 use super::{
     ConfigError, Warning,
     address::networks,
-    invalid,
+    dns, invalid,
     key::DurationNs,
     keys::{RequestLimits, Settings},
     listen::enabled_port,
@@ -42,6 +42,7 @@ pub(super) fn http_options(
         rate_limits: rates(&settings.limits.request_limits)?,
         session_ttl_min: settings.session_ttl_min.to_duration(),
         translate_wan_addrs: settings.translate_wan_addrs,
+        dotted_names: dns::dotted_names(settings)?,
         pretty: dev,
         ui: UiOptions {
             dashboard: dashboard(settings, warnings),

@@ -16,6 +16,7 @@
 //!   `entry`: these prepared for readers, with aggregated health.
 //!   [`kv`], [`session`], [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`,
 //!   `subscription`: the other tables. [`coordinate`]: network coordinates (Vivaldi).
+//!   [`discoverability`]: warnings of names and addresses that DNS cannot answer.
 //! - `state`: all tables. `table_indexes`, `index_offset`, `tombstones`: the indexes that clients see. `watch`: blocking
 //!   queries.
 //! - `snapshot`: a state as a sequence of records.
@@ -45,6 +46,7 @@ pub mod command;
 pub mod condition;
 pub mod coordinate;
 mod data_growth;
+pub mod discoverability;
 mod entry;
 mod folded_name;
 mod index_offset;

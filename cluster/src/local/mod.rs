@@ -287,8 +287,7 @@ impl LocalRegistry {
         source: RegistrationSource,
         replace_existing_checks: bool,
     ) -> Result<PendingRegistration<'_>, LocalError> {
-        let warnings = validate::service(&definition, source, self.scripts)?;
-        warn_of(warnings);
+        validate::service(&definition, source, self.scripts)?;
         let target = SyncTarget::Service(fold_id(from_definition::service_id(&definition)));
         let checks: Vec<String> = from_definition::checks(&definition).iter().map(|spec| fold_id(&spec.id)).collect();
         let definition = Box::new(definition);
@@ -365,16 +364,14 @@ impl LocalRegistry {
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckSpec>,
     ) -> Result<Vec<SyncTarget>, LocalError> {
-        let mut warnings = Vec::new();
         for definition in &services {
             let named = |error| registration_error("service", from_definition::service_id(definition), error);
-            warnings.extend(validate::service(definition, RegistrationSource::Config, self.scripts).map_err(named)?);
+            validate::service(definition, RegistrationSource::Config, self.scripts).map_err(named)?;
         }
         for spec in &checks {
             validate::check(spec, RegistrationSource::Config, self.scripts)
                 .map_err(|error| registration_error("check", &spec.name, error))?;
         }
-        warn_of(warnings);
         let keep_api = self.keep_api;
         let effect = self.sync.change(RegistrationOperation::Reload { services, checks, keep_api }).await?;
         for waiting in self.registrations.load().waiting_checks() {
@@ -465,12 +462,6 @@ fn load(
     let store = RegistrationStore::open(data_dir)?;
     let restored = store.load()?;
     Ok((store, RegistrationTable::restore(node, restored.services, restored.checks, scripts)))
-}
-
-fn warn_of(warnings: Vec<String>) {
-    for warning in warnings {
-        tracing::warn!(target: "agent", "{warning}");
-    }
 }
 
 fn registration_error(kind: &str, id: &str, error: LocalError) -> LocalError {

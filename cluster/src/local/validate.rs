@@ -1,21 +1,22 @@
 //! Validation of definitions. Pure. The error texts are Consul's, which its clients match.
 //!
 //! Every definition is validated here once, whatever its source. Definitions that are valid but unwise (a name that DNS
-//! cannot carry) are accepted with a warning.
+//! cannot carry) are accepted. Their warnings are for the source to show: see [`service_warnings`].
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use super::{
     LocalError, RegistrationSource,
     definition::{CheckSpec, MAX_OUTPUT_BYTES, ServiceDefinition},
+    from_definition,
 };
+pub(crate) use usher_catalog::discoverability::is_dns_label;
 use usher_catalog::{
     check::{CheckKind, systemd_unit_command},
+    discoverability::{self, DottedNames},
     model::{HealthStatus, NamedPort, SERF_HEALTH, Weights},
 };
 
-/// Longest DNS label (RFC 1035 section 2.3.4).
-const MAX_DNS_LABEL_BYTES: usize = 63;
 /// Highest port of UDP and TCP.
 const MAX_PORT: i64 = 65_535;
 /// Highest weight of an SRV record (RFC 2782).
@@ -50,12 +51,12 @@ impl ScriptPolicy {
     }
 }
 
-/// Refuses the same service definitions as Consul, in the same order. Returns warnings.
+/// Refuses the same service definitions as Consul, in the same order.
 pub(crate) fn service(
     definition: &ServiceDefinition,
     source: RegistrationSource,
     scripts: ScriptPolicy,
-) -> Result<Vec<String>, LocalError> {
+) -> Result<(), LocalError> {
     if definition.name.is_empty() {
         return Err(invalid("Missing service name"));
     }
@@ -87,7 +88,7 @@ pub(crate) fn service(
     for check in &definition.checks {
         validate_check_allowed(check, source, scripts)?;
     }
-    Ok(service_warnings(definition))
+    Ok(())
 }
 
 /// Refuses the same check definitions as Consul, in the same order.
@@ -111,7 +112,7 @@ pub(crate) fn check(check: &CheckSpec, source: RegistrationSource, scripts: Scri
 /// commands.
 pub fn validate_declared_service(definition: &ServiceDefinition, scripts: bool) -> Result<(), LocalError> {
     let policy = ScriptPolicy { from_config: scripts, from_api: false };
-    service(definition, RegistrationSource::Config, policy).map(drop)
+    service(definition, RegistrationSource::Config, policy)
 }
 
 /// The same for a check that is declared on its own.
@@ -119,38 +120,9 @@ pub fn validate_declared_check(spec: &CheckSpec, scripts: bool) -> Result<(), Lo
     check(spec, RegistrationSource::Config, ScriptPolicy { from_config: scripts, from_api: false })
 }
 
-/// Warnings about a definition that can be registered: what DNS cannot answer of it. The log has them, too.
-pub fn service_warnings(definition: &ServiceDefinition) -> Vec<String> {
-    let name = label_problem(&definition.name).map(|problem| ("Service name", &definition.name, problem));
-    // A query may have several labels before the service: together they are one tag.
-    let tags = definition.tags.iter().filter_map(|tag| {
-        let problem = tag.split('.').find_map(label_problem)?;
-        Some(("Service tag", tag, problem))
-    });
-    let labels = name.into_iter().chain(tags).map(|(subject, label, problem)| {
-        format!("{subject} will not be discoverable via DNS due to {problem}: label=\"{label}\"")
-    });
-    let ports = ports(definition).filter(|port| !(0..=MAX_PORT).contains(port));
-    let ports = ports.map(|port| {
-        let name = &definition.name;
-        format!("Service port is not 0 to {MAX_PORT}, so DNS returns a wrong one: service={name} port={port}")
-    });
-    labels.chain(ports).collect()
-}
-
-/// Whether a name can be queried by DNS as one label. Any visible character can, though host names have only letters,
-/// digits and dashes.
-pub(crate) fn is_dns_label(name: &str) -> bool {
-    label_problem(name).is_none()
-}
-
-fn label_problem(label: &str) -> Option<String> {
-    if label.len() > MAX_DNS_LABEL_BYTES {
-        return Some(format!("it being too long. Valid lengths are between 1 and {MAX_DNS_LABEL_BYTES} bytes."));
-    }
-    let is_valid = !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'.');
-    (!is_valid)
-        .then(|| "invalid characters. Valid characters include all alpha-numerics, dashes and underscores.".to_owned())
+/// Warnings about a definition that can be registered, but that DNS cannot answer as it is meant.
+pub fn service_warnings(definition: &ServiceDefinition, dotted_names: DottedNames) -> Vec<String> {
+    discoverability::service_warnings(&from_definition::service(definition), dotted_names)
 }
 
 /// All ports of a service.
@@ -468,21 +440,6 @@ mod tests {
         for definition in cases {
             assert_eq!(refusal(&definition), "", "{definition:?}");
         }
-    }
-
-    #[test]
-    fn names_dns_cannot_carry_are_warned_of() {
-        let warnings = |definition: &ServiceDefinition| {
-            service(definition, RegistrationSource::Api, ScriptPolicy::default()).unwrap().len()
-        };
-        for name in ["a-1", "redis_test", "a:b/c", "X"] {
-            assert_eq!(warnings(&named(|it| it.name = name.to_owned())), 0, "{name}");
-        }
-        for name in ["pay.api", "x y", "größe", &"x".repeat(64)] {
-            assert_eq!(warnings(&named(|it| it.name = name.to_owned())), 1, "{name}");
-        }
-        assert_eq!(warnings(&named(|it| it.tags = ["", "a_b", "v1.2", "v1..2", "a b"].map(str::to_owned).into())), 3);
-        assert_eq!(warnings(&named(|it| it.port = -5)), 1);
     }
 
     #[test]

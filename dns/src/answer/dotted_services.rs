@@ -4,7 +4,7 @@
 //! So a name that has always been answered keeps its meaning, and any other one finds the service with the fewest
 //! labels that fits. Names above such a service exist, too.
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::{SubscriptionKey, discoverability::MAX_SERVICE_DOTS};
 
 use super::{
     InstancePicker,
@@ -17,9 +17,6 @@ use crate::{
     query_target::{InstanceFilter, QueryTarget, TagFilter},
     wire::{qname::QName, rcode},
 };
-
-/// Maximum number of dots in the name of a service that DNS finds. On client agents each try is a subscription.
-const DOTS_MAX: usize = 8;
 
 /// Answers for a service of this datacenter and a filter, as they were parsed from the query's name.
 pub(super) fn answer<'a>(
@@ -88,7 +85,7 @@ fn find<'q>(
     if !context.catalog.is_service_loaded(service) || has_service(service, filter.tags, context) {
         return (None, missing);
     }
-    for first in (0..labels).rev().take(DOTS_MAX) {
+    for first in (0..labels).rev().take(MAX_SERVICE_DOTS) {
         let (Ok(name), Ok(tag)) = (str::from_utf8(qname.span(first, labels + 1)), str::from_utf8(qname.span(0, first)))
         else {
             break;

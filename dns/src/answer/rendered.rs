@@ -13,6 +13,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use usher_catalog::{
     NodeEntry, ReaderCache, ServiceEntry, ServiceInstance,
+    discoverability::parse_address,
     model::{HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service},
 };
 
@@ -509,7 +510,7 @@ fn by_family<'t>(family: AddressFamily, address: &'t str, v4: &'t str, v6: &'t s
 
 /// Parses an address. IPv4-mapped IPv6 addresses become IPv4 addresses.
 fn parse_ip(address: &str) -> Option<IpAddr> {
-    address.parse::<IpAddr>().ok().map(|address| address.to_canonical())
+    parse_address(address).map(|address| address.to_canonical())
 }
 
 fn render_host_name(name: &str, bytes: &mut Vec<u8>) -> RenderedAddress {

@@ -8,6 +8,7 @@ use serde_json::Value;
 use usher_catalog::{
     check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSetting, CheckSpec, SettingType},
     command::{Command, Deregistration, Registration},
+    discoverability::{node_warnings, service_warnings},
     model::{Check, HealthStatus, Locality, NamedPort, Service, ServiceAddress, Weights},
 };
 use usher_cluster::agent::Datacenter;
@@ -17,6 +18,7 @@ use super::{
     context::RequestContext,
     forward,
     reply::{ApiError, Reply},
+    warnings,
 };
 
 /// Keys of the service mesh and of Consul Enterprise, which are accepted without effect.
@@ -32,7 +34,10 @@ pub(super) async fn register(cx: RequestContext) -> Result<Reply, ApiError> {
         );
     }
     registration.datacenter = datacenter.name().to_owned();
-    write(datacenter, Command::Register(registration)).await
+    let Registration { node, address, tagged_addresses, service, .. } = &registration;
+    let mut warnings = node_warnings(node, tagged_addresses.values().chain([address]).map(String::as_str));
+    warnings.extend(service.iter().flat_map(|service| service_warnings(service, cx.options.dotted_names)));
+    Ok(warnings::report(write(datacenter, Command::Register(registration)).await?, &warnings))
 }
 
 /// `PUT /v1/catalog/deregister`.

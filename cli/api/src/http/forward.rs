@@ -31,6 +31,7 @@ use super::{
     route::{AnsweredBy, Route, RouteHandler, UI_PATH},
     snapshot::SNAPSHOT,
     wan_addresses,
+    warnings::WARNING_HEADER,
 };
 
 /// Header with the caller's token.
@@ -261,8 +262,9 @@ pub(super) fn reply_from_agent(response: ApiResponse) -> Reply {
         (Some("application/json"), None) => ReplyBody::Json(response.body),
         (Some(other), None) => ReplyBody::Text(Cow::Owned(other.to_owned()), response.body),
     };
-    let belongs =
-        |name: &str| name.starts_with("x-consul-") || matches!(name, CALLER_HEADER | "x-cache" | "age" | "location");
+    let belongs = |name: &str| {
+        name.starts_with("x-consul-") || matches!(name, CALLER_HEADER | WARNING_HEADER | "x-cache" | "age" | "location")
+    };
     let headers = response.headers.into_iter().filter(|(name, _)| belongs(name));
     let headers = headers.map(|(name, value)| (Cow::Owned(name), value)).collect();
     Reply { status, body, meta: None, headers }

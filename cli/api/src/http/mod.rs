@@ -75,6 +75,7 @@ mod upload;
 mod usage;
 mod views;
 mod wan_addresses;
+mod warnings;
 mod write_timeout;
 
 pub use self::{
@@ -89,4 +90,5 @@ pub use self::{
     serve::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     state::{ApiState, Control},
     ui::is_ui_path,
+    warnings::{WARNING_HEADER, WARNING_SEPARATOR},
 };

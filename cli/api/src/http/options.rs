@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
+use usher_catalog::discoverability::DottedNames;
 
 use super::{limits, metrics::MetricsSinks, request_limiter::RateLimits};
 
@@ -51,6 +52,8 @@ pub struct Options {
     pub session_ttl_min: Duration,
     /// Whether nodes of other datacenters are listed with their WAN addresses.
     pub translate_wan_addrs: bool,
+    /// Whether this agent's DNS finds services with dots in their names, for the warnings of registrations.
+    pub dotted_names: DottedNames,
     /// Whether JSON is always indented, as with `-dev`.
     pub pretty: bool,
     /// Options of the web page.
@@ -81,6 +84,7 @@ impl Default for Options {
             rate_limits: RateLimits::default(),
             session_ttl_min: Duration::from_secs(10),
             translate_wan_addrs: false,
+            dotted_names: DottedNames::default(),
             pretty: false,
             ui: UiOptions::default(),
         }

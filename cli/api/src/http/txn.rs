@@ -11,6 +11,7 @@ use serde_json::Value;
 use usher_catalog::{
     authz::CommandRejection,
     command::{Command, CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
+    discoverability::{node_warnings, service_warnings},
     kv::{KvOperation, KvVerb},
     model::Node,
     transaction::{CatalogVerb, TxnOp},
@@ -26,6 +27,7 @@ use super::{
     reply::{ApiError, Consistency, Reply},
     session,
     views::{CheckView, NodeServiceView, NodeView},
+    warnings,
 };
 
 /// Limit of operations in a transaction, as in Consul since 1.14.
@@ -58,12 +60,29 @@ pub(super) async fn txn(cx: RequestContext) -> Result<Reply, ApiError> {
             }
         }
     }
+    let mut warnings: Vec<String> = operations.iter().flat_map(|operation| warnings_of(&cx, operation)).collect();
     let outcome = match (failed.is_empty(), reads) {
         (false, _) => Err(CommandRefusal::Transaction(failed)),
         (true, true) => read(&cx, datacenter, operations).await?,
         (true, false) => datacenter.write(Command::Transaction(operations)).await?.outcome,
     };
-    render_outcome(&cx, datacenter, outcome, reads)
+    if outcome.is_err() {
+        warnings.clear();
+    }
+    Ok(warnings::report(render_outcome(&cx, datacenter, outcome, reads)?, &warnings))
+}
+
+/// Warnings of the node or instance that an operation writes.
+fn warnings_of(cx: &RequestContext, operation: &TxnOp) -> Vec<String> {
+    match operation {
+        TxnOp::Node(CatalogVerb::Set | CatalogVerb::Cas, node) => {
+            node_warnings(&node.name, node.tagged_addresses.values().chain([&node.address]).map(String::as_str))
+        }
+        TxnOp::Service(CatalogVerb::Set | CatalogVerb::Cas, _, service) => {
+            service_warnings(service, cx.options.dotted_names)
+        }
+        _ => Vec::new(),
+    }
 }
 
 async fn read(

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use usher_catalog::model::ServiceAddress;
-use usher_cluster::local::{definition::ServiceDefinition, service_warnings};
+use usher_cluster::local::definition::ServiceDefinition;
 
 use super::{check_flags::CheckFlags, definition_files, lease, request_body::registration_body};
 use crate::{
@@ -87,8 +87,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     for service in services {
         let request = client.agent_request("/v1/agent/service/register").with_nonempty("ns", &args.namespace);
         let body = registration_body(&service);
-        client.put(request, Some(&body)).await.context(format!("Error registering service \"{}\"", service.name))?;
-        for warning in service_warnings(&service) {
+        let warnings = client.put_for_warnings(request, &body).await;
+        for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {
             out.problem(warning);
         }
         // Without a leader the agent keeps the registration, but others cannot find the service yet.

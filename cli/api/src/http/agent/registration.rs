@@ -6,7 +6,7 @@
 use http::StatusCode;
 use serde_json::{Map, Value};
 use usher_catalog::authz::{Permission, Resource};
-use usher_cluster::local::LocalError;
+use usher_cluster::local::{LocalError, service_warnings};
 
 use super::{find_check, find_service};
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
         body,
         context::AgentContext,
         reply::{ApiError, Reply},
+        warnings,
     },
     schema::definition::{self, InputSource},
 };
@@ -37,8 +38,9 @@ pub(in crate::http) async fn register_service(cx: AgentContext) -> Result<Reply,
     if definition.token.is_empty() {
         definition.token = cx.registration_token();
     }
+    let warnings = service_warnings(&definition, cx.options.dotted_names);
     cx.api.agent.register_service(definition, replace).await?;
-    Ok(Reply::empty())
+    Ok(warnings::report(Reply::empty(), &warnings))
 }
 
 /// `PUT /v1/agent/service/deregister/:id`. An unknown ID is an error only with ACLs enabled.

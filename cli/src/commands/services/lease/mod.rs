@@ -85,7 +85,11 @@ pub async fn run(
     let mut signals =
         CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
-        registered = leased.register() => registered.context(leased.failed_to_register())?,
+        registered = leased.register() => {
+            for warning in registered.context(leased.failed_to_register())? {
+                out.problem(warning);
+            }
+        }
         signal = signals.next() => {
             leased.deregister(out).await;
             return Ok(signal_exit_code(signal));
@@ -124,9 +128,10 @@ impl LeasedService<'_> {
         format!("Error registering service \"{}\"", self.service.name)
     }
 
-    async fn register(&self) -> Result<(), ClientError> {
+    /// Registers the service, and returns the agent's warnings.
+    async fn register(&self) -> Result<Vec<String>, ClientError> {
         self.client
-            .put(self.client.agent_request("/v1/agent/service/register"), Some(&registration_body(self.service)))
+            .put_for_warnings(self.client.agent_request("/v1/agent/service/register"), &registration_body(self.service))
             .await
     }
 
@@ -172,7 +177,7 @@ impl LeasedService<'_> {
                     let request = self.client.agent_request("/v1/agent/service/renew").segment(self.id());
                     self.client.put(request, None).await
                 }
-                LeaseRequest::Register => self.register().await,
+                LeaseRequest::Register => self.register().await.map(drop),
             }
         };
         match timeout(limit, exchange).await {

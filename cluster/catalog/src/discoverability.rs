@@ -1,0 +1,151 @@
+//! Warnings of registrations that are valid, but that DNS cannot answer as they are meant. Pure.
+//!
+//! They are not refused: Consul takes them, and clients of the HTTP API may have a use for them.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use super::model::Service;
+
+/// Maximum number of dots in the name of a service that DNS finds. On client agents each try is a subscription.
+pub const MAX_SERVICE_DOTS: usize = 8;
+/// Longest DNS label (RFC 1035 section 2.3.4).
+const MAX_LABEL_BYTES: usize = 63;
+/// Longest DNS name as text, without the final dot.
+const MAX_NAME_BYTES: usize = 253;
+
+/// Whether DNS finds services whose names have dots.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DottedNames {
+    /// It does, up to [`MAX_SERVICE_DOTS`].
+    #[default]
+    Found,
+    /// It takes all labels but the last one for a tag, as Consul does.
+    NotFound,
+}
+
+/// Parses the address of a node or instance. An IPv6 address may be in brackets, as in a URL.
+pub fn parse_address(address: &str) -> Option<IpAddr> {
+    match address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(bare) => bare.parse::<Ipv6Addr>().ok().map(IpAddr::V6),
+        None => address.parse().ok(),
+    }
+}
+
+/// Whether a name can be queried by DNS as one label. Any visible character can, though host names have only letters,
+/// digits and dashes.
+pub fn is_dns_label(name: &str) -> bool {
+    !name.contains('.') && label_problem(name).is_none()
+}
+
+/// Warnings of an instance's name, tags, addresses and ports.
+pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<String> {
+    let name = &service.name;
+    let of_name = name_problem(name, dotted_names).map(|problem| ("Service name", name, problem));
+    // A query may have several labels before the service: together they are one tag.
+    let of_tags =
+        service.tags.iter().filter_map(|tag| Some(("Service tag", tag, tag.split('.').find_map(label_problem)?)));
+    let labels = of_name.into_iter().chain(of_tags).map(|(subject, label, problem)| {
+        format!("{subject} will not be discoverable via DNS due to {problem}: label=\"{label}\"")
+    });
+
+    let tagged = service.tagged_addresses.values();
+    let addresses = distinct(tagged.clone().map(|tagged| tagged.address.as_str()).chain([service.address.as_str()]));
+    let addresses = addresses.filter_map(|address| address_warning("Service", name, address));
+
+    let named_ports = service.ports.iter().map(|named| named.port);
+    let ports = distinct(named_ports.chain(tagged.map(|tagged| tagged.port)).chain([service.port]));
+    let ports = ports
+        .filter(|port| u16::try_from(*port).is_err())
+        .map(|port| format!("Service port is not 0 to 65535, so DNS returns a wrong one: service={name} port={port}"));
+    labels.chain(addresses).chain(ports).collect()
+}
+
+/// Warnings of a node's addresses.
+pub fn node_warnings<'a>(node: &str, addresses: impl Iterator<Item = &'a str>) -> Vec<String> {
+    distinct(addresses).filter_map(|address| address_warning("Node", node, address)).collect()
+}
+
+fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    items.collect::<std::collections::BTreeSet<T>>().into_iter()
+}
+
+fn address_warning(kind: &str, name: &str, address: &str) -> Option<String> {
+    if address.is_empty() || parse_address(address).is_some() || is_host_name(address) {
+        return None;
+    }
+    let mistake = if address.contains(['{', '$', '<']) {
+        "looks like a template that was not filled in"
+    } else if address.contains("://") {
+        "is a URL, not only its host"
+    } else {
+        "is neither an IP address nor a host name"
+    };
+    let key = kind.to_ascii_lowercase();
+    Some(format!("{kind} address {mistake}, so DNS returns no usable one: {key}={name} address={address:?}"))
+}
+
+/// Underscores count as letters, since containers have such names. The last label is no number (RFC 1123 section 2.1).
+fn is_host_name(address: &str) -> bool {
+    let name = address.strip_suffix('.').unwrap_or(address);
+    let is_label = |label: &str| {
+        (1..=MAX_LABEL_BYTES).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
+    let ends_in_number = name.rsplit_once('.').is_some_and(|(_, last)| last.bytes().all(|it| it.is_ascii_digit()));
+    name.len() <= MAX_NAME_BYTES && name.split('.').all(is_label) && !ends_in_number
+}
+
+fn name_problem(name: &str, dotted_names: DottedNames) -> Option<String> {
+    match name.matches('.').count() {
+        1.. if dotted_names == DottedNames::NotFound => {
+            Some("a dot, which separates a tag with dns_config.compat = \"consul\".".to_owned())
+        }
+        dots if dots > MAX_SERVICE_DOTS => Some(format!("more than {MAX_SERVICE_DOTS} dots.")),
+        _ => name.split('.').find_map(label_problem),
+    }
+}
+
+fn label_problem(label: &str) -> Option<String> {
+    if label.len() > MAX_LABEL_BYTES {
+        return Some(format!("it being too long. Valid lengths are between 1 and {MAX_LABEL_BYTES} bytes."));
+    }
+    let is_valid = !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
+    (!is_valid)
+        .then(|| "invalid characters. Valid characters include all alpha-numerics, dashes and underscores.".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn count(dotted_names: DottedNames, change: impl FnOnce(&mut Service)) -> usize {
+        let mut service = Service { name: "x".to_owned(), ..Service::default() };
+        change(&mut service);
+        service_warnings(&service, dotted_names).len()
+    }
+
+    #[test]
+    fn names_dns_cannot_carry_are_warned_of() {
+        for name in ["a-1", "redis_test", "a:b/c", "X", "pay.api", "a.b.c.d.e.f.g.h.i"] {
+            assert_eq!(count(DottedNames::Found, |it| it.name = name.to_owned()), 0, "{name}");
+        }
+        for name in ["pay..api", "pay.", "a.b.c.d.e.f.g.h.i.j", "x y", "größe", &"x".repeat(64)] {
+            assert_eq!(count(DottedNames::Found, |it| it.name = name.to_owned()), 1, "{name}");
+        }
+        assert_eq!(count(DottedNames::NotFound, |it| it.name = "pay.api".to_owned()), 1);
+        let tags = ["", "a_b", "v1.2", "v1..2", "a b"].map(str::to_owned);
+        assert_eq!(count(DottedNames::Found, |it| it.tags = tags.into()), 3);
+        assert_eq!(count(DottedNames::Found, |it| it.port = -5), 1);
+    }
+
+    #[test]
+    fn addresses_are_ip_addresses_or_host_names() {
+        let warnings = |address: &str| count(DottedNames::Found, |it| it.address = address.to_owned());
+        for address in ["", "10.0.0.1", "fd00::1", "[fd00::1]", "db", "app_db_1", "db.example.", "123456789012"] {
+            assert_eq!(warnings(address), 0, "{address}");
+        }
+        for address in ["http://db", "{{ ip }}", "${IP}", "db:5432", "10.0.0.300", "10.0.0.1 ", "[10.0.0.1]", "a..b"] {
+            assert_eq!(warnings(address), 1, "{address}");
+        }
+    }
+}
