@@ -22,7 +22,8 @@ pub(super) fn node_at_wan(node: &Node) -> Node {
     translated
 }
 
-/// The instance with its WAN address and port, if it has one. An instance without an address of its own has its node's.
+/// The instance with its WAN address and port, if it has one. An instance without an address of its own, or at its
+/// node's address, has its node's.
 pub(super) fn service_at_wan(service: &Service, node: &Node) -> Service {
     let mut translated = service.clone();
     let tagged = |tag: &str| service.tagged_addresses.get(tag).cloned();
@@ -36,7 +37,10 @@ pub(super) fn service_at_wan(service: &Service, node: &Node) -> Service {
         }
         return translated;
     }
-    if service.address.is_empty() && node.tagged_addresses.contains_key(WAN) {
+    let Some(wan) = node.tagged_addresses.get(WAN) else { return translated };
+    if service.address.is_empty() || (service.address == node.address && *wan != node.address) {
+        // Agents tag an instance's address with its family, and that tag would win over the WAN address.
+        translated.tagged_addresses.retain(|_, tagged| tagged.address != node.address);
         let node_at_wan = node_at_wan(node);
         let tagged_node_address = |tag: &str| node_at_wan.tagged_addresses.get(tag).cloned();
         for tag in [LAN_IPV4, LAN_IPV6] {

@@ -221,6 +221,21 @@ fn a_server_behind_a_router_is_reached() {
     answered(&cluster["s1"], "t1.node.dc2.consul A", &[&outer.to_string()]);
     assert_eq!(cluster["s1"].json("/v1/catalog/nodes?dc=dc2")[0]["Address"], outer.to_string());
     answered(&cluster["t1"], "s1.node.dc1.consul A", &[&here.to_string()]);
+
+    // An instance at its node's address is behind the same router. Of any other address that is not known.
+    for (name, address, expected) in [("web", &*inner, &*outer.to_string()), ("db", "10.2.0.5", "10.2.0.5")] {
+        cluster["t1"].put("/v1/agent/service/register", &json!({"Name": name, "Address": address, "Port": 80}));
+        answered(&cluster["s1"], &format!("{name}.service.dc2.consul A"), &[expected]);
+        answered(&cluster["t1"], &format!("{name}.service.consul A"), &[address]);
+        for (path, pointer) in [
+            (format!("catalog/service/{name}"), "/0/ServiceAddress".to_owned()),
+            (format!("health/service/{name}"), "/0/Service/Address".to_owned()),
+            ("catalog/node/t1".to_owned(), format!("/Services/{name}/Address")),
+        ] {
+            let found = cluster["s1"].json(&format!("/v1/{path}?dc=dc2"));
+            assert_eq!(found.pointer(&pointer), Some(&json!(expected)), "{path}");
+        }
+    }
 }
 
 /// Each datacenter has its own gossip key, and the servers of all share another one.

@@ -40,10 +40,34 @@ fn translate(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(translate),
         Value::Object(object) => {
+            use_node_wan_address(object);
             ADDRESS_FIELDS.iter().for_each(|names| use_wan_address(object, *names));
             object.values_mut().for_each(translate);
         }
         _ => {}
+    }
+}
+
+/// Gives the node's WAN address to the instances at its address. One that has a WAN address itself gets that later.
+fn use_node_wan_address(object: &mut Map<String, Value>) {
+    // The catalog's list of instances has the fields of node and instance in one object.
+    let node = object.get("Node").and_then(Value::as_object).unwrap_or(object);
+    let wan = node.get("TaggedAddresses").and_then(|tagged| tagged.get(WAN)).filter(|wan| wan.is_string());
+    let (Some(lan), Some(wan)) = (node.get("Address").cloned(), wan.cloned()) else { return };
+    let replace = |address: &mut Value| {
+        if *address == lan {
+            address.clone_from(&wan);
+        }
+    };
+    let replace_in = |instance: &mut Value| instance.get_mut("Address").into_iter().for_each(replace);
+    for (name, value) in object {
+        match (name.as_str(), value) {
+            ("ServiceAddress", address) => replace(address),
+            ("Service", instance) => replace_in(instance),
+            ("Services", Value::Array(instances)) => instances.iter_mut().for_each(replace_in),
+            ("Services", Value::Object(instances)) => instances.values_mut().for_each(replace_in),
+            _ => {}
+        }
     }
 }
 
