@@ -22,6 +22,12 @@ use usher_catalog::{
 
 /// Maximum size of `meta.json` and `SHA256SUMS` in bytes.
 const SMALL: u64 = 1024 * 1024;
+/// Size of a tar header, and its magic with the offset (POSIX ustar, and GNU tar).
+const TAR_BLOCK_BYTES: u64 = 512;
+const TAR_MAGIC: &[u8] = b"ustar";
+const TAR_MAGIC_OFFSET: usize = 257;
+/// First bytes of gzip data (RFC 1952 section 2.3.1).
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 
 /// A file is not a valid archive. Texts are Consul's where it has them.
 #[derive(Debug, thiserror::Error)]
@@ -145,13 +151,7 @@ fn walk(
     file: &mut dyn Read,
     mut take_state: impl FnMut(&mut dyn Read, u64) -> io::Result<()>,
 ) -> Result<ArchiveInfo, ArchiveError> {
-    let mut unpacked = GzDecoder::new(BufReader::new(file));
-    // Read here, so that a file without gzip data gets the error for that.
-    if unpacked.header().is_none() {
-        let read = unpacked.read(&mut []).map(drop);
-        read.and(Err(io::ErrorKind::UnexpectedEof.into())).map_err(ArchiveError::Compression)?;
-    }
-    let mut archive = tar::Archive::new(unpacked);
+    let mut archive = tar::Archive::new(decompress(file)?);
     let (mut info, mut sums, mut found) = (None, None, BTreeMap::new());
     for entry in archive.entries().map_err(ArchiveError::File)? {
         let mut entry = entry.map_err(ArchiveError::File)?;
@@ -178,6 +178,25 @@ fn walk(
     let info = info.ok_or(ArchiveError::Missing(META))?;
     compare(&found, &sums.ok_or(ArchiveError::Missing(SUMS))?)?;
     Ok(info)
+}
+
+/// The tar data of a file. Browsers and backup programs remove the compression, so a plain tar file is taken as it is.
+fn decompress(file: &mut dyn Read) -> Result<Box<dyn Read + '_>, ArchiveError> {
+    let mut head = Vec::new();
+    (&mut *file).take(TAR_BLOCK_BYTES).read_to_end(&mut head).map_err(ArchiveError::Compression)?;
+    let has_tar_magic = head.get(TAR_MAGIC_OFFSET..).is_some_and(|rest| rest.starts_with(TAR_MAGIC));
+    let is_tar = has_tar_magic && !head.starts_with(GZIP_MAGIC);
+    let whole = BufReader::new(io::Cursor::new(head).chain(file));
+    if is_tar {
+        return Ok(Box::new(whole));
+    }
+    let mut unpacked = GzDecoder::new(whole);
+    // Read here, so that a file without gzip data gets the error for that.
+    if unpacked.header().is_none() {
+        let read = unpacked.read(&mut []).map(drop);
+        read.and(Err(io::ErrorKind::UnexpectedEof.into())).map_err(ArchiveError::Compression)?;
+    }
+    Ok(Box::new(unpacked))
 }
 
 /// Compares the computed checksums with those in `SHA256SUMS`.

@@ -162,6 +162,28 @@ fn a_leader_that_dies_in_the_middle_leaves_all_or_nothing() {
 }
 
 #[test]
+fn a_snapshot_that_was_decompressed_is_restored() {
+    let cluster = TestCluster::loopback().servers(1);
+    cluster.wait_until_formed();
+    let server = &cluster["s1"];
+    write(server, "a", "the saved value");
+    server.cli_ok(&["snapshot", "save", "a.snap"]);
+    let packed = std::fs::File::open(server.folder().join("a.snap")).unwrap();
+    let mut tar = Vec::new();
+    std::io::copy(&mut flate2::read::GzDecoder::new(packed), &mut tar).unwrap();
+    std::fs::write(server.folder().join("a.tar"), &tar).unwrap();
+    write(server, "a", "2");
+    server.cli_ok(&["snapshot", "inspect", "a.tar"]);
+    // Without gzip's checksum the archive's own ones find the damage.
+    let value = tar.windows(5).position(|bytes| bytes == b"saved").unwrap();
+    tar[value] ^= 1;
+    std::fs::write(server.folder().join("changed.tar"), &tar).unwrap();
+    assert_eq!(server.cli(&["snapshot", "restore", "changed.tar"]).code, 1);
+    server.cli_ok(&["snapshot", "restore", "a.tar"]);
+    read_everywhere(&cluster, "a", "the saved value");
+}
+
+#[test]
 fn what_is_no_snapshot_changes_nothing() {
     let cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
