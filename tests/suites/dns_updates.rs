@@ -183,3 +183,26 @@ fn client_agents_pass_updates_on_to_a_server() {
     let ended = command::run(&mut Command::new(find_program("nsupdate").unwrap()), &options).unwrap();
     assert!(ended.err().contains("update failed: NOTIMP"), "{}", ended.err());
 }
+
+/// A resolver that minimises names asks for addresses first, and after NXDOMAIN for nothing at or below that name.
+#[test]
+fn client_agents_do_not_deny_names_of_txt_records() {
+    if find_program("nsupdate").is_none() {
+        return;
+    }
+    let mut cluster = TestCluster::loopback();
+    cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, settings());
+    cluster.add("c1", HostRole::Client, json!({}));
+    cluster.wait_until_formed();
+    let line = "update add owner.shop.service.consul 60 TXT \"external-dns\"";
+    assert_eq!(update_at(cluster["s1"].dns_address(), "one", "consul", &[line]), "");
+    for (name, expected) in [("shop", "NOERROR"), ("owner.shop", "NOERROR"), ("other.shop", "NXDOMAIN")] {
+        let code = eventually("an answer", || {
+            let reply = cluster["c1"].try_dns(&format!("{name}.service.consul A"))?;
+            Some(dns::code_text(reply.metadata.response_code))
+                .filter(|code| code != "SERVFAIL")
+                .ok_or("SERVFAIL".to_owned())
+        });
+        assert_eq!(code, expected, "{name}");
+    }
+}

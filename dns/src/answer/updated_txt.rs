@@ -27,10 +27,8 @@ pub(super) fn add<'a>(query: &RecordQuery<'a>, name: &QName, context: &AnswerCon
         return;
     }
     if !context.catalog.is_node_loaded(TEXTS_NODE) {
-        // On a client agent a name of this kind begins with an underscore, as that of ACME does.
-        if is_text_query || name.label(0).starts_with(b"_") {
-            out.need_subscription(SubscriptionKey::Node(TEXTS_NODE.to_owned()));
-        }
+        // Any name may have such records, and resolvers take NXDOMAIN for all of its types and all names below it.
+        out.need_subscription(SubscriptionKey::Node(TEXTS_NODE.to_owned()));
         return;
     }
     if context.catalog.node_entry(TEXTS_NODE).is_none() || !context.read_scope.may_read_node(TEXTS_NODE) {
