@@ -9,7 +9,7 @@ use std::{
 
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query},
-    rr::{DNSClass, RData, Record, RecordType},
+    rr::{DNSClass, RData, Record, RecordType, rdata::TXT},
 };
 use serde_json::{Value, json};
 use usher_tests::{
@@ -168,4 +168,14 @@ fn hosts_may_have_any_name() {
     assert_eq!(agent.dns_answers("dns.node.consul A"), Vec::<String>::new());
     assert_eq!(agent.dns_answers("shop.service.consul A"), ["shop.service.consul. 0 A 10.3.0.1"]);
     assert_eq!(agent.dns_answers("orders.service.consul A"), ["orders.service.consul. 0 A 10.3.0.2"]);
+
+    agent.put_ok("/v1/catalog/register", &json!({"Node": "dns-txt", "Address": "10.0.0.7"}));
+    let text = RData::TXT(TXT::try_new(["token".as_bytes()].into_iter()).unwrap());
+    assert_eq!(
+        update(server, vec![Record::from_rdata(dns::parse_name("proof.consul.").unwrap(), 60, text)]),
+        "NOERROR"
+    );
+    assert_eq!(agent.dns_answers("dns-txt.node.consul A"), ["dns-txt.node.consul. 0 A 10.0.0.7"]);
+    agent.put_ok("/v1/catalog/deregister", &json!({"Node": "dns-txt"}));
+    assert_eq!(agent.dns_answers("proof.consul TXT"), ["proof.consul. 0 TXT \"token\""]);
 }

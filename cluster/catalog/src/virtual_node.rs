@@ -12,31 +12,33 @@ use super::{entry::NodeEntry, state::CatalogState};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VirtualNode {
     name: &'static str,
-    former_name: &'static str,
+    former_name: Option<&'static str>,
 }
 
 impl VirtualNode {
     /// Address of every virtual node: from the discard prefix (RFC 6666).
     pub const ADDRESS: &'static str = "100::";
     /// The node of instances that are registered by DNS UPDATE.
-    pub const DNS: Self = Self { name: "_dns", former_name: "dns" };
+    pub const DNS: Self = Self { name: "_dns", former_name: Some("dns") };
+    /// The node of TXT records that are registered by DNS UPDATE.
+    pub const DNS_TXT: Self = Self { name: "_dns-txt", former_name: None };
     /// The node of instances that are registered by Eureka's protocol.
-    pub const EUREKA: Self = Self { name: "_eureka", former_name: "eureka" };
+    pub const EUREKA: Self = Self { name: "_eureka", former_name: Some("eureka") };
 
     /// Its name, where new instances are registered.
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         self.name
     }
 
     /// Name of the node that an instance is on, or is to be registered on.
     pub fn node_of(self, service_id: &str, state: &CatalogState) -> &'static str {
         let is_on = |name: &str| state.node_entry(name).is_some_and(|entry| entry.service(service_id).is_some());
-        if is_on(self.former_name) && !is_on(self.name) { self.former_name } else { self.name }
+        self.former_name.filter(|former_name| is_on(former_name) && !is_on(self.name)).unwrap_or(self.name)
     }
 
     /// The nodes that may have its instances. The second may be a host by now, with instances of its own.
     pub fn entries(self, state: &CatalogState) -> impl Iterator<Item = &Arc<NodeEntry>> {
-        [self.name, self.former_name].into_iter().filter_map(|name| state.node_entry(name))
+        [self.name].into_iter().chain(self.former_name).filter_map(|name| state.node_entry(name))
     }
 }
 

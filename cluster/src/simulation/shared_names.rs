@@ -45,7 +45,7 @@ enum EntryChange {
 /// Kind of the checks that DNS updates create.
 const DNS: &str = "dns";
 /// Node of the TXT records that DNS updates create.
-const TEXTS_NODE: &str = "dns-txt";
+const TEXTS_NODE: &str = VirtualNode::DNS_TXT.name();
 /// Length of a lease: more than a simulation lasts.
 const LEASE: Duration = Duration::from_secs(86_400);
 /// Metadata of an instance, of which the catalog allows 64 pairs.

@@ -5,12 +5,12 @@
 //! of each record in base64, separated by blanks. So they are part of the catalog, of snapshots, and of subscriptions.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use usher_catalog::{CatalogState, model::Check};
+use usher_catalog::{CatalogState, model::Check, virtual_node::VirtualNode};
 
 use crate::{answer_config::AnswerConfig, wire::qname::QName};
 
 /// The node that has the records.
-pub(crate) const TEXTS_NODE: &str = "dns-txt";
+pub(crate) const TEXTS_NODE: &str = VirtualNode::DNS_TXT.name();
 /// The id of the zone apex.
 const APEX: &str = "@";
 /// May follow the name of a datacenter.
