@@ -63,7 +63,8 @@ impl SignatureValidity {
 }
 
 impl ZoneSigner {
-    /// The state of each key at `now`, in seconds since 1970. `None` without a published KSK or an active ZSK.
+    /// The state of each key at `now`, in seconds since 1970, or at the start of the earliest keys if that is later.
+    /// `None` without a published KSK or an active ZSK.
     pub fn new(keys: &[SigningKey], now: u64) -> Option<Self> {
         Self::with_nonce(keys, now, EcdsaNonce::Random)
     }
@@ -75,6 +76,10 @@ impl ZoneSigner {
 
     fn with_nonce(keys: &[SigningKey], now: u64, nonce: EcdsaNonce) -> Option<Self> {
         static SIGNERS: AtomicU64 = AtomicU64::new(0);
+        // Keys that were made while the leader's clock was ahead begin in the future. No others can sign until then.
+        let first_active =
+            |is_ksk: bool| keys.iter().filter(|key| key.signs_keys == is_ksk).map(|key| key.active).min();
+        let now = now.max(first_active(true)?).max(first_active(false)?);
         let (mut key_signing, mut zone_signing) = (Vec::new(), Vec::new());
         let mut other_algorithm_keys: Vec<DnssecKey> = Vec::new();
         let is_past = |time: Option<u64>| time.is_some_and(|time| time <= now);
@@ -227,6 +232,18 @@ mod tests {
             let sign = || ZoneSigner::deterministic(&keys, 0).unwrap().sign(&covered, validity);
             assert_eq!((sign().len(), sign()), (signature_length(b""), sign()), "algorithm {algorithm}");
         }
+    }
+
+    #[test]
+    fn the_earliest_keys_sign_before_their_time() {
+        let keys = [
+            key(13, true, [Some(5), Some(5), None, None]),
+            key(13, false, [Some(5), Some(5), Some(35), Some(36)]),
+            key(13, false, [Some(34), Some(35), None, None]),
+        ];
+        let signer = ZoneSigner::new(&keys, 4 * DAY).unwrap();
+        assert_eq!((signer.dnskeys(false).count(), signer.signatures_of_data()), (2, 1));
+        assert_eq!(signer.expires_at(), Some(34 * DAY));
     }
 
     #[test]

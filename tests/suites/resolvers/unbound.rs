@@ -60,6 +60,11 @@ pub(crate) fn arrange_validator(place: &ProgramPlace<'_>, more: &str, zones: &st
     vec!["-d".into(), "-c".into(), place.write("unbound.conf", &text)]
 }
 
+/// Stub zones at Usher's port. All other names go there as well, and are refused, so that no root server is queried.
+pub(super) fn only_usher(port: u16) -> String {
+    format!("{}forward-zone:\n name: .\n forward-addr: 127.0.0.1@{port}\n", stubs(port))
+}
+
 fn stubs(port: u16) -> String {
     let stub = |name: &str| format!("stub-zone:\n name: {name}\n stub-addr: 127.0.0.1@{port}\n stub-prime: no\n");
     expected_answers::ZONES.map(stub).concat()

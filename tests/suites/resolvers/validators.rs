@@ -16,7 +16,7 @@ use usher_tests::{
 use crate::resolvers::{bind, expected_answers, unbound};
 
 /// An agent that signs, and the data of its DNSKEY record: flags, protocol, algorithm, key.
-fn signing(algorithm: &str, builder: AgentBuilder, address: Ipv4Addr) -> (TestAgent, String) {
+pub(super) fn signing(algorithm: &str, builder: AgentBuilder, address: Ipv4Addr) -> (TestAgent, String) {
     let dnssec = json!({"dns_config": {"dnssec": {"enabled": true, "algorithm": algorithm}}});
     let agent = expected_answers::agent("consul", builder.config(dnssec));
     let key = eventually("the zone has keys", || {
@@ -45,6 +45,30 @@ fn unbound_believes_every_answer() {
         let (_other, of_another) = signing(algorithm, AgentBuilder::dev(), Ipv4Addr::LOCALHOST);
         assert_eq!(expected_answers::code(&trusting(&of_another).ask("web.service.consul A")), "SERVFAIL");
     }
+}
+
+#[test]
+fn keys_that_were_made_with_a_clock_ahead_sign_after_its_correction() {
+    let (Some(unbound), Some(_)) = (find_program("unbound"), find_program("faketime")) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(folder.path()).ports(Ports::free());
+    // The library itself, since the program `faketime` would stay as the agent's parent.
+    let ahead = builder.clone().env("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1").env("FAKETIME", "+20h");
+    let ahead = ahead.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_DISABLE_SHM", "1");
+    let (mut agent, key) = signing("ed25519", ahead, Ipv4Addr::LOCALHOST);
+    assert!(!agent.output().contains("cannot be preloaded"), "{}", agent.output());
+    agent.kill();
+
+    let (agent, same_key) = signing("ed25519", builder, Ipv4Addr::LOCALHOST);
+    assert_eq!(same_key, key);
+    let more = format!("module-config: \"validator iterator\"\ntrust-anchor: \"consul. DNSKEY {key}\"");
+    let zones = unbound::only_usher(agent.ports.dns);
+    let unbound = DnsFrontend::start(&unbound, |place| unbound::arrange_validator(place, &more, &zones));
+    let options = QuestionOptions { edns: Some(1232), authentic: true, ..QuestionOptions::default() };
+    eventually("a validated answer", || match unbound.ask_with("n1.node.consul A", &options) {
+        reply if reply.metadata.authentic_data && reply.answers.len() == 1 => Ok(()),
+        reply => Err(reply),
+    });
 }
 
 #[test]
