@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::{HostRole, TestCluster},
+    cluster::{ClusterHost, HostRole, TestCluster},
     http::{Request, Response},
     poll::eventually,
 };
@@ -57,6 +57,66 @@ fn a_reader_finds_a_broken_service_and_why_it_is_not_answered() {
     has(&page(&agent, "/ui/dc1/overview/server-status"), &["leader"]);
     assert_eq!(agent.get("/ui/dc1/services/nobody").status, 404);
     assert_eq!(agent.get("/ui/dc9/services").status, 404);
+}
+
+/// Waits until the first page of a host has all these parts.
+fn wait_for_problems(host: &ClusterHost, parts: &[&str]) {
+    eventually(&format!("{parts:?}"), || {
+        let page = host.try_get("/ui/dc1/services")?.text();
+        if parts.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+    });
+}
+
+const NO_PROBLEMS: &str = "Every service has healthy instances, and no check fails.";
+
+#[test]
+fn definitions_that_a_client_agent_left_out_are_problems_until_they_are_mended() {
+    let mut cluster =
+        TestCluster::loopback().with(json!({"ui": true, "dns_config": {"only_passing": true}})).servers(1);
+    cluster.add("c1", HostRole::Client, json!({"services": [{"port": 81}, {"name": "web", "port": 80}]}));
+    cluster.wait_until_formed();
+    let problem = [">c1</a> left out an invalid definition", "service number 1: Missing service name"];
+    for host in ["s1", "c1"] {
+        wait_for_problems(&cluster[host], &problem);
+    }
+    cluster["s1"].wait_for_answer("web.service.consul A", &[&cluster.address("c1").to_string()]);
+    cluster["c1"].reload_with(json!({"services": [{"name": "web", "port": 80}]}));
+    wait_for_problems(&cluster["s1"], &[NO_PROBLEMS]);
+}
+
+/// Only the agent's own token may write the node, and only a reader of the node sees its problems.
+#[test]
+fn definitions_that_were_left_out_follow_access_control() {
+    let secret = "11111111-2222-4333-8444-555555555555";
+    let tokens = json!({"initial_management": secret, "agent": secret});
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl, "services": [{"port": 81}]})).spawn();
+    let page = |query: &str| agent.http().get(&format!("/ui/dc1/services{query}")).map(|response| response.text());
+    eventually("the problem", || match page(&format!("?token={secret}")) {
+        Ok(page) if page.contains("left out an invalid definition") => Ok(()),
+        other => Err(other),
+    });
+    let rules = json!({"Name": "services", "Rules": "service_prefix \"\" { policy = \"read\" }"});
+    agent.put_ok(&format!("/v1/acl/policy?token={secret}"), &rules);
+    let reader =
+        agent.put(&format!("/v1/acl/token?token={secret}"), &json!({"Policies": [{"Name": "services"}]})).json();
+    has(&page(&format!("?token={}", reader["SecretID"].as_str().unwrap())).unwrap(), &[NO_PROBLEMS]);
+}
+
+#[test]
+fn a_server_that_went_is_a_problem() {
+    let settings = json!({"ui": true, "autopilot": {"cleanup_dead_servers": false}});
+    let mut cluster = TestCluster::loopback().with(settings).servers(3);
+    cluster.wait_until_formed();
+    let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    wait_for_problems(&cluster[&leader], &[NO_PROBLEMS]);
+    cluster[&follower].kill();
+    let parts = [format!(">{follower}</a> does not respond."), format!("Server {follower} lags behind the leader")];
+    // Under load the leader may change.
+    eventually("the host and the server", || {
+        let page = cluster[&cluster.try_leader()?].try_get("/ui/dc1/services")?.text();
+        if parts.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+    });
 }
 
 #[test]

@@ -40,13 +40,14 @@ pub(super) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
     let addresses = ListenAddresses::build(&settings, host, &mut warnings)?;
     warn_unused_ports(&settings.ports, dev, &mut warnings);
     dns::warn_of_conflicts(&settings, &mut warnings);
-    let agent = Options {
+    let mut agent = Options {
         data_dir,
         bootstrap_expect,
         tagged_addresses: listen::tagged_addresses(&settings, host, &mut warnings)?,
         coordinate_period: if dev { COORDINATE_PERIOD_DEV } else { COORDINATE_PERIOD },
         ..agent_options(&settings, &addresses, &mut warnings)?
     };
+    agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
     warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
     let dns = DnsSettings {
         policy: dns::policy(&settings)?,

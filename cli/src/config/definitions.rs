@@ -1,7 +1,12 @@
 //! Services and checks in configuration files. Pure.
 
+use std::time::Duration;
+
 use usher_api::schema::InputSource;
-use usher_catalog::discoverability::DottedNames;
+use usher_catalog::{
+    discoverability::DottedNames,
+    model::{HealthStatus, INVALID_DEFINITIONS},
+};
 use usher_cluster::local::{
     LocalError,
     definition::{CheckSpec, ServiceDefinition},
@@ -9,6 +14,12 @@ use usher_cluster::local::{
 };
 
 use super::{ConfigError, SourceContent, Warning, identity, invalid, keys::Settings};
+
+/// Maximum number of invalid definitions that are reported to the catalog, and of characters of each. The log has all.
+const MAX_REPORTED: usize = 20;
+const MAX_REPORTED_CHARS: usize = 400;
+/// TTL of the check that reports them: longer than an agent runs.
+const REPORT_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Definitions of services, which are validated except for their checks.
 pub(super) fn services(settings: &Settings) -> Result<Vec<ServiceDefinition>, ConfigError> {
@@ -49,6 +60,20 @@ pub(super) fn warnings(
         service_warnings(service, dotted_names).into_iter().map(with_source).collect::<Vec<_>>()
     };
     services.iter().flat_map(of_service).collect()
+}
+
+/// The check that reports invalid definitions to the catalog, if there are any. As a check of the configuration it goes
+/// with the reload that mends them.
+pub(super) fn report_of_invalid(refused: &[String]) -> Option<CheckSpec> {
+    let line = |reason: &String| reason.replace('\n', " ").chars().take(MAX_REPORTED_CHARS).collect::<String>();
+    (!refused.is_empty()).then(|| CheckSpec {
+        id: INVALID_DEFINITIONS.to_owned(),
+        name: "Invalid definitions are left out".to_owned(),
+        notes: refused.iter().take(MAX_REPORTED).map(line).collect::<Vec<_>>().join("\n"),
+        status: Some(HealthStatus::Passing),
+        ttl: Some(REPORT_TTL),
+        ..CheckSpec::default()
+    })
 }
 
 /// Errors of definitions that run scripts although scripts are disabled. Their other errors are reported with their files.

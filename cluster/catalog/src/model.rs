@@ -13,6 +13,9 @@ pub use super::check::HealthStatus;
 
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";
+/// Id of the check by which an agent reports the definitions of its files that it left out, one in each line of the
+/// notes. It always passes, so that the node's other services stay answered.
+pub const INVALID_DEFINITIONS: &str = "_invalid_definitions";
 /// The tag of a node's or instance's own IPv4 address.
 pub const LAN_IPV4: &str = "lan_ipv4";
 /// The tag of its IPv6 address.

@@ -29,7 +29,7 @@ use super::{
     from_definition::fold_id,
     validate::{self, ScriptPolicy},
 };
-use usher_catalog::model::{Check, HealthStatus, Service};
+use usher_catalog::model::{Check, HealthStatus, INVALID_DEFINITIONS, Service};
 
 /// Check definitions by folded id, without results.
 pub(crate) type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;
@@ -306,7 +306,12 @@ impl RegistrationTable {
                 self.services.get(key).map(|entry| (entry.token.clone(), entry.source == RegistrationSource::Config))
             }
             SyncTarget::Check(key) => {
-                self.checks.get(key).map(|entry| (entry.spec.token.clone(), entry.source == RegistrationSource::Config))
+                let token = self
+                    .checks
+                    .get(key)
+                    .map(|entry| (entry.spec.token.clone(), entry.source == RegistrationSource::Config));
+                // The agent makes this check itself, so it writes it with its own token, as it does its node.
+                token.filter(|(_, is_from_config)| !(*is_from_config && key == INVALID_DEFINITIONS))
             }
         }
     }

@@ -1,5 +1,5 @@
 //! Current problems, at the head of the first page: services without a healthy instance, failed hosts,
-//! servers that lag, and failing checks with their output.
+//! servers that lag, definitions that agents left out, and failing checks with their output.
 
 use std::{collections::HashSet, time::SystemTime};
 
@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use usher_catalog::{
     CatalogState,
     authz::{Permission, Resource},
-    model::{Check, HealthStatus, SERF_HEALTH},
+    model::{Check, HealthStatus, INVALID_DEFINITIONS, SERF_HEALTH},
 };
 use usher_cluster::agent::Datacenter;
 
@@ -46,14 +46,15 @@ pub(super) fn section(
     let may_see_servers = cx.authorizer.may(&Permission::read(Resource::Operator, ""));
     let health = datacenter.server_health().filter(|_| may_see_servers);
     let servers: Vec<_> = health.iter().flat_map(|health| &health.servers).filter(|it| !it.healthy).collect();
-    let count = unanswered.len() + hosts.len() + checks.len() + servers.len();
+    let invalid = invalid_definitions(cx, state);
+    let counts = [unanswered.len(), hosts.len(), servers.len(), invalid.len(), checks.len()];
     let since = |check: &Check| {
         let changes = datacenter.history().map(|history| history.of(&check.service_name)).unwrap_or_default();
         let last = changes.into_iter().find(|change| change.node == check.node && change.id == check.service_id);
         last.map(|change| change.at)
     };
     html! {
-        @if count == 0 {
+        @if counts.iter().all(|count| *count == 0) {
             p { (frame::status("passing")) " Every service has healthy instances, and no check fails." }
         } @else {
             h2 { "Problems" }
@@ -75,13 +76,29 @@ pub(super) fn section(
                         (frame::status("not healthy")) " Server " (server.name) " lags behind the leader, or does not respond."
                     }
                 }
+                @for (node, reason) in invalid.iter().take(MAX_SHOWN) {
+                    li data-key={ "definition " (node) " " (reason) } {
+                        (frame::status("warning")) " Host " a href=(site.link(&["nodes", node])) { (node) }
+                        " left out an invalid definition: " code { (reason) }
+                    }
+                }
                 @for check in checks.iter().take(MAX_SHOWN) { (failing(site, check, since(check))) }
             }
-            @if [unanswered.len(), hosts.len(), servers.len(), checks.len()].iter().any(|count| *count > MAX_SHOWN) {
+            @if counts.iter().any(|count| *count > MAX_SHOWN) {
                 p { "The first " (MAX_SHOWN) " of each kind are shown." }
             }
         }
     }
+}
+
+/// The definitions that agents left out of their files: node and reason, sorted.
+fn invalid_definitions<'s>(cx: &RequestContext, state: &'s CatalogState) -> Vec<(&'s str, &'s str)> {
+    let reports = state.agent_nodes().filter_map(|entry| entry.check(INVALID_DEFINITIONS));
+    let readable = reports.filter(|check| cx.may_read_item(&ItemPermission::check(check)));
+    let mut found: Vec<_> =
+        readable.flat_map(|check| check.notes.lines().map(move |reason| (check.node.as_str(), reason))).collect();
+    found.sort_unstable();
+    found
 }
 
 /// A failing check of an instance or node.
