@@ -69,12 +69,15 @@ impl StaticZones {
         self.zones.iter().map(|zone| zone.record_count())
     }
 
-    /// The response to a query for a name in one of the zones.
-    pub(crate) fn answer(&self, packet: &[u8]) -> Option<Vec<u8>> {
+    /// The response to a query for a name in one of the zones. Resolvers, which set DO, get at most
+    /// `resolver_rrset_max` records of a type.
+    pub(crate) fn answer(&self, packet: &[u8], resolver_rrset_max: usize) -> Option<Vec<u8>> {
         let source = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let request = Request::from_bytes(packet.to_vec(), source, Protocol::Udp).ok()?;
         let query = request.request_info().ok()?.query.original().clone();
-        let mut response = Response::new(Metadata::response_from_request(&request.metadata));
+        let is_resolver = request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
+        let rrset_max = if is_resolver { resolver_rrset_max } else { usize::MAX };
+        let mut response = Response::new(Metadata::response_from_request(&request.metadata), rrset_max);
         match query.query_type() {
             RecordType::AXFR | RecordType::IXFR => response.metadata.response_code = ResponseCode::Refused,
             qtype => response.resolve(self, to_wire(query.name()), qtype.into()),
@@ -114,12 +117,20 @@ struct Response {
     additionals: Vec<Record>,
     /// The size of the records, without compression.
     size: usize,
+    /// Maximum number of records of one type at a name.
+    rrset_max: usize,
 }
 
 impl Response {
-    fn new(metadata: Metadata) -> Self {
-        let mut response =
-            Self { metadata, answers: Vec::new(), authorities: Vec::new(), additionals: Vec::new(), size: 0 };
+    fn new(metadata: Metadata, rrset_max: usize) -> Self {
+        let mut response = Self {
+            metadata,
+            answers: Vec::new(),
+            authorities: Vec::new(),
+            additionals: Vec::new(),
+            size: 0,
+            rrset_max,
+        };
         response.metadata.authoritative = true;
         response
     }
@@ -189,7 +200,9 @@ impl Response {
     /// The records of a set that a message can hold.
     fn fitting_records(&mut self, zone: &Zone, owner: &[u8], set: &[RecordEntry]) -> Vec<Record> {
         let mut records = Vec::with_capacity(set.len());
-        for entry in set {
+        let rrset_max = self.rrset_max;
+        let rrsets = set.chunk_by(|one, other| one.rtype == other.rtype);
+        for entry in rrsets.flat_map(|rrset| random_part(rrset, rrset_max)) {
             let rdata = zone.rdata(entry);
             // The encoder may write the owner in full. Type, class, TTL and length follow.
             self.size += owner.len() + 11 + rdata.len();
@@ -246,6 +259,12 @@ pub(crate) fn with_alias_target(reply: &[u8], target: &[u8]) -> Option<Vec<u8>> 
     reply.metadata.response_code = target.metadata.response_code;
     reply.metadata.truncation |= target.metadata.truncation;
     reply.to_vec().ok()
+}
+
+/// At most `max` records of an RRset. The part begins at a random record, so that all of them are used.
+fn random_part(rrset: &[RecordEntry], max: usize) -> impl Iterator<Item = &RecordEntry> {
+    let start = if rrset.len() > max { rand::random_range(0..rrset.len()) } else { 0 };
+    rrset.iter().cycle().skip(start).take(rrset.len().min(max))
 }
 
 /// The number of bytes of a name before its last `depth` labels and the zone's origin.
@@ -362,7 +381,7 @@ mod tests {
     fn ask(static_zones: &StaticZones, name: &str, rtype: RecordType) -> Message {
         let mut query = Message::new(7, MessageType::Query, OpCode::Query);
         query.add_query(Query::query(Name::from_ascii(name).unwrap(), rtype));
-        Message::from_vec(&static_zones.answer(&query.to_vec().unwrap()).unwrap()).unwrap()
+        Message::from_vec(&static_zones.answer(&query.to_vec().unwrap(), usize::MAX).unwrap()).unwrap()
     }
 
     /// Code, sections and flags of a response in one line.

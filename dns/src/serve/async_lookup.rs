@@ -85,7 +85,8 @@ fn from_static_zone(state: &DnsServerState, packet: &[u8]) -> Option<RecursorRep
     let config = state.context(&snapshot, None).config;
     let mut name = QName::default();
     name.read(packet, HEADER)?;
-    let message = config.is_in_static_zone(name.wire()).then(|| config.static_zones.answer(packet))??;
+    let rrset_max = if config.policy.is_rfc_mode() { config.policy.rrset_max() } else { usize::MAX };
+    let message = config.is_in_static_zone(name.wire()).then(|| config.static_zones.answer(packet, rrset_max))??;
     Some(RecursorReply { message, is_stale: false })
 }
 

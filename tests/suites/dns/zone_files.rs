@@ -5,7 +5,11 @@ use std::fs;
 use hickory_proto::op::ResponseCode;
 use serde_json::json;
 use tempfile::TempDir;
-use usher_tests::{agent::AgentBuilder, poll::eventually};
+use usher_tests::{
+    agent::AgentBuilder,
+    dns::{self, QuestionOptions},
+    poll::eventually,
+};
 
 #[test]
 fn names_of_a_zone_file_are_answered_and_read_again() {
@@ -38,5 +42,24 @@ fn names_of_a_zone_file_are_answered_and_read_again() {
     eventually("the new address", || match told("corp.example A") {
         records if records == ["corp.example. 60 A 10.0.0.3"] => Ok(()),
         records => Err(records),
+    });
+}
+
+#[test]
+fn resolvers_get_a_hundred_records_of_a_larger_set() {
+    let folder = TempDir::new().unwrap();
+    let path = folder.path().join("corp.zone");
+    let records: Vec<String> = (1..=150).map(|host| format!("pool A 10.0.0.{host}")).collect();
+    fs::write(&path, format!("$TTL 60\n{}\n", records.join("\n"))).unwrap();
+    let agent = AgentBuilder::dev().config(json!({"zones": {"corp.example": path}})).start();
+    let ask = |dnssec: bool| {
+        let options = QuestionOptions { tcp: true, dnssec, ..QuestionOptions::default() };
+        dns::lines(&dns::ask_with(agent.ports.dns, "pool.corp.example A", &options).unwrap().answers)
+    };
+    assert_eq!((ask(true).len(), ask(false).len()), (100, 150));
+    let mut seen = std::collections::BTreeSet::new();
+    eventually("every record is in some answer", || {
+        seen.extend(ask(true));
+        if seen.len() == 150 { Ok(()) } else { Err(seen.len()) }
     });
 }
