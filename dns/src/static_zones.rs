@@ -32,7 +32,7 @@ const MAX_RESPONSE_BYTES: usize = 60_000;
 /// Maximum number of hosts whose addresses are added to a response.
 const MAX_HOSTS: usize = 30;
 /// Maximum size of all files that a zone includes.
-const MAX_INCLUDED_BYTES: u64 = 64 * 1024 * 1024;
+const MAX_INCLUDED_BYTES: u64 = 256 * 1024 * 1024;
 
 /// A zone file that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -141,6 +141,26 @@ fn files_from_windows_are_read_in_each_of_its_encodings() {
 }
 
 #[test]
+fn a_file_may_have_up_to_256_mib() {
+    let folder = TempDir::new().unwrap();
+    let (zone, settings) = (folder.path().join("corp.zone"), folder.path().join("usher.json"));
+    let config = json!({"data_dir": folder.path(), "bind_addr": "127.0.0.1", "zones": {"corp.example": zone}});
+    fs::write(&settings, config.to_string()).unwrap();
+    let validate = || {
+        let options = RunOptions { timeout: Some(usher_tests::poll::MAX_WAIT), ..RunOptions::default() };
+        run(Command::new(usher_tests::binary::usher()).arg("validate").arg(&settings), &options).unwrap()
+    };
+    // Comments are read faster than records.
+    let comments = format!(";{}\n", "x".repeat(1022)).repeat(17 * 1024);
+    fs::write(&zone, format!("$TTL 60\n{comments}www A 10.0.0.1\n")).unwrap();
+    let taken = validate();
+    assert_eq!(taken.code, 0, "{}", taken.err());
+    fs::File::create(&zone).unwrap().set_len(256 * 1024 * 1024 + 1).unwrap();
+    let refused = validate();
+    assert!(refused.code != 0 && refused.err().contains("the maximum is 268435456"), "{}", refused.err());
+}
+
+#[test]
 fn an_error_in_an_included_file_names_that_file() {
     let folder = TempDir::new().unwrap();
     let main = folder.path().join("corp.zone");

@@ -28,8 +28,8 @@ const DNS_PORT: u16 = 53;
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// The address of systemd-resolved.
 const SYSTEMD_RESOLVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
-/// Maximum size of a zone file in bytes: some hundred thousand names.
-const ZONE_FILE_MAX: u64 = 16 * 1024 * 1024;
+/// Maximum size of a zone file in bytes: enough for the 4,000,000 records that a zone may have.
+const ZONE_FILE_MAX: u64 = 256 * 1024 * 1024;
 
 /// Addresses of the encrypted DNS listeners. Empty when off, which is the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
