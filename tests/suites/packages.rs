@@ -112,6 +112,41 @@ until [ -z "$(ss --no-header --listening --udp --tcp --numeric 'sport = :8600')"
 echo "the port is free"
 "#;
 
+/// The same for a client agent with a checked service, while it and its server are queried. Prints each distinct answer.
+const CLIENT_UPGRADE: &str = r#"
+rm -r /etc/usher.d/server.hcl /var/lib/usher/* /upgraded
+usher agent -server -bootstrap-expect=1 -node=s1 -bind=127.0.0.61 -client=127.0.0.61 -data-dir=/s1 &>/s1.log &
+cat >/etc/usher.d/client.hcl <<END
+node_name = "web1"
+bind_addr = "127.0.0.62"
+retry_join = ["127.0.0.61"]
+retry_interval = "200ms"
+service {
+  name = "web"
+  address = "10.0.0.2"
+  check { tcp = "127.0.0.61:8500" interval = "1s" timeout = "60s" }
+}
+END
+chgrp usher /etc/usher.d/client.hcl
+systemctl start usher
+ask() { nice dig -p 8600 +short +tries=1 +time=30 "$@"; }
+# Each agent has a client of its own: queries to the client agent wait during its restart.
+for agent in 127.0.0.1 127.0.0.61; do
+  until ask "@$agent" web.service.consul | grep --quiet --line-regexp 10.0.0.2; do sleep 0.1; done
+  # A denial prints nothing, so the answers of each round are counted.
+  (until [ -e /upgraded ]; do echo $(ask "@$agent" -f /questions | uniq --count); done) >"/answers-$agent" 2>&1 &
+  asking+=($!)
+  until [ -s "/answers-$agent" ]; do sleep 0.1; done
+done
+before=$(systemctl show --property=MainPID usher)
+dpkg --install /usher.deb >/dev/null
+[ "$before" != "$(systemctl show --property=MainPID usher)" ]
+until usher catalog services &>/dev/null; do sleep 0.1; done
+touch /upgraded
+wait "${asking[@]}"
+echo "answers: $(sort --unique /answers-*)"
+"#;
+
 /// A client agent of a secure cluster, started by systemd as the manual says. `/usher.hcl` and `/commands` are from there.
 const SECURED: &str = r#"
 dpkg --install /usher.deb >/dev/null
@@ -273,6 +308,8 @@ fn an_upgrade_leaves_no_dns_query_unanswered() {
     let Some(()) = boot_host(&podman, folder.path()) else { return };
     let (out, errors) = run_on_host(&podman, UPGRADE);
     assert_eq!(out, "answers: 10.0.0.1\nthe port is free\n", "{errors}");
+    let (out, errors) = run_on_host(&podman, CLIENT_UPGRADE);
+    assert_eq!(out, "answers: 100 10.0.0.2\n", "{errors}");
 }
 
 #[test]
