@@ -1,11 +1,16 @@
 //! Certificate files in practice: in another format, damaged, or expired.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::json;
 use tempfile::TempDir;
-use usher_tests::{agent::AgentBuilder, ports::free_port};
+use usher_tests::{
+    agent::AgentBuilder,
+    binary::usher,
+    command::{RunOptions, run},
+    ports::free_port,
+};
 
 /// A folder with a self-signed certificate for 127.0.0.1 and its key.
 fn certificate(last_year: i32) -> (TempDir, KeyPair) {
@@ -63,4 +68,15 @@ fn an_expired_certificate_does_not_replace_a_valid_one() {
     let address = format!("-http-addr=https://127.0.0.1:{port}");
     let asked = agent.cli(&["catalog", "nodes", &address, &format!("-ca-file={}", authority.display())]);
     assert_eq!(asked.code, 0, "{asked:?}");
+}
+
+#[test]
+fn validate_lists_the_end_of_a_certificate() {
+    let (folder, _) = certificate(2091);
+    let [settings, cert, key] = ["usher.json", "cert.pem", "key.pem"].map(|name| folder.path().join(name));
+    let config = json!({"data_dir": folder.path(), "bind_addr": "127.0.0.1", "ports": {"https": 8501},
+        "cert_file": cert, "key_file": key});
+    fs::write(&settings, config.to_string()).unwrap();
+    let ended = run(Command::new(usher()).arg("validate").arg(&settings), &RunOptions::default()).unwrap();
+    assert!(ended.code == 0 && ended.err().contains("cert.pem: certificate, valid until 2091-12-31"), "{ended:?}");
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
+    cluster::{HostRole, TestCluster},
     command::{RunOptions, run},
     http::Request,
 };
@@ -89,4 +90,12 @@ fn the_primary_datacenter_is_shown_as_configured() {
         let agent = AgentBuilder::dev().config(settings).start();
         assert_eq!(agent.get("/v1/agent/self").json()["DebugConfig"]["PrimaryDatacenter"], expected);
     }
+}
+
+#[test]
+fn blanks_around_an_address_to_join_do_not_count() {
+    let mut cluster = TestCluster::loopback().servers(1);
+    let server = cluster.address("s1");
+    cluster.add("c1", HostRole::Client, json!({"retry_join": [format!(" {server} \n")]}));
+    cluster.wait_until_formed();
 }

@@ -237,4 +237,15 @@ fn the_command_shows_what_secondaries_have() {
     secondaries(&|one, _| one["Serial"] == first["Serial"] && one["NewestSerial"] != first["Serial"]);
     let text = agent.cli(&["dns", "secondaries"]).out();
     assert!(text.contains(&address) && text.contains(&away), "{text}");
+    let page = agent.get("/ui/names").text();
+    assert!(["Secondary name servers", &address, &away, "NOTIFY: "].iter().all(|part| page.contains(part)), "{page}");
+    eventually("the metrics of both", || {
+        let metrics = agent.get("/v1/agent/metrics").json();
+        let gauges = |name: &'static str| {
+            metrics["Gauges"].as_array().unwrap().iter().filter(move |it| it["Name"].as_str().unwrap().ends_with(name))
+        };
+        let has_serial = gauges("dns.notify.serial").any(|gauge| gauge["Labels"]["server"] == address);
+        let are_behind = gauges("dns.secondaries.behind").any(|gauge| gauge["Value"] == 2.0);
+        if has_serial && are_behind { Ok(()) } else { Err(metrics["Gauges"].to_string()) }
+    });
 }
