@@ -124,10 +124,16 @@ impl Balancer {
         Some(chosen.instance.clone())
     }
 
-    /// Records that the instance accepted a connection.
-    pub(crate) fn record_success(&mut self, instance: &Instance) {
+    /// Counts a connection that was made.
+    pub(crate) fn record_connection(&mut self, instance: &Instance) {
         if let Some(balanced) = self.find(instance) {
             balanced.connections += 1;
+        }
+    }
+
+    /// Records that the instance has responded, which ends its series of refusals.
+    pub(crate) fn record_success(&mut self, instance: &Instance) {
+        if let Some(balanced) = self.find(instance) {
             balanced.refusals = 0;
             balanced.left_out_until = None;
         }
@@ -261,7 +267,7 @@ mod tests {
         let mut balancer = balancer(&[("a", 1, 1), ("b", 1, 1)]);
         let now = Instant::now();
         let chosen = balancer.choose(now, &[]).unwrap();
-        balancer.record_success(&chosen);
+        balancer.record_connection(&chosen);
         let other = if chosen.name == "a" { "b" } else { "a" };
         balancer.set_instances(vec![instance(other, 1, 1)]);
         let listed = |balancer: &Balancer| -> Vec<_> {

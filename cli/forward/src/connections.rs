@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -18,7 +18,7 @@ pub(crate) struct Connection {
     /// The client's address; `None` over a unix socket.
     pub(crate) client: Option<SocketAddr>,
     /// The instance, and the address at which it accepted the connection.
-    pub(crate) instance: OnceLock<(Arc<Instance>, SocketAddr)>,
+    pub(crate) instance: Mutex<Option<(Arc<Instance>, SocketAddr)>>,
     pub(crate) traffic: TrafficCounter,
 }
 
@@ -44,30 +44,8 @@ struct ConnectionEntries {
 }
 
 impl ConnectionTable {
-    /// Serves a connection in a task of its own. It is in the table until its future is dropped. Returns `false` if there
-    /// are `max` connections already.
-    pub(crate) fn spawn(
-        self: &Arc<Self>,
-        connection: Arc<Connection>,
-        max: usize,
-        serving: impl Future<Output = ()> + Send + 'static,
-    ) -> bool {
-        let Some(id) = self.insert(connection, max) else { return false };
-        let guard = EntryGuard { table: self.clone(), id };
-        let task = tokio::spawn(async move {
-            serving.await;
-            drop(guard);
-        });
-        let mut entries = self.0.lock();
-        if entries.is_closed {
-            task.abort();
-        } else if let Some(entry) = entries.by_id.get_mut(&id) {
-            entry.task = Some(task.abort_handle());
-        }
-        true
-    }
-
-    fn insert(&self, connection: Arc<Connection>, max: usize) -> Option<u64> {
+    /// Adds a connection and returns its ID; `None` if there are `max` connections already.
+    pub(crate) fn insert(&self, connection: Arc<Connection>, max: usize) -> Option<u64> {
         let mut entries = self.0.lock();
         if entries.by_id.len() >= max {
             return None;
@@ -77,6 +55,23 @@ impl ConnectionTable {
         let (last_traffic, idle_since) = (Traffic::default(), Instant::now());
         entries.by_id.insert(id, TableEntry { connection, task: None, last_traffic, idle_since });
         Some(id)
+    }
+
+    /// Sets the task that is aborted to close the connection.
+    pub(crate) fn set_task(&self, id: u64, task: AbortHandle) {
+        let mut entries = self.0.lock();
+        if entries.is_closed {
+            task.abort();
+        } else if let Some(entry) = entries.by_id.get_mut(&id) {
+            entry.task = Some(task);
+        }
+    }
+
+    /// Removes a connection that has ended.
+    pub(crate) fn remove(&self, id: u64) {
+        let entry = self.0.lock().by_id.remove(&id);
+        // Not dropped under the lock.
+        drop(entry);
     }
 
     /// Calls `visit` for each connection.
@@ -107,19 +102,5 @@ impl ConnectionTable {
                 entry.task.iter().for_each(AbortHandle::abort);
             }
         }
-    }
-}
-
-/// Removes a connection from the table.
-struct EntryGuard {
-    table: Arc<ConnectionTable>,
-    id: u64,
-}
-
-impl Drop for EntryGuard {
-    fn drop(&mut self) {
-        let entry = self.table.0.lock().by_id.remove(&self.id);
-        // Not dropped under the lock.
-        drop(entry);
     }
 }

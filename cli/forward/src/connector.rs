@@ -14,14 +14,8 @@ use crate::{
     relay::{RelaySocket, set_tcp_options},
 };
 
-/// A connection to an instance, and the address that accepted it.
-pub(crate) struct InstanceConnection {
-    pub(crate) socket: RelaySocket,
-    pub(crate) address: SocketAddr,
-}
-
 /// Connects to the first address of the instance that accepts.
-pub(crate) async fn connect(instance: &Instance, timeout: Duration) -> io::Result<InstanceConnection> {
+pub(crate) async fn connect(instance: &Instance, timeout: Duration) -> io::Result<(RelaySocket, SocketAddr)> {
     let started = Instant::now();
     let connecting = async {
         if !instance.addresses.is_empty() {
@@ -36,13 +30,13 @@ pub(crate) async fn connect(instance: &Instance, timeout: Duration) -> io::Resul
     }
 }
 
-async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<InstanceConnection> {
+async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<(RelaySocket, SocketAddr)> {
     let mut last_error = io::Error::new(io::ErrorKind::NotFound, "its host name has no address");
     for address in addresses {
         match TcpStream::connect(*address).await {
             Ok(stream) => {
                 set_tcp_options(SockRef::from(&stream))?;
-                return Ok(InstanceConnection { socket: RelaySocket::tcp(stream), address: *address });
+                return Ok((RelaySocket::tcp(stream), *address));
             }
             Err(error) => last_error = error,
         }

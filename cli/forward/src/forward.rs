@@ -1,9 +1,9 @@
-//! One forward: from a client's connection to the relay with an instance.
+//! One forward: admits connections within the limits, and finds an instance for each.
 
 use std::{
     collections::HashMap,
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
@@ -20,10 +20,9 @@ use crate::{
     ForwardOptions, ForwardStatus, Instance, InstanceSet,
     balancer::Balancer,
     connections::{Connection, ConnectionTable},
-    connector::{InstanceConnection, connect, is_own_error},
+    connector::is_own_error,
     forward_metrics::ForwardMetrics,
     refusal_log::RefusalLog,
-    relay::{ClientListener, RelaySocket, relay},
 };
 
 /// Maximum number of instances that are tried for one connection.
@@ -32,8 +31,6 @@ const TRIES_MAX: usize = 16;
 const FIRST_INSTANCES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before instances that refused are tried again for a connection that waits.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// Pause after the system could not accept a connection, mostly because the process has too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of clients in the status.
 const CLIENTS_MAX: usize = 16;
 
@@ -72,7 +69,7 @@ pub(crate) struct Forward {
     reason: Mutex<String>,
     /// Whether the instances are known. Sent again whenever they change.
     are_known: watch::Sender<bool>,
-    connections: Arc<ConnectionTable>,
+    connections: ConnectionTable,
     refusals: Mutex<RefusalLog>,
     metrics: ForwardMetrics,
 }
@@ -87,9 +84,18 @@ impl Forward {
             balancer: Mutex::new(Balancer::new(rand::random())),
             reason: Mutex::default(),
             are_known: watch::Sender::new(false),
-            connections: Arc::default(),
+            connections: ConnectionTable::default(),
             refusals: Mutex::default(),
         }
+    }
+
+    /// Its address as text.
+    pub(crate) fn name(&self) -> &str {
+        &self.listen
+    }
+
+    pub(crate) fn options(&self) -> Guard<Arc<ForwardOptions>> {
+        self.shared.options.load()
     }
 
     /// Changes the name that new connections go to. Returns whether it was another one.
@@ -110,7 +116,7 @@ impl Forward {
         if self.shared.options.load().close_failed {
             failed.retain(|address| !instances.iter().any(|instance| instance.addresses.contains(address)));
             let has_failed = |connection: &Connection| {
-                connection.instance.get().is_some_and(|(_, address)| failed.contains(address))
+                connection.instance.lock().as_ref().is_some_and(|(_, address)| failed.contains(address))
             };
             let closed = if failed.is_empty() { 0 } else { self.connections.close(has_failed) };
             if closed > 0 {
@@ -122,84 +128,39 @@ impl Forward {
         self.are_known.send_replace(true);
     }
 
-    /// Accepts connections until the future is dropped.
-    pub(crate) async fn accept(self: Arc<Self>, listener: ClientListener) {
-        loop {
-            match listener.accept().await {
-                Ok((socket, client)) => {
-                    let connection = Arc::new(Connection { client, ..Connection::default() });
-                    let Some(slot) = SharedSlot::take(&self.shared) else {
-                        self.refuse("all forwards together have the maximum number of connections");
-                        continue;
-                    };
-                    let (forward, served) = (self.clone(), connection.clone());
-                    let serving = async move {
-                        forward.serve(socket, &served).await;
-                        drop(slot);
-                    };
-                    if !self.connections.spawn(connection, self.shared.options.load().max_connections_each, serving) {
-                        self.refuse("it has the maximum number of connections");
-                    }
-                }
-                // The client has given up.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-                Err(error) => {
-                    self.refuse(&format!("cannot accept a connection: {error}"));
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    async fn serve(&self, client: RelaySocket, connection: &Connection) {
-        let (usage, connected) = match self.connect(connection).await {
-            Ok(connected) => connected,
-            Err(reason) => return self.refuse(&reason),
+    /// Counts a new connection. `None` if a limit refuses it.
+    pub(crate) fn admit(self: &Arc<Self>, client: Option<SocketAddr>) -> Option<Admission> {
+        let Some(slot) = SharedSlot::take(&self.shared) else {
+            self.refuse("all forwards together have the maximum number of connections");
+            return None;
         };
-        let _first = connection.instance.set((usage.instance.clone(), connected.address));
-        if let Err(error) = relay(client, connected.socket, &connection.traffic).await {
-            debug!(forward = self.listen, instance = usage.instance.name, %error, "A connection was reset");
-        }
+        let connection = Arc::new(Connection { client, ..Connection::default() });
+        let Some(id) = self.connections.insert(connection.clone(), self.options().max_connections_each) else {
+            self.refuse("it has the maximum number of connections");
+            return None;
+        };
+        Some(Admission { forward: self.clone(), connection, id, _slot: slot })
     }
 
-    /// Connects to the best instance that accepts. The error is the reason why there is none.
-    async fn connect<'f>(
+    /// The best instance that has not been tried. The error is the reason why there is none.
+    pub(crate) async fn next_instance<'f>(
         &'f self,
+        attempts: &mut Attempts,
         connection: &'f Connection,
-    ) -> Result<(InstanceUsage<'f>, InstanceConnection), String> {
-        let (options, started) = (self.shared.options.load_full(), Instant::now());
-        let mut tried = Vec::new();
-        let mut last_error = None;
+    ) -> Result<InstanceUsage<'f>, String> {
         loop {
-            let chosen = if tried.len() < TRIES_MAX { self.choose(&tried, connection) } else { None };
-            let Some(usage) = chosen else {
-                if !self.wait(started, options.wait_timeout).await {
-                    return Err(last_error.unwrap_or_else(|| self.reason_without_instance()));
-                }
-                tried.clear();
-                continue;
-            };
-            match connect(&usage.instance, options.connect_timeout).await {
-                Ok(connected) => {
-                    self.balancer.lock().record_success(&usage.instance);
-                    self.metrics.opened.increment(1);
-                    return Ok((usage, connected));
-                }
-                Err(error) if is_own_error(&error) => return Err(format!("this host cannot connect: {error}")),
-                Err(error) => {
-                    debug!(forward = self.listen, instance = usage.instance.name, %error, "Cannot connect");
-                    self.balancer.lock().record_refusal(&usage.instance, Instant::now());
-                    self.metrics.errors.increment(1);
-                    last_error = Some(format!("no instance accepts it; {}: {error}", usage.instance.name));
-                    tried.push(usage.instance.clone());
-                }
+            let may_try = attempts.tried.len() < TRIES_MAX;
+            let chosen = may_try.then(|| self.balancer.lock().choose(Instant::now(), &attempts.tried)).flatten();
+            if let Some(instance) = chosen {
+                return Ok(InstanceUsage { forward: self, instance, connection });
             }
+            let wait_timeout = self.options().wait_timeout;
+            // Boxed, because few connections wait.
+            if !Box::pin(self.wait(attempts.started, wait_timeout)).await {
+                return Err(attempts.last_error.take().unwrap_or_else(|| self.reason_without_instance()));
+            }
+            attempts.tried.clear();
         }
-    }
-
-    fn choose<'f>(&'f self, tried: &[Arc<Instance>], connection: &'f Connection) -> Option<InstanceUsage<'f>> {
-        let instance = self.balancer.lock().choose(Instant::now(), tried)?;
-        Some(InstanceUsage { forward: self, instance, connection })
     }
 
     /// Waits until there may be another instance. Returns `false` if the time of the connection is over.
@@ -218,7 +179,7 @@ impl Forward {
     }
 
     /// Counts a refused connection, and logs the reason from time to time.
-    fn refuse(&self, reason: &str) {
+    pub(crate) fn refuse(&self, reason: &str) {
         self.metrics.refused.increment(1);
         if let Some(connections) = self.refusals.lock().count(reason, Instant::now()) {
             let target = self.target.lock().clone();
@@ -251,7 +212,7 @@ impl Forward {
         let mut clients: HashMap<Option<IpAddr>, usize> = HashMap::new();
         self.connections.for_each(|connection| {
             *clients.entry(connection.client.map(|client| client.ip())).or_default() += 1;
-            let Some((instance, _)) = connection.instance.get() else { return };
+            let Some((instance, _)) = &*connection.instance.lock() else { return };
             let position = instances.binary_search_by(|it| it.name.cmp(&instance.name));
             if let Some(used) = position.ok().and_then(|at| instances.get_mut(at)) {
                 used.traffic += connection.traffic.get();
@@ -275,11 +236,74 @@ impl Forward {
     }
 }
 
+/// A connection that counts against the limits until this is dropped.
+pub(crate) struct Admission {
+    pub(crate) forward: Arc<Forward>,
+    pub(crate) connection: Arc<Connection>,
+    id: u64,
+    _slot: SharedSlot,
+}
+
+impl Admission {
+    /// Serves the connection in a task of its own, which the forward aborts to close it.
+    pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(self, serve: impl FnOnce(Self) -> F) {
+        let (forward, id) = (self.forward.clone(), self.id);
+        forward.connections.set_task(id, tokio::spawn(serve(self)).abort_handle());
+    }
+}
+
+impl Drop for Admission {
+    fn drop(&mut self) {
+        self.forward.connections.remove(self.id);
+    }
+}
+
+/// The search for an instance for one connection.
+pub(crate) struct Attempts {
+    started: Instant,
+    tried: Vec<Arc<Instance>>,
+    last_error: Option<String>,
+}
+
+impl Attempts {
+    pub(crate) fn new() -> Self {
+        Self { started: Instant::now(), tried: Vec::new(), last_error: None }
+    }
+}
+
 /// A connection to an instance, made or in the making, which counts until this is dropped.
-struct InstanceUsage<'f> {
+pub(crate) struct InstanceUsage<'f> {
     forward: &'f Forward,
-    instance: Arc<Instance>,
+    pub(crate) instance: Arc<Instance>,
     connection: &'f Connection,
+}
+
+impl InstanceUsage<'_> {
+    /// Records that the connection goes to this address of the instance.
+    pub(crate) fn record_connection(&self, address: SocketAddr) {
+        *self.connection.instance.lock() = Some((self.instance.clone(), address));
+        self.forward.balancer.lock().record_connection(&self.instance);
+        self.forward.metrics.opened.increment(1);
+    }
+
+    /// Records that the instance has responded.
+    pub(crate) fn record_success(&self) {
+        self.forward.balancer.lock().record_success(&self.instance);
+    }
+
+    /// Records that the instance cannot be reached. Returns an error if no other one can be reached either.
+    pub(crate) fn record_error(self, error: &io::Error, attempts: &mut Attempts) -> Result<(), String> {
+        if is_own_error(error) {
+            return Err(format!("this host cannot connect: {error}"));
+        }
+        debug!(forward = self.forward.name(), instance = self.instance.name, %error, "Cannot connect");
+        *self.connection.instance.lock() = None;
+        self.forward.balancer.lock().record_refusal(&self.instance, Instant::now());
+        self.forward.metrics.errors.increment(1);
+        attempts.last_error = Some(format!("no instance accepts it; {}: {error}", self.instance.name));
+        attempts.tried.push(self.instance.clone());
+        Ok(())
+    }
 }
 
 impl Drop for InstanceUsage<'_> {

@@ -18,6 +18,7 @@ use crate::{
     ForwardOptions, ForwardStatus, InstanceSet, ListenAddress,
     forward::{Forward, SharedState},
     relay::{ClientListener, ForwardListener},
+    streams,
 };
 
 /// Maximum time between checks for idle connections, and between reports of the traffic.
@@ -147,7 +148,8 @@ impl Forwarder {
     ) -> io::Result<(Arc<Forward>, Vec<JoinHandle<()>>)> {
         let forward = Arc::new(Forward::new(spec.listen.to_string(), spec.target.clone(), self.shared.clone()));
         let listeners = listeners.into_iter().map(ClientListener::new).collect::<io::Result<Vec<_>>>()?;
-        let servers = listeners.into_iter().map(|listener| tokio::spawn(forward.clone().accept(listener))).collect();
+        let servers =
+            listeners.into_iter().map(|listener| tokio::spawn(streams::accept(forward.clone(), listener))).collect();
         Ok((forward, servers))
     }
 

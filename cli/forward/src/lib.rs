@@ -21,6 +21,7 @@ mod options;
 mod refusal_log;
 mod relay;
 mod status;
+mod streams;
 #[cfg(test)]
 mod tests;
 

@@ -55,14 +55,13 @@ impl TrafficCounter {
 ///
 /// If a socket fails, both are reset when they are dropped: the other side must not take half a message for a whole one.
 pub(crate) async fn relay(
-    mut client: RelaySocket,
-    mut instance: RelaySocket,
+    client: &mut RelaySocket,
+    instance: &mut RelaySocket,
     counter: &TrafficCounter,
 ) -> io::Result<()> {
     let (mut to_instance, mut to_client) = (Direction::default(), Direction::default());
     poll_fn(|cx| {
-        let polled =
-            [to_instance.poll(cx, &mut client, &mut instance)?, to_client.poll(cx, &mut instance, &mut client)?];
+        let polled = [to_instance.poll(cx, client, instance)?, to_client.poll(cx, instance, client)?];
         counter.to_instance.store(to_instance.bytes(), Ordering::Relaxed);
         counter.to_client.store(to_client.bytes(), Ordering::Relaxed);
         if polled.iter().all(Poll::is_ready) { Poll::Ready(Ok::<_, io::Error>(())) } else { Poll::Pending }
