@@ -18,7 +18,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use crate::{Instance, InstanceStatus, Traffic};
 
-/// How long an instance is left out after it refused a connection. Each further refusal in a row doubles the time, up to
+/// How long an instance is left out after it refused a connection. Each refusal after that time doubles it, up to
 /// [`LEFT_OUT_DOUBLINGS`] times.
 const LEFT_OUT_FIRST: Duration = Duration::from_secs(1);
 const LEFT_OUT_DOUBLINGS: u32 = 4;
@@ -143,6 +143,10 @@ impl Balancer {
     pub(crate) fn record_refusal(&mut self, instance: &Instance, now: Instant) {
         if let Some(balanced) = self.find(instance) {
             balanced.errors += 1;
+            // Connections that were under way together fail together.
+            if balanced.is_left_out(now) {
+                return;
+            }
             balanced.left_out_until = Some(now + LEFT_OUT_FIRST * (1 << balanced.refusals.min(LEFT_OUT_DOUBLINGS)));
             balanced.refusals += 1;
         }
@@ -254,7 +258,10 @@ mod tests {
         for _ in 0..40 {
             balancer.record_refusal(&first, now);
         }
+        assert_eq!(next(&mut balancer, now + LEFT_OUT_FIRST, &[]).unwrap().name, "a", "they count as one");
         let longest = LEFT_OUT_FIRST * (1 << LEFT_OUT_DOUBLINGS);
+        (1..=40).for_each(|round| balancer.record_refusal(&first, now + longest * round));
+        let now = now + longest * 40;
         assert_eq!(next(&mut balancer, now + longest - Duration::from_millis(1), &[]).unwrap().name, "b");
         assert_eq!(next(&mut balancer, now + longest, &[]).unwrap().name, "a");
         balancer.record_refusal(&first, now);
