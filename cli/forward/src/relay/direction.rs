@@ -36,7 +36,9 @@ enum Progress {
     /// The sender has ended. The receiver does not know yet.
     SenderEnded,
     Ended,
-    /// The receiver takes no more bytes.
+    /// The receiver takes no more bytes. Those of the sender are dropped.
+    Discarding,
+    /// The receiver took no more bytes, and the sender has ended.
     Broken,
 }
 
@@ -60,7 +62,7 @@ impl Direction {
 
     /// Whether the receiver stopped taking bytes before the sender ended.
     pub(super) fn is_broken(&self) -> bool {
-        self.progress == Progress::Broken
+        matches!(self.progress, Progress::Discarding | Progress::Broken)
     }
 
     /// Moves bytes until one side has to wait. Ready at the end of the direction; an error of the sender ends the whole
@@ -76,7 +78,7 @@ impl Direction {
     ) -> Poll<io::Result<()>> {
         while matches!(self.progress, Progress::Open | Progress::SenderEnded) {
             if ready!(self.poll_deliver(cx, to)).is_err() {
-                (self.held, self.progress) = (HeldBytes::None, Progress::Broken);
+                (self.held, self.progress) = (HeldBytes::None, Progress::Discarding);
             } else if self.progress == Progress::SenderEnded {
                 // An error means that the receiver has closed the connection, too.
                 let _closed = ready!(to.poll_shutdown(cx));
@@ -86,6 +88,9 @@ impl Direction {
             } else {
                 ready!(self.poll_copy(cx, from, to))?;
             }
+        }
+        if self.progress == Progress::Discarding && poll_discard(cx, from).is_ready() {
+            self.progress = Progress::Broken;
         }
         Poll::Ready(Ok(()))
     }
@@ -137,7 +142,7 @@ impl Direction {
             match to.poll_write(cx, bytes) {
                 Poll::Ready(Ok(written)) if written == bytes.len() => {}
                 Poll::Ready(Ok(written)) => self.held = HeldBytes::Copied(bytes.to_vec(), written),
-                Poll::Ready(Err(_)) => self.progress = Progress::Broken,
+                Poll::Ready(Err(_)) => self.progress = Progress::Discarding,
                 Poll::Pending => self.held = HeldBytes::Copied(bytes.to_vec(), 0),
             }
             Poll::Ready(Ok(()))
@@ -175,4 +180,16 @@ impl Direction {
             return Poll::Ready(Ok(()));
         }
     }
+}
+
+/// Drops the bytes of a sender until it ends. If it had to wait, it might never read the other direction.
+fn poll_discard(cx: &mut Context<'_>, from: &mut RelaySocket) -> Poll<()> {
+    BUFFER.with_borrow_mut(|buffer| {
+        loop {
+            let mut read = ReadBuf::new(buffer);
+            if ready!(from.poll_read(cx, &mut read)).is_err() || read.filled().is_empty() {
+                return Poll::Ready(());
+            }
+        }
+    })
 }

@@ -60,8 +60,15 @@ pub(crate) async fn relay(
     counter: &TrafficCounter,
 ) -> io::Result<()> {
     let (mut to_instance, mut to_client) = (Direction::default(), Direction::default());
+    let mut is_client_first = false;
     poll_fn(|cx| {
-        let polled = [to_instance.poll(cx, client, instance)?, to_client.poll(cx, instance, client)?];
+        // In turns, because a busy direction can use up the task's share of the thread.
+        is_client_first = !is_client_first;
+        let polled = if is_client_first {
+            [to_instance.poll(cx, client, instance)?, to_client.poll(cx, instance, client)?]
+        } else {
+            [to_client.poll(cx, instance, client)?, to_instance.poll(cx, client, instance)?]
+        };
         counter.to_instance.store(to_instance.bytes(), Ordering::Relaxed);
         counter.to_client.store(to_client.bytes(), Ordering::Relaxed);
         if polled.iter().all(Poll::is_ready) { Poll::Ready(Ok::<_, io::Error>(())) } else { Poll::Pending }

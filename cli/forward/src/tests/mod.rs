@@ -1,7 +1,9 @@
 //! Forwards between real sockets.
 
+mod faults;
+
 use std::{
-    io::{Read as _, Write as _},
+    io::{ErrorKind, Read as _, Write as _},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
     os::unix::net::{UnixListener, UnixStream},
     sync::mpsc,
@@ -77,6 +79,11 @@ impl Fixture {
         (stream, String::from_utf8(name.to_vec()).unwrap())
     }
 
+    /// Whether a new connection is reset, which can happen before `connect` returns.
+    fn is_refused(&self) -> bool {
+        TcpStream::connect(self.address).map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, is_reset)
+    }
+
     fn status(&self) -> ForwardStatus {
         self.forwarder.status().remove(0)
     }
@@ -96,7 +103,7 @@ fn eventually(what: &str, is_so: impl Fn() -> bool) {
 
 /// Whether the connection ends by a reset, so that nobody takes what came for everything.
 fn is_reset(mut stream: TcpStream) -> bool {
-    stream.read_to_end(&mut Vec::new()).is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset)
+    stream.read_to_end(&mut Vec::new()).is_err_and(|error| error.kind() == ErrorKind::ConnectionReset)
 }
 
 #[test]
@@ -165,7 +172,7 @@ fn an_instance_that_refuses_is_replaced_before_the_client_notices() {
 fn without_an_instance_connections_are_refused_or_wait() {
     let none = || InstanceSet { reason: "all are ill".to_owned(), ..InstanceSet::default() };
     let fixture = Fixture::new(ForwardOptions::default(), none());
-    assert!(is_reset(TcpStream::connect(fixture.address).unwrap()));
+    assert!(fixture.is_refused());
     assert_eq!((fixture.status().refused, fixture.status().reason.as_str()), (1, "all are ill"));
 
     let server = EchoServer::start("a");
@@ -214,7 +221,7 @@ fn limits_are_kept() {
     ] {
         let fixture = Fixture::new(options, set(vec![server.instance(1)]));
         let first = fixture.connect();
-        assert!(is_reset(TcpStream::connect(fixture.address).unwrap()));
+        assert!(fixture.is_refused());
         drop(first);
         eventually("there is room again", || fixture.status().clients.is_empty());
         fixture.connect();
