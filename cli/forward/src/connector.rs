@@ -1,51 +1,71 @@
 //! Connects to an instance.
 
 use std::{
+    borrow::Cow,
     io,
-    net::SocketAddr,
-    time::{Duration, Instant},
+    net::{SocketAddr, ToSocketAddrs as _},
+    time::Duration,
 };
 
 use socket2::SockRef;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::{net::TcpStream, sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use crate::{
     Instance,
     relay::{RelaySocket, set_tcp_options},
 };
 
-/// Connects to the first address of the instance that accepts.
-pub(crate) async fn connect(instance: &Instance, timeout: Duration) -> io::Result<(RelaySocket, SocketAddr)> {
-    let started = Instant::now();
-    let connecting = async {
-        if !instance.addresses.is_empty() {
-            return connect_to_any(&instance.addresses).await;
-        }
-        let addresses: Vec<SocketAddr> = lookup_host(&instance.name).await?.collect();
-        connect_to_any(&addresses).await
-    };
-    match tokio::time::timeout(timeout, connecting).await {
-        Ok(connected) => connected,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {:.1?}", started.elapsed()))),
-    }
-}
+/// Maximum number of host names that are resolved at once, each in a thread. Further connections wait.
+const MAX_LOOKUPS: usize = 16;
 
-async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<(RelaySocket, SocketAddr)> {
-    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "its host name has no address");
-    for address in addresses {
-        match TcpStream::connect(*address).await {
-            Ok(stream) => {
+/// Connects to the first address of the instance that accepts, and returns it. The addresses share `time` equally.
+pub(crate) async fn connect(instance: &Instance, time: Duration) -> io::Result<(RelaySocket, SocketAddr)> {
+    let addresses = resolve(instance, time).await?;
+    let time = time / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
+    let mut last_error = None;
+    for address in addresses.iter() {
+        match timeout(time, TcpStream::connect(*address)).await {
+            Ok(Ok(stream)) => {
                 set_tcp_options(SockRef::from(&stream))?;
                 return Ok((RelaySocket::tcp(stream), *address));
             }
-            Err(error) => last_error = error,
+            Ok(Err(error)) => last_error = Some(error),
+            Err(_) => last_error = Some(timed_out("no answer", time)),
         }
     }
-    Err(last_error)
+    Err(last_error.unwrap_or_else(no_address))
 }
 
-/// Whether the error is this host's: then other instances cannot be reached either.
+/// The addresses of the instance. If it has none, the host's resolver has `time` to find them.
+pub(crate) async fn resolve(instance: &Instance, time: Duration) -> io::Result<Cow<'_, [SocketAddr]>> {
+    static LOOKUPS: Semaphore = Semaphore::const_new(MAX_LOOKUPS);
+    if !instance.addresses.is_empty() {
+        return Ok(Cow::Borrowed(&instance.addresses));
+    }
+    let resolving = async {
+        let (permit, name) = (LOOKUPS.acquire().await, instance.name.clone());
+        // The thread keeps the permit, because a timeout does not end it.
+        let lookup = spawn_blocking(move || {
+            let _permit = permit;
+            name.to_socket_addrs()
+        });
+        Ok(lookup.await??.collect())
+    };
+    Box::pin(timeout(time, resolving)).await.map_err(|_| timed_out("no address", time))?
+}
+
+/// The error of an instance without addresses.
+pub(crate) fn no_address() -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, "its host name has no address")
+}
+
+fn timed_out(text: &str, time: Duration) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("{text} within {time:.1?}"))
+}
+
+/// Whether the error is this host's: then other instances cannot be reached either. `EADDRNOTAVAIL` is not: it concerns
+/// one address family, or the ports for one destination.
 pub(crate) fn is_own_error(error: &io::Error) -> bool {
-    let exhausted = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL];
+    let exhausted = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM];
     error.raw_os_error().is_some_and(|code| exhausted.contains(&code))
 }

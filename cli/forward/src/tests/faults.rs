@@ -1,6 +1,6 @@
 //! Clients and instances that misbehave.
 
-use socket2::SockRef;
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::*;
 
@@ -15,4 +15,18 @@ fn a_client_that_vanishes_with_full_buffers_frees_its_connection() {
     SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
     drop(stream);
     eventually("the connection has ended", || fixture.status().instances[0].open == 0);
+}
+
+#[test]
+fn an_address_that_is_silent_leaves_time_for_the_next_one() {
+    // The system ignores attempts to connect while the queue of a listener is full.
+    let silent = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    silent.listen(0).unwrap();
+    let address = silent.local_addr().unwrap().as_socket().unwrap();
+    let _queued = TcpStream::connect(address).unwrap();
+
+    let server = EchoServer::start("a");
+    let both = Instance { addresses: vec![address, server.address], ..server.instance(1) };
+    assert_eq!(Fixture::new(ForwardOptions::default(), set(vec![both])).connect().1, "a");
 }
