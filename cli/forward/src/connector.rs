@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     io,
-    net::{SocketAddr, ToSocketAddrs as _},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket},
     time::Duration,
 };
 
@@ -52,6 +52,20 @@ pub(crate) async fn resolve(instance: &Instance, time: Duration) -> io::Result<C
         Ok(lookup.await??.collect())
     };
     Box::pin(timeout(time, resolving)).await.map_err(|_| timed_out("no address", time))?
+}
+
+/// A UDP socket that exchanges datagrams with `address` alone. Nothing is sent yet.
+pub(crate) fn connect_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
+    socket.connect(address)?;
+    Ok(socket)
+}
+
+/// Whether this host has the address: the route to such an address has it as its source.
+pub(crate) fn is_own_address(address: SocketAddr) -> bool {
+    let source = || connect_udp(address)?.local_addr();
+    address.ip().is_loopback() || source().is_ok_and(|source| source.ip() == address.ip())
 }
 
 /// The error of an instance without addresses.

@@ -17,10 +17,10 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::{
-    ForwardOptions, ForwardStatus, Instance, InstanceSet,
+    ForwardOptions, ForwardStatus, Instance, InstanceSet, ListenAddress,
     balancer::Balancer,
     connections::{Connection, ConnectionTable},
-    connector::is_own_error,
+    connector::{is_own_address, is_own_error},
     forward_metrics::ForwardMetrics,
     refusal_log::RefusalLog,
 };
@@ -61,6 +61,8 @@ impl Drop for SharedSlot {
 
 /// A forward with its instances and connections.
 pub(crate) struct Forward {
+    address: ListenAddress,
+    /// The address as text.
     listen: String,
     target: Mutex<String>,
     shared: Arc<SharedState>,
@@ -75,8 +77,10 @@ pub(crate) struct Forward {
 }
 
 impl Forward {
-    pub(crate) fn new(listen: String, target: String, shared: Arc<SharedState>) -> Self {
+    pub(crate) fn new(address: ListenAddress, target: String, shared: Arc<SharedState>) -> Self {
+        let listen = address.to_string();
         Self {
+            address,
             metrics: ForwardMetrics::new(&listen),
             listen,
             target: Mutex::new(target),
@@ -112,7 +116,13 @@ impl Forward {
 
     /// Replaces the instances, and closes connections to those that have failed.
     pub(crate) fn set_instances(&self, set: InstanceSet) {
-        let InstanceSet { instances, mut failed, reason } = set;
+        let InstanceSet { mut instances, mut failed, mut reason } = set;
+        let count = instances.len();
+        // Each connection to the forward itself would cause another one.
+        instances.retain(|it| !it.addresses.iter().any(|address| self.address.receives(*address, is_own_address)));
+        if instances.is_empty() && count > 0 {
+            "its only instance is the forward itself".clone_into(&mut reason);
+        }
         if self.shared.options.load().close_failed {
             failed.retain(|address| !instances.iter().any(|instance| instance.addresses.contains(address)));
             let has_failed = |connection: &Connection| {

@@ -146,7 +146,7 @@ impl Forwarder {
         spec: &ForwardSpec,
         listeners: Vec<ForwardListener>,
     ) -> io::Result<(Arc<Forward>, Vec<JoinHandle<()>>)> {
-        let forward = Arc::new(Forward::new(spec.listen.to_string(), spec.target.clone(), self.shared.clone()));
+        let forward = Arc::new(Forward::new(spec.listen.clone(), spec.target.clone(), self.shared.clone()));
         let listeners = listeners.into_iter().map(ClientListener::new).collect::<io::Result<Vec<_>>>()?;
         let servers =
             listeners.into_iter().map(|listener| tokio::spawn(streams::accept(forward.clone(), listener))).collect();

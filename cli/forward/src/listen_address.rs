@@ -21,6 +21,15 @@ pub enum ListenAddress {
 #[error("cannot listen at {0:?}: give ADDRESS:PORT, a port of 127.0.0.1, or the absolute path of a unix socket")]
 pub struct InvalidListenAddress(String);
 
+impl ListenAddress {
+    /// Whether traffic to `address` arrives here. `is_own` tells whether an address is one of this host.
+    pub(crate) fn receives(&self, address: SocketAddr, is_own: impl Fn(SocketAddr) -> bool) -> bool {
+        let Self::Tcp(listen) = self else { return false };
+        let is_wildcard = listen.ip().is_unspecified() && (listen.is_ipv6() || address.is_ipv4());
+        listen.port() == address.port() && (listen.ip() == address.ip() || is_wildcard && is_own(address))
+    }
+}
+
 impl FromStr for ListenAddress {
     type Err = InvalidListenAddress;
 
@@ -49,6 +58,23 @@ impl fmt::Display for ListenAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wildcard_receives_for_the_addresses_of_this_host() {
+        for (listen, address, expected) in [
+            ("127.0.0.1:80", "127.0.0.1:80", true),
+            ("127.0.0.1:80", "127.0.0.1:81", false),
+            ("127.0.0.1:80", "127.0.0.2:80", false),
+            ("0.0.0.0:80", "127.0.0.2:80", true),
+            ("0.0.0.0:80", "192.0.2.1:80", false),
+            ("0.0.0.0:80", "[::1]:80", false),
+            ("[::]:80", "127.0.0.1:80", true),
+        ] {
+            let listen: ListenAddress = listen.parse().unwrap();
+            let receives = listen.receives(address.parse().unwrap(), |address| address.ip().is_loopback());
+            assert_eq!(receives, expected, "{listen} {address}");
+        }
+    }
 
     #[test]
     fn addresses_ports_and_paths() {

@@ -30,3 +30,12 @@ fn an_address_that_is_silent_leaves_time_for_the_next_one() {
     let both = Instance { addresses: vec![address, server.address], ..server.instance(1) };
     assert_eq!(Fixture::new(ForwardOptions::default(), set(vec![both])).connect().1, "a");
 }
+
+#[test]
+fn a_forward_is_not_its_own_instance() {
+    let fixture = Fixture::new(ForwardOptions { max_connections: 20, ..ForwardOptions::default() }, set(Vec::new()));
+    fixture.feed.send(set(vec![instance(fixture.address, 1)]));
+    assert!(fixture.is_refused());
+    let status = fixture.status();
+    assert_eq!((status.instances, status.reason.as_str()), (Vec::new(), "its only instance is the forward itself"));
+}
