@@ -40,16 +40,24 @@ pub(crate) struct SharedState {
     pub(crate) options: ArcSwap<ForwardOptions>,
     /// Connections of all forwards.
     open: AtomicUsize,
+    /// Connections that the limit of open files has room for.
+    pub(crate) affordable: AtomicUsize,
 }
 
 /// Counts a connection of all forwards until it is dropped.
 struct SharedSlot(Arc<SharedState>);
 
 impl SharedSlot {
-    /// `None` if the limit is reached.
-    fn take(shared: &Arc<SharedState>) -> Option<Self> {
-        let slot = Self(shared.clone());
-        (shared.open.fetch_add(1, Ordering::Relaxed) < shared.options.load().max_connections).then_some(slot)
+    /// The error names the limit that is reached.
+    fn take(shared: &Arc<SharedState>) -> Result<Self, &'static str> {
+        let (open, slot) = (shared.open.fetch_add(1, Ordering::Relaxed), Self(shared.clone()));
+        if open >= shared.options.load().max_connections {
+            return Err("all forwards together have the maximum number of connections");
+        }
+        if open >= shared.affordable.load(Ordering::Relaxed) {
+            return Err("all forwards together have half of the files that the process may open");
+        }
+        Ok(slot)
     }
 }
 
@@ -140,10 +148,7 @@ impl Forward {
 
     /// Counts a new connection. `None` if a limit refuses it.
     pub(crate) fn admit(self: &Arc<Self>, client: Option<SocketAddr>) -> Option<Admission> {
-        let Some(slot) = SharedSlot::take(&self.shared) else {
-            self.refuse("all forwards together have the maximum number of connections");
-            return None;
-        };
+        let slot = SharedSlot::take(&self.shared).inspect_err(|reason| self.refuse(reason)).ok()?;
         let connection = Arc::new(Connection { client, ..Connection::default() });
         let Some(id) = self.connections.insert(connection.clone(), self.options().max_connections_each) else {
             self.refuse("it has the maximum number of connections");

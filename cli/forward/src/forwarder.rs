@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -17,7 +17,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::{
     ForwardOptions, ForwardStatus, InstanceSet, ListenAddress,
     forward::{Forward, SharedState},
-    relay::{ClientListener, ForwardListener},
+    open_files::FileBudget,
+    relay::{ClientListener, ForwardListener, set_max_pipes},
     streams,
 };
 
@@ -108,6 +109,9 @@ impl Forwarder {
             *runtime = Some(self.start_runtime()?);
         }
         self.shared.options.store(Arc::new(options));
+        let budget = FileBudget::of_process();
+        self.shared.affordable.store(budget.connections, Ordering::Relaxed);
+        set_max_pipes(budget.pipes);
         let Some(runtime) = &*runtime else { return Ok(Vec::new()) };
         let _entered = runtime.enter();
         let mut running = self.forwards.lock();

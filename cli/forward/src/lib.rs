@@ -17,6 +17,7 @@ mod forward_metrics;
 mod forwarder;
 mod instances;
 mod listen_address;
+mod open_files;
 mod options;
 mod refusal_log;
 mod relay;

@@ -7,7 +7,10 @@ use usher_dns::instance_query::{InstanceList, ListedInstance};
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
 
 use super::{
-    agent::forwards::{instance_set, open_forward},
+    agent::{
+        forwards::{instance_set, open_forward},
+        open_files,
+    },
     error::{CommandError, ErrorContext},
     format::FormatFlags,
 };
@@ -112,6 +115,7 @@ fn render(forwards: &[Forward]) -> String {
 /// Forwards until a signal arrives.
 async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut signals = CommandSignals::listen().map_err(|error| CommandError::Other(error.to_string()))?;
+    open_files::raise_limit();
     let forwarder = Forwarder::default();
     let (mut opened, mut socket_files) = (Vec::new(), Vec::new());
     for text in forwards {

@@ -1,5 +1,6 @@
 //! Forwarded ports: settings, reloads, health, the command, and other people's servers behind them.
 
+mod open_files;
 mod programs;
 
 use std::{
@@ -42,6 +43,15 @@ fn web(agent: &TestAgent, name: &str) -> HttpBackend {
     backend.set(HttpBehavior::Status(200, name.to_owned()));
     register(agent, "web", name, backend.acceptor().port(), json!({}));
     backend
+}
+
+/// Waits until each forward of the agent has this number of instances.
+fn wait_for_instances(agent: &TestAgent, count: usize) {
+    eventually("the instances of the forwards", || {
+        let listed = agent.get("/v1/agent/forwards").json();
+        let has_all = |forward: &Value| forward["Instances"].as_array().unwrap().len() == count;
+        if listed.as_array().unwrap().iter().all(has_all) { Ok(()) } else { Err(listed) }
+    });
 }
 
 /// The name of the instance that responds at the port.

@@ -153,8 +153,7 @@ impl Direction {
     fn poll_splice(&mut self, cx: &mut Context<'_>, from: &mut RelaySocket) -> Poll<io::Result<()>> {
         loop {
             ready!(from.poll_read_ready(cx))?;
-            let Ok(mut pipe) = Pipe::take() else {
-                // The process has no descriptors left.
+            let Some(mut pipe) = Pipe::take() else {
                 self.is_bulk = false;
                 return Poll::Ready(Ok(()));
             };

@@ -22,6 +22,7 @@ use std::{
 pub use self::listener::ForwardListener;
 pub(crate) use self::{
     listener::ClientListener,
+    pipe::set_max_pipes,
     socket::{RelaySocket, set_tcp_options},
 };
 

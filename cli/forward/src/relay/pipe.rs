@@ -5,15 +5,41 @@ use std::{
     io::{self, PipeReader, PipeWriter},
     os::fd::{AsFd as _, AsRawFd as _, BorrowedFd},
     ptr,
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 /// Bytes that a pipe holds, if the system allows it. The default is 64 KiB.
 const PIPE_SIZE: i32 = 256 * 1024;
 /// Maximum number of unused pipes that a thread keeps.
-const KEPT_MAX: usize = 16;
+const KEPT_MAX: usize = 4;
+
+/// Pipes of this process, and their limit.
+static OPEN: AtomicUsize = AtomicUsize::new(0);
+static OPEN_MAX: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static KEPT: RefCell<Vec<Pipe>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Limits the pipes of this process. Connections that get none copy their bytes.
+pub(crate) fn set_max_pipes(max: usize) {
+    OPEN_MAX.store(max, Ordering::Relaxed);
+}
+
+/// Counts a pipe until it is dropped.
+struct PipeSlot;
+
+impl PipeSlot {
+    fn take() -> Option<Self> {
+        let (open, slot) = (OPEN.fetch_add(1, Ordering::Relaxed), Self);
+        (open < OPEN_MAX.load(Ordering::Relaxed)).then_some(slot)
+    }
+}
+
+impl Drop for PipeSlot {
+    fn drop(&mut self) {
+        OPEN.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// A pipe, and the number of bytes in it.
@@ -21,18 +47,20 @@ pub(super) struct Pipe {
     reader: PipeReader,
     writer: PipeWriter,
     length: usize,
+    _slot: PipeSlot,
 }
 
 impl Pipe {
-    /// An empty pipe.
-    pub(super) fn take() -> io::Result<Self> {
+    /// An empty pipe; `None` if the process may not open another one.
+    pub(super) fn take() -> Option<Self> {
         if let Some(kept) = KEPT.with_borrow_mut(Vec::pop) {
-            return Ok(kept);
+            return Some(kept);
         }
-        let (reader, writer) = io::pipe()?;
+        let slot = PipeSlot::take()?;
+        let (reader, writer) = io::pipe().ok()?;
         // SAFETY: the descriptor is open, and the call accesses no memory. If it fails, the pipe holds less.
         unsafe { libc::fcntl(writer.as_raw_fd(), libc::F_SETPIPE_SZ, PIPE_SIZE) };
-        Ok(Self { reader, writer, length: 0 })
+        Some(Self { reader, writer, length: 0, _slot: slot })
     }
 
     /// Keeps the empty pipe for later.

@@ -16,7 +16,7 @@ mod file_stamps;
 pub(super) mod forwards;
 mod join_strings;
 mod listeners;
-mod open_files;
+pub(super) mod open_files;
 mod pid_file;
 mod private_file;
 mod running_agent;

@@ -9,7 +9,7 @@ use tracing::warn;
 const WANTED: u64 = 65_536;
 
 /// Raises the limit to [`WANTED`], or as far as this process may.
-pub(super) fn raise_limit() {
+pub(in crate::commands) fn raise_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.map_or(WANTED, |maximum| maximum.min(WANTED));
     if current.is_none_or(|current| current >= wanted) {
