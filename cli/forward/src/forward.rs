@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::{
-    ForwardOptions, ForwardStatus, Instance, InstanceSet, ListenAddress,
+    ForwardOptions, ForwardSpec, ForwardStatus, Instance, InstanceSet, ListenAddress, ProxyVersion,
     balancer::Balancer,
     connections::{Connection, ConnectionTable},
     connector::{is_own_address, is_own_error},
@@ -73,6 +73,7 @@ pub(crate) struct Forward {
     /// The address as text.
     listen: String,
     target: Mutex<String>,
+    proxy_protocol: Mutex<Option<ProxyVersion>>,
     shared: Arc<SharedState>,
     balancer: Mutex<Balancer>,
     /// Why there are no instances.
@@ -85,13 +86,14 @@ pub(crate) struct Forward {
 }
 
 impl Forward {
-    pub(crate) fn new(address: ListenAddress, target: String, shared: Arc<SharedState>) -> Self {
-        let listen = address.to_string();
+    pub(crate) fn new(spec: &ForwardSpec, shared: Arc<SharedState>) -> Self {
+        let listen = spec.listen.to_string();
         Self {
-            address,
+            address: spec.listen.clone(),
             metrics: ForwardMetrics::new(&listen),
             listen,
-            target: Mutex::new(target),
+            target: Mutex::new(spec.target.clone()),
+            proxy_protocol: Mutex::new(spec.proxy_protocol),
             shared,
             balancer: Mutex::new(Balancer::new(rand::random())),
             reason: Mutex::default(),
@@ -108,6 +110,15 @@ impl Forward {
 
     pub(crate) fn options(&self) -> Guard<Arc<ForwardOptions>> {
         self.shared.options.load()
+    }
+
+    pub(crate) fn proxy_protocol(&self) -> Option<ProxyVersion> {
+        *self.proxy_protocol.lock()
+    }
+
+    /// Applies to new connections.
+    pub(crate) fn set_proxy_protocol(&self, version: Option<ProxyVersion>) {
+        *self.proxy_protocol.lock() = version;
     }
 
     /// Changes the name that new connections go to. Returns whether it was another one.

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    ForwardOptions, ForwardStatus, InstanceSet, ListenAddress,
+    ForwardOptions, ForwardSpec, ForwardStatus, InstanceSet, ListenAddress,
     forward::{Forward, SharedState},
     open_files::FileBudget,
     relay::{ClientListener, ForwardListener, set_max_pipes},
@@ -25,15 +25,6 @@ use crate::{
 /// Maximum time between checks for idle connections, and between reports of the traffic.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 const MAINTENANCE_INTERVAL_MIN: Duration = Duration::from_millis(50);
-
-/// A forward as it is configured.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ForwardSpec {
-    /// Where it listens.
-    pub listen: ListenAddress,
-    /// The name that its connections go to.
-    pub target: String,
-}
 
 /// All forwards of a process.
 #[derive(Default)]
@@ -128,6 +119,7 @@ impl Forwarder {
             let next = match (new, previous.remove(&spec.listen)) {
                 (Some((forward, servers)), _) => RunningForward { forward, servers, feed },
                 (None, Some(mut same)) => {
+                    same.forward.set_proxy_protocol(spec.proxy_protocol);
                     if !same.forward.set_target(&spec.target) {
                         running.insert(spec.listen, same);
                         continue;
@@ -150,7 +142,7 @@ impl Forwarder {
         spec: &ForwardSpec,
         listeners: Vec<ForwardListener>,
     ) -> io::Result<(Arc<Forward>, Vec<JoinHandle<()>>)> {
-        let forward = Arc::new(Forward::new(spec.listen.clone(), spec.target.clone(), self.shared.clone()));
+        let forward = Arc::new(Forward::new(spec, self.shared.clone()));
         let listeners = listeners.into_iter().map(ClientListener::new).collect::<io::Result<Vec<_>>>()?;
         let servers =
             listeners.into_iter().map(|listener| tokio::spawn(streams::accept(forward.clone(), listener))).collect();

@@ -19,18 +19,22 @@ mod instances;
 mod listen_address;
 mod open_files;
 mod options;
+mod proxy_protocol;
 mod refusal_log;
 mod relay;
+mod spec;
 mod status;
 mod streams;
 #[cfg(test)]
 mod tests;
 
 pub use self::{
-    forwarder::{ForwardSpec, Forwarder, InstanceFeed},
+    forwarder::{Forwarder, InstanceFeed},
     instances::{Instance, InstanceSet},
     listen_address::{InvalidListenAddress, ListenAddress},
     options::ForwardOptions,
+    proxy_protocol::ProxyVersion,
     relay::ForwardListener,
+    spec::{ForwardSpec, InvalidForward},
     status::{ForwardStatus, InstanceStatus, Traffic},
 };

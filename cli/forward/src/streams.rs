@@ -8,6 +8,7 @@ use crate::{
     connections::Connection,
     connector::connect,
     forward::{Attempts, Forward, InstanceUsage},
+    proxy_protocol::Transport,
     relay::{ClientListener, RelaySocket, relay},
 };
 
@@ -41,7 +42,10 @@ async fn serve(forward: &Forward, connection: &Connection, client: &mut RelaySoc
         Ok(connected) => connected,
         Err(reason) => return forward.refuse(&reason),
     };
-    if let Err(error) = relay(client, &mut instance, &connection.traffic).await {
+    let header = forward.proxy_protocol().map_or_else(Vec::new, |version| {
+        version.header(Transport::Stream, connection.client.zip(client.local_address()).map(Into::into))
+    });
+    if let Err(error) = relay(client, &mut instance, header, &connection.traffic).await {
         debug!(forward = forward.name(), instance = usage.instance.name, %error, "A connection was reset");
     }
 }

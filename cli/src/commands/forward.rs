@@ -32,7 +32,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// With arguments, forwards ports itself until it is interrupted, for hosts
 /// without an agent. The agent or server that -http-addr names finds the
 /// instances. Each argument is PORT=NAME, ADDRESS:PORT=NAME or
-/// /PATH/OF/SOCKET=NAME, where NAME is a service or its DNS name.
+/// /PATH/OF/SOCKET=NAME, where NAME is a service or its DNS name. With
+/// NAME,send-proxy or NAME,send-proxy-v2 instances get a PROXY protocol header.
 ///
 /// Examples:
 ///     usher forward
@@ -174,7 +175,7 @@ async fn follow(
 
 fn parse_forward(text: &str) -> Result<ForwardSpec, String> {
     let (listen, target) = text.split_once('=').ok_or_else(|| format!("{text:?} is not PORT=NAME"))?;
-    Ok(ForwardSpec { listen: listen.parse().map_err(|error| format!("{error}"))?, target: target.to_owned() })
+    ForwardSpec::parse(listen, target).map_err(|error| error.to_string())
 }
 
 #[derive(Debug, Default, Deserialize)]

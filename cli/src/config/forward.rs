@@ -1,7 +1,7 @@
 //! Forwards: the ports that the agent listens on for programs that know no SRV records. Pure.
 
 use usher_dns::{answer_config::AnswerConfig, instance_query::InstanceQuery, policy::DnsPolicy};
-use usher_forward::{ForwardOptions, ForwardSpec, ListenAddress};
+use usher_forward::{ForwardOptions, ForwardSpec};
 
 use super::{ConfigError, invalid, keys::Settings};
 
@@ -40,9 +40,9 @@ pub(super) fn forward_settings(
     }
     let config = AnswerConfig::new(policy.clone()).map_err(|error| invalid(error.to_string()))?;
     let forward = |(listen, target): (&String, &String)| {
-        let place: ListenAddress = listen.parse().map_err(|error| invalid(format!("forward: {error}")))?;
-        InstanceQuery::new(target, &config).map_err(|error| invalid(format!("forward {listen:?}: {error}")))?;
-        Ok(ForwardSpec { listen: place, target: target.clone() })
+        let spec = ForwardSpec::parse(listen, target).map_err(|error| invalid(format!("forward: {error}")))?;
+        InstanceQuery::new(&spec.target, &config).map_err(|error| invalid(format!("forward {listen:?}: {error}")))?;
+        Ok(spec)
     };
     Ok(ForwardSettings { forwards: settings.forward.iter().map(forward).collect::<Result<_, ConfigError>>()?, options })
 }
@@ -83,6 +83,10 @@ mod tests {
             (
                 "forward { \"80\" = \"a\" \"127.0.0.1:80\" = \"b\" }",
                 "forward address 127.0.0.1:80 already configured for forward",
+            ),
+            (
+                "forward { \"80\" = \"a,proxy\" }",
+                "forward: \"a,proxy\" has an unknown option: give NAME, NAME,send-proxy",
             ),
             ("forward { \"8500\" = \"a\" }", "forward address 127.0.0.1:8500 already configured for HTTP"),
             ("ports { dns = -1 } forward { \"80\" = \"a\" }", "forward needs the agent's DNS"),

@@ -2,6 +2,7 @@
 
 mod open_files;
 mod programs;
+mod transparency;
 
 use std::{
     io::{Read as _, Write as _},

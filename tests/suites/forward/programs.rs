@@ -47,7 +47,7 @@ trait ServerProgram: Sync {
 }
 
 /// The path of a program; `None`, with a message, if it is not installed.
-fn find_program(name: &str) -> Option<PathBuf> {
+pub(super) fn find_program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let postgres = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|it| it.path().join("bin"));
     let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]).chain(postgres);
@@ -160,20 +160,25 @@ struct Nginx(PathBuf);
 
 const PAGE_SIZE: usize = 300_000;
 
+/// Starts nginx with the directives of one HTTP server.
+pub(super) fn start_nginx(program: &Path, folder: &Path, server: &str) -> ChildProcess {
+    let config = format!(
+        "daemon off; pid {0}/pid; error_log stderr; events {{}}
+         http {{ access_log off; client_body_temp_path {0}; proxy_temp_path {0}; fastcgi_temp_path {0};
+           uwsgi_temp_path {0}; scgi_temp_path {0}; server {{ root {0}; {server} }} }}",
+        folder.display()
+    );
+    fs::write(folder.join("nginx.conf"), config).unwrap();
+    let mut command = Command::new(program);
+    // Without privileges its workers run as the same user, who may read the folder.
+    command.args(["-g", "user root;", "-c"]).arg(folder.join("nginx.conf")).arg("-p").arg(folder);
+    ChildProcess::spawn(&mut command, &folder.join("log")).unwrap()
+}
+
 impl ServerProgram for Nginx {
     fn start(&self, port: u16, folder: &Path) -> ChildProcess {
-        let config = format!(
-            "daemon off; pid {0}/pid; error_log stderr; events {{}}
-             http {{ access_log off; client_body_temp_path {0}; proxy_temp_path {0}; fastcgi_temp_path {0};
-               uwsgi_temp_path {0}; scgi_temp_path {0}; server {{ listen 127.0.0.1:{port}; root {0}; }} }}",
-            folder.display()
-        );
-        fs::write(folder.join("nginx.conf"), config).unwrap();
         fs::write(folder.join("index.html"), "x".repeat(PAGE_SIZE)).unwrap();
-        let mut command = Command::new(&self.0);
-        // Without privileges its workers run as the same user, who may read the folder.
-        command.args(["-g", "user root;", "-c"]).arg(folder.join("nginx.conf")).arg("-p").arg(folder);
-        ChildProcess::spawn(&mut command, &folder.join("log")).unwrap()
+        start_nginx(&self.0, folder, &format!("listen 127.0.0.1:{port};"))
     }
 
     fn request(&self, port: u16) -> Result<(), String> {

@@ -55,6 +55,12 @@ pub(super) struct Direction {
 }
 
 impl Direction {
+    /// A direction that delivers `header` before the bytes of the sender.
+    pub(super) fn starting_with(header: Vec<u8>) -> Self {
+        let held = if header.is_empty() { HeldBytes::None } else { HeldBytes::Copied(header, 0) };
+        Self { held, ..Self::default() }
+    }
+
     /// Bytes read so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes

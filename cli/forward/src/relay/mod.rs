@@ -52,15 +52,16 @@ impl TrafficCounter {
 }
 
 /// Relays in both directions until both have ended. The end of one direction is passed on at once, so that a client can
-/// end its request and still read the response.
+/// end its request and still read the response. The instance gets `header` first, which does not count as traffic.
 ///
 /// If a socket fails, both are reset when they are dropped: the other side must not take half a message for a whole one.
 pub(crate) async fn relay(
     client: &mut RelaySocket,
     instance: &mut RelaySocket,
+    header: Vec<u8>,
     counter: &TrafficCounter,
 ) -> io::Result<()> {
-    let (mut to_instance, mut to_client) = (Direction::default(), Direction::default());
+    let (mut to_instance, mut to_client) = (Direction::starting_with(header), Direction::default());
     let mut is_client_first = false;
     poll_fn(|cx| {
         // In turns, because a busy direction can use up the task's share of the thread.

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::SocketAddr,
     os::fd::{AsFd as _, BorrowedFd},
     pin::Pin,
     task::{Context, Poll},
@@ -55,6 +56,14 @@ impl RelaySocket {
 
     pub(crate) fn unix(stream: UnixStream) -> Self {
         Self { stream: Stream::Unix(stream), is_reset: true }
+    }
+
+    /// The address of this end; `None` for a unix socket.
+    pub(crate) fn local_address(&self) -> Option<SocketAddr> {
+        match &self.stream {
+            Stream::Tcp(stream) => stream.local_addr().ok(),
+            Stream::Unix(_) => None,
+        }
     }
 
     /// Ends the connection without a reset when it is dropped.

@@ -90,7 +90,7 @@ impl Fixture {
 }
 
 fn spec(address: SocketAddr, target: &str) -> ForwardSpec {
-    ForwardSpec { listen: ListenAddress::Tcp(address), target: target.to_owned() }
+    ForwardSpec::parse(&address.to_string(), target).unwrap()
 }
 
 fn eventually(what: &str, is_so: impl Fn() -> bool) {
@@ -243,7 +243,7 @@ fn forwards_are_replaced_without_touching_others() {
     };
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("cache.sock");
-    let unix = ForwardSpec { listen: ListenAddress::Unix(path.clone()), target: "cache".to_owned() };
+    let unix = ForwardSpec::parse(path.to_str().unwrap(), "cache").unwrap();
     let listener = ForwardListener::Unix(UnixListener::bind(&path).unwrap());
     let same = (spec(fixture.address, "db"), Vec::new());
     let feeds = fixture.forwarder.replace(vec![same, (unix, vec![listener])], ForwardOptions::default()).unwrap();

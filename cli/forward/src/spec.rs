@@ -1,0 +1,38 @@
+//! A forward as it stands in the configuration and on the command line. Pure.
+
+use crate::{InvalidListenAddress, ListenAddress, ProxyVersion};
+
+/// A forward as it is configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForwardSpec {
+    /// Where it listens.
+    pub listen: ListenAddress,
+    /// The name that its connections go to.
+    pub target: String,
+    /// The version of the PROXY protocol that its instances expect, if any.
+    pub proxy_protocol: Option<ProxyVersion>,
+}
+
+/// The texts are no [`ForwardSpec`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidForward {
+    /// The left side is invalid.
+    #[error(transparent)]
+    Listen(#[from] InvalidListenAddress),
+    /// The option of the right side is unknown.
+    #[error("{0:?} has an unknown option: give NAME, NAME,send-proxy or NAME,send-proxy-v2")]
+    UnknownOption(String),
+}
+
+impl ForwardSpec {
+    /// Reads both sides of a forward. The right one is `NAME` or `NAME,OPTION`; the name is not checked.
+    pub fn parse(listen: &str, target: &str) -> Result<Self, InvalidForward> {
+        let listen = listen.parse()?;
+        let Some((name, option)) = target.split_once(',') else {
+            return Ok(Self { listen, target: target.to_owned(), proxy_protocol: None });
+        };
+        let version = [ProxyVersion::V1, ProxyVersion::V2].into_iter().find(|it| it.option() == option.trim());
+        let version = version.ok_or_else(|| InvalidForward::UnknownOption(target.to_owned()))?;
+        Ok(Self { listen, target: name.trim().to_owned(), proxy_protocol: Some(version) })
+    }
+}
