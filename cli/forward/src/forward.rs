@@ -1,7 +1,7 @@
 //! One forward: admits connections within the limits, and finds an instance for each.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     io,
     net::{IpAddr, SocketAddr},
     sync::{
@@ -135,26 +135,42 @@ impl Forward {
 
     /// Replaces the instances, and closes connections to those that have failed.
     pub(crate) fn set_instances(&self, set: InstanceSet) {
-        let InstanceSet { mut instances, mut failed, mut reason } = set;
+        let InstanceSet { mut instances, failed, mut reason } = set;
         let count = instances.len();
         // Each connection to the forward itself would cause another one.
         instances.retain(|it| !it.addresses.iter().any(|address| self.address.receives(*address, is_own_address)));
         if instances.is_empty() && count > 0 {
             "its only instance is the forward itself".clone_into(&mut reason);
         }
+        let listed: HashSet<String> = instances.iter().map(|instance| instance.name.clone()).collect();
+        let mut failed: HashSet<SocketAddr> = failed.into_iter().collect();
+        for address in instances.iter().flat_map(|instance| &instance.addresses) {
+            failed.remove(address);
+        }
+        // First, so that clients whose connections are closed do not get the same instance again.
+        self.balancer.lock().set_instances(instances);
         if self.shared.options.load().close_failed {
-            failed.retain(|address| !instances.iter().any(|instance| instance.addresses.contains(address)));
-            let has_failed = |connection: &Connection| {
-                connection.instance.lock().as_ref().is_some_and(|(_, address)| failed.contains(address))
-            };
-            let closed = if failed.is_empty() { 0 } else { self.connections.close(has_failed) };
+            let closed = self.close_failed(&listed, &failed);
             if closed > 0 {
                 info!(forward = self.listen, closed, "Closed connections to instances that have failed");
             }
         }
-        self.balancer.lock().set_instances(instances);
         *self.reason.lock() = reason;
         self.are_known.send_replace(true);
+    }
+
+    /// Closes the connections to `failed`, and returns their number. Sessions end unless their instance is `listed`:
+    /// nothing else would tell them that its host is gone.
+    fn close_failed(&self, listed: &HashSet<String>, failed: &HashSet<SocketAddr>) -> usize {
+        let is_udp = self.address.is_udp();
+        if failed.is_empty() && !is_udp {
+            return 0;
+        }
+        self.connections.close(|connection| match &*connection.instance.lock() {
+            Some((instance, _)) if is_udp => !listed.contains(&instance.name),
+            Some((_, address)) => failed.contains(address),
+            None => false,
+        })
     }
 
     /// Counts a new connection. `None` if a limit refuses it.
@@ -215,7 +231,8 @@ impl Forward {
 
     /// Closes the connections that have been idle for too long, and reports the traffic.
     pub(crate) fn maintain(&self, idle_timeout: Option<Duration>) {
-        if let Some(idle_timeout) = idle_timeout {
+        // Sessions have a timeout of their own.
+        if let Some(idle_timeout) = idle_timeout.filter(|_| !self.address.is_udp()) {
             self.connections.close_idle(Instant::now(), idle_timeout);
         }
         let (mut open, mut traffic) = (0_u32, self.balancer.lock().closed_traffic());

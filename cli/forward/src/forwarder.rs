@@ -3,6 +3,9 @@
 use std::{
     collections::BTreeMap,
     io,
+    net::{TcpListener, UdpSocket},
+    os::unix::net::UnixListener,
+    pin::Pin,
     sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
@@ -16,15 +19,38 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     ForwardOptions, ForwardSpec, ForwardStatus, InstanceSet, ListenAddress,
+    datagrams::{self, DatagramListener},
     forward::{Forward, SharedState},
     open_files::FileBudget,
-    relay::{ClientListener, ForwardListener, set_max_pipes},
+    relay::{ClientListener, set_max_pipes},
     streams,
 };
 
 /// Maximum time between checks for idle connections, and between reports of the traffic.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 const MAINTENANCE_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// A bound socket for a forward.
+#[derive(Debug)]
+pub enum ForwardListener {
+    /// A TCP port.
+    Tcp(TcpListener),
+    /// A UDP port.
+    Udp(UdpSocket),
+    /// A unix socket.
+    Unix(UnixListener),
+}
+
+impl ForwardListener {
+    /// The future that serves its clients.
+    fn serve(self, forward: Arc<Forward>) -> io::Result<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        Ok(match self {
+            Self::Tcp(listener) => Box::pin(streams::accept(forward, ClientListener::tcp(listener)?)),
+            Self::Udp(socket) => Box::pin(datagrams::receive(forward, DatagramListener::new(socket)?)),
+            Self::Unix(listener) => Box::pin(streams::accept(forward, ClientListener::unix(listener)?)),
+        })
+    }
+}
 
 /// All forwards of a process.
 #[derive(Default)]
@@ -143,10 +169,9 @@ impl Forwarder {
         listeners: Vec<ForwardListener>,
     ) -> io::Result<(Arc<Forward>, Vec<JoinHandle<()>>)> {
         let forward = Arc::new(Forward::new(spec, self.shared.clone()));
-        let listeners = listeners.into_iter().map(ClientListener::new).collect::<io::Result<Vec<_>>>()?;
-        let servers =
-            listeners.into_iter().map(|listener| tokio::spawn(streams::accept(forward.clone(), listener))).collect();
-        Ok((forward, servers))
+        let servers = listeners.into_iter().map(|listener| listener.serve(forward.clone()));
+        let servers = servers.collect::<io::Result<Vec<_>>>()?;
+        Ok((forward, servers.into_iter().map(tokio::spawn).collect()))
     }
 
     /// The status of each forward, by address.

@@ -1,7 +1,7 @@
 //! Forwards connections from ports of this host to the instances of services, for programs that know no SRV records.
 //!
 //! ```text
-//!   listener ─► connector ─► relay         one task for each connection
+//!   listener ─► connector ─► relay         one task for each connection, or session of UDP
 //!                  ▲  │ refused: the next instance
 //!               balancer ◄── InstanceFeed ◄── the caller, who finds the instances as DNS does
 //! ```
@@ -12,6 +12,7 @@
 mod balancer;
 mod connections;
 mod connector;
+mod datagrams;
 mod forward;
 mod forward_metrics;
 mod forwarder;
@@ -29,12 +30,11 @@ mod streams;
 mod tests;
 
 pub use self::{
-    forwarder::{Forwarder, InstanceFeed},
+    forwarder::{ForwardListener, Forwarder, InstanceFeed},
     instances::{Instance, InstanceSet},
     listen_address::{InvalidListenAddress, ListenAddress},
     options::ForwardOptions,
     proxy_protocol::ProxyVersion,
-    relay::ForwardListener,
     spec::{ForwardSpec, InvalidForward},
     status::{ForwardStatus, InstanceStatus, Traffic},
 };

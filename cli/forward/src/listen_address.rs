@@ -7,24 +7,36 @@ use std::{
     str::FromStr,
 };
 
+const UDP_SCHEME: &str = "udp://";
+
 /// The place where a forward listens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenAddress {
     /// A TCP port.
     Tcp(SocketAddr),
+    /// A UDP port.
+    Udp(SocketAddr),
     /// A unix socket.
     Unix(PathBuf),
 }
 
 /// The text is no [`ListenAddress`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot listen at {0:?}: give ADDRESS:PORT, a port of 127.0.0.1, or the absolute path of a unix socket")]
+#[error(
+    "cannot listen at {0:?}: give ADDRESS:PORT, a port of 127.0.0.1, either after udp://, or the absolute path of a \
+     unix socket"
+)]
 pub struct InvalidListenAddress(String);
 
 impl ListenAddress {
+    /// Whether its clients send datagrams.
+    pub(crate) fn is_udp(&self) -> bool {
+        matches!(self, Self::Udp(_))
+    }
+
     /// Whether traffic to `address` arrives here. `is_own` tells whether an address is one of this host.
     pub(crate) fn receives(&self, address: SocketAddr, is_own: impl Fn(SocketAddr) -> bool) -> bool {
-        let Self::Tcp(listen) = self else { return false };
+        let (Self::Tcp(listen) | Self::Udp(listen)) = self else { return false };
         let is_wildcard = listen.ip().is_unspecified() && (listen.is_ipv6() || address.is_ipv4());
         listen.port() == address.port() && (listen.ip() == address.ip() || is_wildcard && is_own(address))
     }
@@ -38,11 +50,16 @@ impl FromStr for ListenAddress {
         if text.starts_with('/') {
             return if text.ends_with('/') { Err(invalid()) } else { Ok(Self::Unix(text.into())) };
         }
+        let udp = text.strip_prefix(UDP_SCHEME);
+        let text = udp.unwrap_or(text);
         let address = match text.parse() {
             Ok(port) => SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
             Err(_) => text.parse().map_err(|_| invalid())?,
         };
-        if address.port() == 0 { Err(invalid()) } else { Ok(Self::Tcp(address)) }
+        if address.port() == 0 {
+            return Err(invalid());
+        }
+        Ok(if udp.is_some() { Self::Udp(address) } else { Self::Tcp(address) })
     }
 }
 
@@ -50,6 +67,7 @@ impl fmt::Display for ListenAddress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tcp(address) => address.fmt(formatter),
+            Self::Udp(address) => write!(formatter, "{UDP_SCHEME}{address}"),
             Self::Unix(path) => path.display().fmt(formatter),
         }
     }
@@ -81,12 +99,16 @@ mod tests {
         for (text, shown) in [
             ("127.0.0.1:5432", "127.0.0.1:5432"),
             ("[::]:80", "[::]:80"),
+            ("udp://514", "udp://127.0.0.1:514"),
+            ("udp://[::]:514", "udp://[::]:514"),
             ("5432", "127.0.0.1:5432"),
             ("/run/usher/db.sock", "/run/usher/db.sock"),
         ] {
             assert_eq!(text.parse::<ListenAddress>().map(|listen| listen.to_string()), Ok(shown.to_owned()));
         }
-        for text in ["", "0", "127.0.0.1", "127.0.0.1:0", "localhost:80", ":80", "db.sock", "/run/", "65536"] {
+        for text in
+            ["", "0", "127.0.0.1", "127.0.0.1:0", "localhost:80", ":80", "db.sock", "/run/", "65536", "udp:///a"]
+        {
             let error = text.parse::<ListenAddress>().unwrap_err().to_string();
             assert!(error.starts_with(&format!("cannot listen at {text:?}: give ADDRESS:PORT")), "{error}");
         }

@@ -9,6 +9,8 @@ pub struct ForwardOptions {
     pub connect_timeout: Duration,
     /// Time without traffic after which a connection is closed; `None` for no limit.
     pub idle_timeout: Option<Duration>,
+    /// Time without datagrams after which a UDP session ends.
+    pub udp_idle_timeout: Duration,
     /// Time for which a new connection waits if there is no instance.
     pub wait_timeout: Duration,
     /// Maximum number of connections of all forwards.
@@ -24,6 +26,7 @@ impl Default for ForwardOptions {
         Self {
             connect_timeout: Duration::from_secs(3),
             idle_timeout: None,
+            udp_idle_timeout: Duration::from_secs(30),
             wait_timeout: Duration::ZERO,
             max_connections: 16_384,
             max_connections_each: 8_192,

@@ -25,6 +25,7 @@ pub enum ProxyVersion {
 #[derive(Clone, Copy)]
 pub(crate) enum Transport {
     Stream = 1,
+    Datagram = 2,
 }
 
 impl ProxyVersion {

@@ -32,12 +32,14 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// With arguments, forwards ports itself until it is interrupted, for hosts
 /// without an agent. The agent or server that -http-addr names finds the
 /// instances. Each argument is PORT=NAME, ADDRESS:PORT=NAME or
-/// /PATH/OF/SOCKET=NAME, where NAME is a service or its DNS name. With
-/// NAME,send-proxy or NAME,send-proxy-v2 instances get a PROXY protocol header.
+/// /PATH/OF/SOCKET=NAME, where NAME is a service or its DNS name. For UDP, put
+/// udp:// in front. With NAME,send-proxy or NAME,send-proxy-v2 instances get a
+/// PROXY protocol header.
 ///
 /// Examples:
 ///     usher forward
 ///     usher forward 5432=db 6379=primary.redis.service.consul
+///     usher forward udp://514=syslog
 ///     usher forward -http-addr=10.0.0.5:8500 5432=db
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]

@@ -25,6 +25,7 @@ pub(super) fn forward_settings(
         connect_timeout: limits.connect_timeout.to_duration(),
         wait_timeout: limits.wait_timeout.to_duration(),
         idle_timeout: limits.idle_timeout.positive(),
+        udp_idle_timeout: limits.udp_idle_timeout.to_duration(),
         close_failed: limits.close_failed,
         max_connections: limits.max_connections,
         max_connections_each: limits.max_connections_each,
@@ -34,6 +35,9 @@ pub(super) fn forward_settings(
     }
     if options.connect_timeout.is_zero() {
         return Err(invalid("forward_config.connect_timeout must be more than 0"));
+    }
+    if options.udp_idle_timeout.is_zero() {
+        return Err(invalid("forward_config.udp_idle_timeout must be more than 0"));
     }
     if !has_dns {
         return Err(invalid("forward needs the agent's DNS, which finds the instances: ports.dns disables it"));
@@ -88,6 +92,9 @@ mod tests {
                 "forward { \"80\" = \"a,proxy\" }",
                 "forward: \"a,proxy\" has an unknown option: give NAME, NAME,send-proxy",
             ),
+            ("forward { \"udp://80\" = \"a,send-proxy\" }", "udp://127.0.0.1:80 cannot have send-proxy"),
+            ("forward { \"udp://8600\" = \"a\" }", "forward address 127.0.0.1:8600 already configured for DNS"),
+            ("forward { \"80\" = \"a\" } forward_config { udp_idle_timeout = \"0s\" }", "must be more than 0"),
             ("forward { \"8500\" = \"a\" }", "forward address 127.0.0.1:8500 already configured for HTTP"),
             ("ports { dns = -1 } forward { \"80\" = \"a\" }", "forward needs the agent's DNS"),
             (

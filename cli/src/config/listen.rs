@@ -5,6 +5,8 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use usher_forward::ListenAddress;
+
 use super::{
     Config, ConfigError, HttpListenAddr, SocketPermissions, Warning,
     address::{self, AddressError, ClientAddress, Interface},
@@ -196,7 +198,10 @@ pub(super) fn check_distinct(config: &Config) -> Result<(), ConfigError> {
         udp.claim("DNS over QUIC", *address)?;
     }
     for forward in &config.forward.forwards {
-        tcp.claim("forward", &forward.listen)?;
+        match &forward.listen {
+            ListenAddress::Udp(address) => udp.claim("forward", address)?,
+            stream => tcp.claim("forward", stream)?,
+        }
     }
     tcp.claim("RPC Advertise", SocketAddr::new(config.agent.advertise, config.agent.server_port))?;
     let lan = SocketAddr::new(config.agent.advertise, config.agent.serf_lan_port);

@@ -3,6 +3,7 @@
 mod open_files;
 mod programs;
 mod transparency;
+mod udp;
 
 use std::{
     io::{Read as _, Write as _},

@@ -11,15 +11,6 @@ use tokio::net::{TcpListener, UnixListener};
 
 use super::socket::{RelaySocket, set_tcp_options};
 
-/// A bound socket for a forward.
-#[derive(Debug)]
-pub enum ForwardListener {
-    /// A TCP port.
-    Tcp(net::TcpListener),
-    /// A unix socket.
-    Unix(unix::UnixListener),
-}
-
 /// A socket that accepts the clients of a forward.
 pub(crate) enum ClientListener {
     Tcp(TcpListener),
@@ -28,18 +19,16 @@ pub(crate) enum ClientListener {
 
 impl ClientListener {
     /// Must be called within the runtime that accepts the connections.
-    pub(crate) fn new(listener: ForwardListener) -> io::Result<Self> {
-        Ok(match listener {
-            ForwardListener::Tcp(listener) => {
-                listener.set_nonblocking(true)?;
-                set_tcp_options(SockRef::from(&listener))?;
-                Self::Tcp(TcpListener::from_std(listener)?)
-            }
-            ForwardListener::Unix(listener) => {
-                listener.set_nonblocking(true)?;
-                Self::Unix(UnixListener::from_std(listener)?)
-            }
-        })
+    pub(crate) fn tcp(listener: net::TcpListener) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        set_tcp_options(SockRef::from(&listener))?;
+        Ok(Self::Tcp(TcpListener::from_std(listener)?))
+    }
+
+    /// Must be called within the runtime that accepts the connections.
+    pub(crate) fn unix(listener: unix::UnixListener) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        Ok(Self::Unix(UnixListener::from_std(listener)?))
     }
 
     /// The next client, with its address if it has one.

@@ -19,7 +19,6 @@ use std::{
     task::Poll,
 };
 
-pub use self::listener::ForwardListener;
 pub(crate) use self::{
     listener::ClientListener,
     pipe::set_max_pipes,
@@ -29,7 +28,7 @@ pub(crate) use self::{
 use self::direction::Direction;
 use crate::Traffic;
 
-/// The traffic of a connection so far. The relay alone changes it.
+/// The traffic of a connection so far. Its task alone changes it.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficCounter {
     to_instance: AtomicU64,
@@ -41,6 +40,12 @@ impl TrafficCounter {
     pub(crate) fn get(&self) -> Traffic {
         let [to_instance, to_client] = [&self.to_instance, &self.to_client].map(|bytes| bytes.load(Ordering::Relaxed));
         Traffic { to_instance, to_client }
+    }
+
+    /// Counts more traffic.
+    pub(crate) fn add(&self, traffic: Traffic) {
+        self.to_instance.fetch_add(traffic.to_instance, Ordering::Relaxed);
+        self.to_client.fetch_add(traffic.to_client, Ordering::Relaxed);
     }
 
     /// The traffic of a connection that has ended. From then on the counter is empty, so that nobody counts it twice.

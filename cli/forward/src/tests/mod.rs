@@ -1,6 +1,7 @@
 //! Forwards between real sockets.
 
 mod faults;
+mod udp;
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -63,8 +64,13 @@ impl Fixture {
     fn new(options: ForwardOptions, instances: InstanceSet) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (forwarder, spec) = (Forwarder::default(), spec(address, "db"));
-        let feeds = forwarder.replace(vec![(spec, vec![ForwardListener::Tcp(listener)])], options).unwrap();
+        Self::start(spec(address, "db"), ForwardListener::Tcp(listener), options, instances)
+    }
+
+    fn start(spec: ForwardSpec, listener: ForwardListener, options: ForwardOptions, instances: InstanceSet) -> Self {
+        let (ListenAddress::Tcp(address) | ListenAddress::Udp(address)) = spec.listen else { panic!("{spec:?}") };
+        let forwarder = Forwarder::default();
+        let feeds = forwarder.replace(vec![(spec, vec![listener])], options).unwrap();
         let (_, feed) = feeds.into_iter().next().unwrap();
         feed.send(instances);
         Self { forwarder, feed, address }

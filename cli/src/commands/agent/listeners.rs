@@ -130,6 +130,10 @@ pub(crate) fn open_forward(
             let listeners = bound.collect::<io::Result<Vec<_>>>().map_err(failed)?;
             Ok((listeners.into_iter().map(ForwardListener::Tcp).collect(), None))
         }
+        ListenAddress::Udp(address) => {
+            let bound = expand_wildcard(&[*address]).into_iter().map(|it| bind_udp(it).map(ForwardListener::Udp));
+            Ok((bound.collect::<io::Result<_>>().map_err(failed)?, None))
+        }
         ListenAddress::Unix(path) => {
             let (listener, file) = bind_unix(path, owner).map_err(failed)?;
             Ok((vec![ForwardListener::Unix(listener)], Some(file)))

@@ -11,6 +11,8 @@ settings! {
         help: "Time for which new connections wait if there is no instance. With 0 they are refused at once." }
     idle_timeout: DurationNs { default: "0s", reload: Now,
         help: "Time without traffic after which a connection is closed. 0 for no limit." }
+    udp_idle_timeout: DurationNs { default: "30s", reload: Now,
+        help: "Time without datagrams after which a UDP session ends." }
     close_failed: bool { default: "true", reload: Now,
         help: "Close connections to an instance when it becomes critical." }
     max_connections: usize { default: "16384", reload: Now, min: Some(1),
