@@ -19,6 +19,7 @@ use tracing::{debug, info, warn};
 use crate::{
     ForwardOptions, ForwardSpec, ForwardStatus, Instance, InstanceSet, ListenAddress, ProxyVersion,
     balancer::Balancer,
+    clients::ClientCounts,
     connections::{Connection, ConnectionTable},
     connector::{is_own_address, is_own_error},
     forward_metrics::ForwardMetrics,
@@ -31,8 +32,6 @@ const TRIES_MAX: usize = 16;
 const FIRST_INSTANCES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before instances that refused are tried again for a connection that waits.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// Maximum number of clients in the status.
-const CLIENTS_MAX: usize = 16;
 
 /// State that all forwards share.
 #[derive(Default)]
@@ -81,6 +80,7 @@ pub(crate) struct Forward {
     /// Whether the instances are known. Sent again whenever they change.
     are_known: watch::Sender<bool>,
     connections: ConnectionTable,
+    clients: Mutex<ClientCounts>,
     refusals: Mutex<RefusalLog>,
     metrics: ForwardMetrics,
 }
@@ -99,6 +99,7 @@ impl Forward {
             reason: Mutex::default(),
             are_known: watch::Sender::new(false),
             connections: ConnectionTable::default(),
+            clients: Mutex::default(),
             refusals: Mutex::default(),
         }
     }
@@ -175,6 +176,7 @@ impl Forward {
 
     /// Counts a new connection. `None` if a limit refuses it.
     pub(crate) fn admit(self: &Arc<Self>, client: Option<SocketAddr>) -> Option<Admission> {
+        self.clients.lock().count(client.map(|client| client.ip()));
         let slot = SharedSlot::take(&self.shared).inspect_err(|reason| self.refuse(reason)).ok()?;
         let connection = Arc::new(Connection { client, ..Connection::default() });
         let Some(id) = self.connections.insert(connection.clone(), self.options().max_connections_each) else {
@@ -252,20 +254,16 @@ impl Forward {
     pub(crate) fn status(&self) -> ForwardStatus {
         let mut instances = self.balancer.lock().status(Instant::now());
         instances.sort_by(|one, other| one.name.cmp(&other.name));
-        let mut clients: HashMap<Option<IpAddr>, usize> = HashMap::new();
+        let mut open: HashMap<Option<IpAddr>, u64> = HashMap::new();
         self.connections.for_each(|connection| {
-            *clients.entry(connection.client.map(|client| client.ip())).or_default() += 1;
+            *open.entry(connection.client.map(|client| client.ip())).or_default() += 1;
             let Some((instance, _)) = &*connection.instance.lock() else { return };
             let position = instances.binary_search_by(|it| it.name.cmp(&instance.name));
             if let Some(used) = position.ok().and_then(|at| instances.get_mut(at)) {
                 used.traffic += connection.traffic.get();
             }
         });
-        let client_name =
-            |client: Option<IpAddr>| client.map_or_else(|| "local".to_owned(), |client| client.to_string());
-        let mut clients: Vec<_> = clients.into_iter().map(|(client, count)| (client_name(client), count)).collect();
-        clients.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
-        clients.truncate(CLIENTS_MAX);
+        let counts = self.clients.lock().clone();
         let refusals = self.refusals.lock();
         ForwardStatus {
             listen: self.listen.clone(),
@@ -274,7 +272,7 @@ impl Forward {
             last_refusal: refusals.last_reason().to_owned(),
             reason: self.reason.lock().clone(),
             instances,
-            clients,
+            clients: counts.status(open),
         }
     }
 }

@@ -10,6 +10,7 @@
 //! that no load on these ports delays the rest of the agent.
 
 mod balancer;
+mod clients;
 mod connections;
 mod connector;
 mod datagrams;
@@ -36,5 +37,5 @@ pub use self::{
     options::ForwardOptions,
     proxy_protocol::ProxyVersion,
     spec::{ForwardSpec, InvalidForward},
-    status::{ForwardStatus, InstanceStatus, Traffic},
+    status::{ClientStatus, ForwardStatus, InstanceStatus, Traffic},
 };

@@ -1,6 +1,6 @@
-//! What forwards do, for people and metrics.
+//! The status of forwards, for people and metrics.
 
-use std::ops::AddAssign;
+use std::{net::IpAddr, ops::AddAssign};
 
 /// A forward, with its instances.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,8 +17,26 @@ pub struct ForwardStatus {
     pub reason: String,
     /// Its instances, and those that still have connections.
     pub instances: Vec<InstanceStatus>,
-    /// Clients with their numbers of connections, most first.
-    pub clients: Vec<(String, usize)>,
+    /// The clients with the most connections, open ones first.
+    pub clients: Vec<ClientStatus>,
+}
+
+/// A host that connects to a forward.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientStatus {
+    /// Its address; `None` for all clients of a unix socket.
+    pub address: Option<IpAddr>,
+    /// Open connections.
+    pub open: u64,
+    /// Connections since the forward began, refused ones too.
+    pub connections: u64,
+}
+
+impl ClientStatus {
+    /// Its address, or `local`.
+    pub fn name(&self) -> String {
+        self.address.map_or_else(|| "local".to_owned(), |address| address.to_string())
+    }
 }
 
 /// An instance of a forward.
@@ -40,6 +58,18 @@ pub struct InstanceStatus {
     pub errors: u64,
     /// Bytes of all its connections.
     pub traffic: Traffic,
+}
+
+impl InstanceStatus {
+    /// Its state in one word.
+    pub fn state(&self) -> &'static str {
+        match self {
+            Self { is_listed: false, .. } => "gone",
+            Self { is_left_out: true, .. } => "refusing",
+            Self { weight: 0, .. } => "draining",
+            _ => "ready",
+        }
+    }
 }
 
 /// Numbers of bytes.

@@ -27,7 +27,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Forward ports of this host to services
 ///
 /// Without arguments, lists the ports that the agent forwards (the setting
-/// 'forward'), with their instances and connections.
+/// 'forward'), with their instances, connections and clients.
 ///
 /// With arguments, forwards ports itself until it is interrupted, for hosts
 /// without an agent. The agent or server that -http-addr names finds the
@@ -74,6 +74,15 @@ struct Forward {
     last_refusal: String,
     reason: String,
     instances: Vec<ForwardedInstance>,
+    clients: Vec<ForwardClient>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct ForwardClient {
+    address: String,
+    open: u64,
+    connections: u64,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -97,7 +106,7 @@ fn render(forwards: &[Forward]) -> String {
     let mut rows = vec![head.map(str::to_owned)];
     let mut notes = Vec::new();
     for forward in forwards {
-        let Forward { listen, target, refused, last_refusal, reason, instances } = forward;
+        let Forward { listen, target, refused, last_refusal, reason, instances, .. } = forward;
         rows.extend(instances.iter().map(|it| {
             let numbers = [it.open, it.connections, it.errors, it.bytes_to_instance, it.bytes_to_clients];
             let [open, connections, errors, to_instance, to_clients] = numbers.map(|number| number.to_string());
@@ -112,7 +121,18 @@ fn render(forwards: &[Forward]) -> String {
             notes.push(format!("{listen}: {refused} refused; the last because {last_refusal}"));
         }
     }
-    [columns(rows)].into_iter().chain(notes).collect::<Vec<_>>().join("\n")
+    [columns(rows)].into_iter().chain(notes).chain(render_clients(forwards)).collect::<Vec<_>>().join("\n")
+}
+
+/// A table after an empty line; `None` if nobody has connected.
+fn render_clients(forwards: &[Forward]) -> Option<String> {
+    let mut rows = vec![["Listens at", "Client", "Open", "Total"].map(str::to_owned)];
+    for Forward { listen, clients, .. } in forwards {
+        let row =
+            |it: &ForwardClient| [listen.clone(), it.address.clone(), it.open.to_string(), it.connections.to_string()];
+        rows.extend(clients.iter().map(row));
+    }
+    (rows.len() > 1).then(|| format!("\n{}", columns(rows)))
 }
 
 /// Forwards until a signal arrives.
@@ -236,6 +256,7 @@ mod tests {
                 listen: "127.0.0.1:5432".into(),
                 target: "db".into(),
                 instances: vec![instance("10.0.0.1:5432", "ready", 3), instance("10.0.0.2:5433", "draining", 0)],
+                clients: vec![ForwardClient { address: "127.0.0.1".into(), open: 3, connections: 34 }],
                 ..Forward::default()
             },
             Forward {
@@ -253,7 +274,10 @@ Listens at       Service  Instance       State     Open  Total  Errors  Bytes to
 127.0.0.1:5432   db       10.0.0.2:5433  draining  0     17     0       5            0
 /run/cache.sock  redis    none
 /run/cache.sock: no service \"redis\"
-/run/cache.sock: 2 refused; the last because no service \"redis\"";
+/run/cache.sock: 2 refused; the last because no service \"redis\"
+
+Listens at      Client     Open  Total
+127.0.0.1:5432  127.0.0.1  3     34";
         assert_eq!(render(&forwards).lines().map(str::trim_end).collect::<Vec<_>>().join("\n"), wanted);
         assert!(render(&[]).contains("usher forward PORT=NAME"));
     }

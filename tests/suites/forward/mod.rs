@@ -186,6 +186,7 @@ fn the_command_lists_forwards_and_forwards_itself() {
     let address = one.acceptor().address();
     let words = [format!("127.0.0.1:{port}"), "web".to_owned(), address.to_string(), "ready".to_owned()];
     assert!(listed.lines().any(|line| line.split_whitespace().take(4).eq(&words)), "{listed}");
+    assert!(listed.lines().any(|line| line.split_whitespace().take(2).eq([&words[0], "127.0.0.1"])), "{listed}");
 
     let own = free_port();
     let mut command = Command::new(binary::usher());
@@ -202,4 +203,24 @@ fn the_command_lists_forwards_and_forwards_itself() {
 
     let refused = agent.cli(&["forward", "80=n1.node.consul"]);
     assert!(refused.code != 0 && refused.err().contains("is neither a service nor a DNS name"), "{}", refused.err());
+}
+
+#[test]
+fn the_page_lists_forwards_with_instances_and_clients() {
+    let (port, unused) = (free_port(), free_port());
+    let agent = forwarding(port).config(json!({"forward": {format!("udp://{unused}"): "log"}})).flag("-ui").start();
+    let one = web(&agent, "one");
+    becomes(port, "one");
+    let expected = [
+        format!("<h2>127.0.0.1:{port} → "),
+        format!("<code>{}</code></th><td><span class=\"status passing\">ready</span>", one.acceptor().address()),
+        // Its connections have ended.
+        "<code>127.0.0.1</code></th><td>0</td>".to_owned(),
+        format!("<h2>udp://127.0.0.1:{unused} → "),
+        "No instance: no service".to_owned(),
+    ];
+    eventually("the page has all of it", || {
+        let page = agent.get("/ui/forwards").text();
+        if expected.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+    });
 }

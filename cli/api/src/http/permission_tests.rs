@@ -157,6 +157,7 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("POST /ui/login", "", "token=", Nothing),
     ("GET /ui/names", "", "", All(&["agent"])),
     ("GET /ui/events", "", "", ToSee(&["event"])),
+    ("GET /ui/forwards", "", "", All(&["agent"])),
     ("GET /ui/assets/", "style.css", "", Nothing),
     ("GET /eureka/", "apps", "", ToSee(&["node", "service"])),
     ("POST /eureka/", "apps/WEB", r#"{"ipAddr":"10.0.0.1"}"#, All(&["service"])),

@@ -163,6 +163,7 @@ pub(super) static ROUTES: &[Route] = &[
     post("/ui/login", Auth::Public, Agent(|cx| Box::pin(ui::submit_login(cx)))),
     get("/ui/names", Auth::AgentRead, Agent(|cx| Box::pin(ui::names(cx)))),
     get("/ui/events", Auth::Filtered, Agent(|cx| Box::pin(ui::events(cx)))),
+    get("/ui/forwards", Auth::AgentRead, Agent(|cx| Box::pin(ui::forwards(cx)))),
     get("/ui/assets/", Auth::Public, Agent(|cx| Box::pin(ui::asset(cx)))),
     get(eureka::PATH, Auth::Filtered, Agent(|cx| Box::pin(eureka::read(cx)))).by(AnsweredBy::Server),
     post(eureka::PATH, Auth::InHandler, Datacenter(|cx| Box::pin(eureka::register(cx)))).by(AnsweredBy::Leader),

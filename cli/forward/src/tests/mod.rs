@@ -90,6 +90,11 @@ impl Fixture {
         TcpStream::connect(self.address).map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, is_reset)
     }
 
+    /// Connections of clients, with or without an instance.
+    fn open(&self) -> u64 {
+        self.status().clients.iter().map(|client| client.open).sum()
+    }
+
     fn status(&self) -> ForwardStatus {
         self.forwarder.status().remove(0)
     }
@@ -185,7 +190,7 @@ fn without_an_instance_connections_are_refused_or_wait() {
     let patient = Fixture::new(ForwardOptions { wait_timeout: DEADLINE, ..ForwardOptions::default() }, none());
     thread::scope(|scope| {
         let waiting = scope.spawn(|| patient.connect().1);
-        eventually("the client waits", || !patient.status().clients.is_empty());
+        eventually("the client waits", || patient.open() > 0);
         patient.feed.send(set(vec![server.instance(1)]));
         assert_eq!(waiting.join().unwrap(), server.name);
     });
@@ -229,7 +234,7 @@ fn limits_are_kept() {
         let first = fixture.connect();
         assert!(fixture.is_refused());
         drop(first);
-        eventually("there is room again", || fixture.status().clients.is_empty());
+        eventually("there is room again", || fixture.open() == 0);
         fixture.connect();
     }
     let idle_timeout = Some(Duration::from_secs(1));

@@ -56,10 +56,6 @@ fn local_forward(options: ForwardOptions, instances: Vec<Instance>) -> Fixture {
     forward("127.0.0.1:0", "log", options, instances)
 }
 
-fn sessions(fixture: &Fixture) -> u32 {
-    fixture.status().instances.iter().map(|instance| instance.open).sum()
-}
-
 #[test]
 fn each_client_has_a_session_with_its_own_replies() {
     let [server, one, other] = [(); 3].map(|()| Peer::new());
@@ -78,7 +74,7 @@ fn each_client_has_a_session_with_its_own_replies() {
     one.expect(b"1");
     let traffic = Traffic { to_instance: 65_507 + 8, to_client: 65_507 + 1 };
     eventually("the traffic is counted", || fixture.status().instances[0].traffic == traffic);
-    assert_eq!(sessions(&fixture), 2);
+    assert_eq!(fixture.open(), 2);
 }
 
 #[test]
@@ -120,7 +116,7 @@ fn sessions_stay_with_a_draining_instance_and_leave_one_that_is_gone() {
     client.send(b"2", fixture.address);
     old.expect(b"2");
     fixture.feed.send(set(vec![new.instance(1)]));
-    eventually("the session has ended", || fixture.status().clients.is_empty());
+    eventually("the session has ended", || fixture.open() == 0);
     client.send(b"3", fixture.address);
     new.expect(b"3");
 }
@@ -141,7 +137,7 @@ fn sessions_are_limited_and_end_when_they_are_idle() {
     for _ in 0..2 {
         one.send(b"3", brief.address);
         server.expect(b"3");
-        eventually("the session has ended", || brief.status().clients.is_empty());
+        eventually("the session has ended", || brief.open() == 0);
     }
     assert_eq!(brief.status().instances[0].connections, 2);
 }
@@ -151,7 +147,7 @@ fn datagrams_wait_for_an_instance_and_keep_their_order() {
     let (server, client) = (Peer::new(), Peer::new());
     let fixture = local_forward(ForwardOptions { wait_timeout: DEADLINE, ..options() }, Vec::new());
     (0..20).for_each(|number| client.send(&[number], fixture.address));
-    eventually("the session waits", || !fixture.status().clients.is_empty());
+    eventually("the session waits", || fixture.open() > 0);
     fixture.feed.send(set(vec![server.instance(1)]));
     (0..20).for_each(|number| _ = server.expect(&[number]));
 }

@@ -4,7 +4,7 @@
 use http::StatusCode;
 use serde::Serialize;
 use usher_dns::instance_query::{InstanceList, ListedInstance};
-use usher_forward::{ForwardStatus, InstanceStatus};
+use usher_forward::{ClientStatus, ForwardStatus, InstanceStatus};
 
 use super::dns::{may_read_service_of, own_dns};
 use crate::http::{
@@ -43,7 +43,8 @@ struct ForwardView {
 #[serde(rename_all = "PascalCase")]
 struct ClientView {
     address: String,
-    connections: usize,
+    open: u64,
+    connections: u64,
 }
 
 #[derive(Serialize)]
@@ -60,7 +61,7 @@ struct InstanceView {
 
 impl From<ForwardStatus> for ForwardView {
     fn from(status: ForwardStatus) -> Self {
-        let client = |(address, connections)| ClientView { address, connections };
+        let client = |it: ClientStatus| ClientView { address: it.name(), open: it.open, connections: it.connections };
         Self {
             listen: status.listen,
             target: status.target,
@@ -75,15 +76,9 @@ impl From<ForwardStatus> for ForwardView {
 
 impl From<InstanceStatus> for InstanceView {
     fn from(status: InstanceStatus) -> Self {
-        let state = match status {
-            InstanceStatus { is_listed: false, .. } => "gone",
-            InstanceStatus { is_left_out: true, .. } => "refusing",
-            InstanceStatus { weight: 0, .. } => "draining",
-            _ => "ready",
-        };
         Self {
+            state: status.state(),
             address: status.name,
-            state,
             open: status.open,
             connections: status.connections,
             errors: status.errors,

@@ -43,6 +43,7 @@ pub(super) enum UiSection {
     Queries,
     Sessions,
     Events,
+    Forwards,
     Overview,
     Login,
     None,
@@ -137,6 +138,7 @@ impl<'a> Site<'a> {
                                 (entry("Queries", self.link(&["queries"]), UiSection::Queries))
                                 (entry("Sessions", self.link(&["sessions"]), UiSection::Sessions))
                                 (entry("Events", format!("{}events", self.root_path), UiSection::Events))
+                                (entry("Forwards", format!("{}forwards", self.root_path), UiSection::Forwards))
                                 (entry("Cluster", self.link(&["overview"]), UiSection::Overview))
                                 @if let Some(user) = &self.user { (entry(user, format!("{}login", self.root_path), UiSection::Login)) }
                             }
@@ -202,9 +204,9 @@ pub(super) fn version(member: &Member) -> &str {
 /// A status as a coloured word.
 pub(super) fn status(text: &str) -> Markup {
     let kind = match text {
-        "passing" | "alive" | "healthy" => "passing",
+        "passing" | "alive" | "healthy" | "ready" => "passing",
         "warning" | "maintenance" | "draining" | "leaving" => "warning",
-        "critical" | "failed" | "not healthy" => "critical",
+        "critical" | "failed" | "not healthy" | "refusing" => "critical",
         _ => "other",
     };
     html! { span class={ "status " (kind) } { (text) } }

@@ -12,6 +12,7 @@
 mod chart;
 mod dashboard;
 mod events;
+mod forwards;
 mod frame;
 mod kv;
 mod live;
@@ -30,6 +31,7 @@ use std::{borrow::Cow, time::Duration};
 use self::frame::Site;
 pub(super) use self::{
     events::events,
+    forwards::forwards,
     live::stream_changes,
     login::{explain_refusal, login, submit_login},
     names::names,
