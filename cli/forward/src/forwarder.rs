@@ -107,11 +107,6 @@ impl InstanceFeed {
 }
 
 impl Forwarder {
-    /// Whether there is a forward at this address.
-    pub fn is_listening(&self, listen: &ListenAddress) -> bool {
-        self.forwards.lock().contains_key(listen)
-    }
-
     /// Replaces all forwards. Those at the same address stay, with their connections, even if they have another target.
     /// The others and their connections are closed. New forwards come with their sockets.
     ///

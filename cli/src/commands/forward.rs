@@ -8,7 +8,8 @@ use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, Listen
 
 use super::{
     agent::{
-        forwards::{instance_set, open_forward},
+        forward_sockets::{ForwardSockets, InheritedForwardSockets},
+        forwards::instance_set,
         open_files,
     },
     error::{CommandError, ErrorContext},
@@ -140,15 +141,16 @@ async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> R
     let mut signals = CommandSignals::listen().map_err(|error| CommandError::Other(error.to_string()))?;
     open_files::raise_limit();
     let forwarder = Forwarder::default();
-    let (mut opened, mut socket_files) = (Vec::new(), Vec::new());
+    let (mut opened, mut all_sockets) = (Vec::new(), Vec::new());
     for text in forwards {
         let spec = parse_forward(text).map_err(CommandError::Usage)?;
         // Errors in the name end the command before anything listens.
         find_instances(client, &spec.target).await.context(format!("Error forwarding to {}", spec.target))?;
-        let (listeners, file) = open_forward(&spec.listen, SocketPermissions::default())
-            .map_err(|error| CommandError::Other(error.to_string()))?;
-        socket_files.extend(file);
-        opened.push((spec, listeners));
+        let sockets =
+            ForwardSockets::open(&spec.listen, SocketPermissions::default(), &mut InheritedForwardSockets::default())
+                .map_err(|error| CommandError::Other(error.to_string()))?;
+        opened.push((spec, sockets.listeners().map_err(|error| CommandError::Other(error.to_string()))?));
+        all_sockets.push(sockets);
     }
     let feeds =
         forwarder.replace(opened, ForwardOptions::default()).map_err(|error| CommandError::Other(error.to_string()))?;

@@ -2,6 +2,7 @@
 
 mod open_files;
 mod programs;
+mod restart;
 mod transparency;
 mod udp;
 

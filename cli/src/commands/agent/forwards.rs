@@ -1,6 +1,6 @@
 //! Forwarded ports of the agent: their sockets, and the instances that the agent's DNS finds for them.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
 use tracing::{debug, info, warn};
 use usher_cluster::tasks;
@@ -8,23 +8,23 @@ use usher_dns::{
     instance_query::{InstanceList, ListedInstance},
     serve::DnsHandle,
 };
-use usher_forward::{ForwardListener, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
+use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
 
-pub(in crate::commands) use super::listeners::open_forward;
-use super::listeners::{BindError, UnixSocketFile};
+use super::{
+    forward_sockets::{ForwardSockets, InheritedForwardSockets},
+    listeners::BindError,
+};
 use crate::config::Config;
 
 /// The forwards of an agent.
 #[derive(Default)]
 pub(super) struct AgentForwards {
     forwarder: Arc<Forwarder>,
-    /// Files of the unix sockets.
-    socket_files: BTreeMap<ListenAddress, UnixSocketFile>,
+    sockets: BTreeMap<ListenAddress, ForwardSockets>,
 }
 
 /// Sockets of new forwards. Nothing accepts connections on them yet.
-#[derive(Default)]
-pub(super) struct OpenedSockets(BTreeMap<ListenAddress, (Vec<ForwardListener>, Option<UnixSocketFile>)>);
+pub(super) struct OpenedSockets(BTreeMap<ListenAddress, ForwardSockets>);
 
 impl AgentForwards {
     /// For the agent's API.
@@ -32,31 +32,40 @@ impl AgentForwards {
         &self.forwarder
     }
 
-    /// Opens the sockets of the forwards that are new in `config`.
-    pub(super) fn open(&self, config: &Config) -> Result<OpenedSockets, BindError> {
-        let new = config.forward.forwards.iter().filter(|forward| !self.forwarder.is_listening(&forward.listen));
-        let open =
-            |forward: &ForwardSpec| Ok((forward.listen.clone(), open_forward(&forward.listen, config.http.sockets)?));
+    /// Opens the sockets of the forwards that are new in `config`, unless they are among those `inherited` from the
+    /// previous process.
+    pub(super) fn open(&self, config: &Config, inherited: Vec<OwnedFd>) -> Result<OpenedSockets, BindError> {
+        let all = config.forward.forwards.iter().map(|forward| &forward.listen);
+        let new = all.filter(|listen| !self.sockets.contains_key(listen));
+        let mut inherited = InheritedForwardSockets::new(inherited, new.clone());
+        let open = |listen: &ListenAddress| {
+            Ok((listen.clone(), ForwardSockets::open(listen, config.http.sockets, &mut inherited)?))
+        };
         Ok(OpenedSockets(new.map(open).collect::<Result<_, _>>()?))
+    }
+
+    /// Closes all connections. New ones wait for the next process, if a service manager keeps the sockets.
+    pub(super) fn stop(self) {
+        // Only starting forwards can fail.
+        let _none = self.forwarder.replace(Vec::new(), ForwardOptions::default());
+        self.sockets.into_values().for_each(ForwardSockets::hand_over);
     }
 
     /// Replaces the forwards by those in `config`, for which `opened` has the new sockets.
     pub(super) fn replace(
         &mut self,
         config: &Config,
-        OpenedSockets(mut opened): OpenedSockets,
+        OpenedSockets(opened): OpenedSockets,
         dns: Option<&DnsHandle>,
     ) -> io::Result<()> {
-        let mut socket_files = BTreeMap::new();
-        let mut forwards = Vec::new();
-        for forward in &config.forward.forwards {
-            let (listeners, file) = opened.remove(&forward.listen).unwrap_or_default();
-            let file = file.or_else(|| self.socket_files.remove(&forward.listen));
-            socket_files.extend(file.map(|file| (forward.listen.clone(), file)));
-            forwards.push((forward.clone(), listeners));
-        }
+        let with_listeners = |forward: &ForwardSpec| {
+            let listeners = opened.get(&forward.listen).map(ForwardSockets::listeners).transpose()?;
+            Ok((forward.clone(), listeners.unwrap_or_default()))
+        };
+        let forwards = config.forward.forwards.iter().map(with_listeners).collect::<io::Result<_>>()?;
         let feeds = self.forwarder.replace(forwards, config.forward.options.clone())?;
-        self.socket_files = socket_files;
+        self.sockets.retain(|listen, _| config.forward.forwards.iter().any(|forward| forward.listen == *listen));
+        self.sockets.extend(opened);
         for (forward, feed) in feeds {
             info!(target: "agent", listen = %forward.listen, to = forward.target, "Forwarding");
             // Without DNS the configuration has no forwards.

@@ -14,7 +14,6 @@ use std::{
 
 use socket2::{Domain, Socket, Type};
 use usher_dns::serve::{InheritedSockets, expand_wildcard};
-use usher_forward::{ForwardListener, ListenAddress};
 use usher_tls::TlsConfigurator;
 
 use crate::config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
@@ -37,7 +36,7 @@ pub(crate) struct BindError {
 }
 
 impl BindError {
-    fn at(protocol: &'static str, place: impl fmt::Display) -> impl FnOnce(io::Error) -> Self {
+    pub(super) fn at(protocol: &'static str, place: impl fmt::Display) -> impl FnOnce(io::Error) -> Self {
         let place = place.to_string();
         move |source| Self { protocol, place, source }
     }
@@ -55,6 +54,13 @@ pub(super) struct HttpSockets {
 /// File of a unix socket. It is removed on drop.
 #[derive(Debug)]
 pub(crate) struct UnixSocketFile(PathBuf);
+
+impl UnixSocketFile {
+    /// Leaves the file in place, for a socket that outlives the process.
+    pub(super) fn keep(self) {
+        std::mem::forget(self);
+    }
+}
 
 impl Drop for UnixSocketFile {
     fn drop(&mut self) {
@@ -94,7 +100,7 @@ fn open_tcp(address: SocketAddr) -> io::Result<ListenSocket> {
     Ok(ListenSocket::Tcp(tokio::net::TcpListener::from_std(listener)?))
 }
 
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+pub(super) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket(address, Type::STREAM)?;
     // Allows a restart while connections of the last agent are still closing.
     socket.set_reuse_address(true)?;
@@ -103,7 +109,7 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+pub(super) fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = socket(address, Type::DGRAM)?;
     socket.bind(&address.into())?;
     Ok(socket.into())
@@ -118,37 +124,19 @@ fn socket(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Opens the sockets of a forward. The file of a unix socket is removed when it is dropped.
-pub(crate) fn open_forward(
-    listen: &ListenAddress,
-    owner: SocketPermissions,
-) -> Result<(Vec<ForwardListener>, Option<UnixSocketFile>), BindError> {
-    let failed = |source| BindError { protocol: "forward", place: listen.to_string(), source };
-    match listen {
-        ListenAddress::Tcp(address) => {
-            let bound = expand_wildcard(&[*address]).into_iter().map(bind_tcp);
-            let listeners = bound.collect::<io::Result<Vec<_>>>().map_err(failed)?;
-            Ok((listeners.into_iter().map(ForwardListener::Tcp).collect(), None))
-        }
-        ListenAddress::Udp(address) => {
-            let bound = expand_wildcard(&[*address]).into_iter().map(|it| bind_udp(it).map(ForwardListener::Udp));
-            Ok((bound.collect::<io::Result<_>>().map_err(failed)?, None))
-        }
-        ListenAddress::Unix(path) => {
-            let (listener, file) = bind_unix(path, owner).map_err(failed)?;
-            Ok((vec![ForwardListener::Unix(listener)], Some(file)))
-        }
-    }
-}
-
 fn serve_unix(listener: UnixListener) -> io::Result<ListenSocket> {
     listener.set_nonblocking(true)?;
     Ok(ListenSocket::Unix(tokio::net::UnixListener::from_std(listener)?))
 }
 
-fn bind_unix(path: &Path, owner: SocketPermissions) -> io::Result<(UnixListener, UnixSocketFile)> {
+pub(super) fn bind_unix(path: &Path, owner: SocketPermissions) -> io::Result<(UnixListener, UnixSocketFile)> {
     remove_stale(path)?;
     let listener = UnixListener::bind(path)?;
+    Ok((listener, own_socket_file(path, owner)?))
+}
+
+/// Takes over the file of a unix socket, and sets its owner and mode.
+pub(super) fn own_socket_file(path: &Path, owner: SocketPermissions) -> io::Result<UnixSocketFile> {
     let path = UnixSocketFile(path.to_owned());
     if let Some(mode) = owner.mode {
         fs::set_permissions(&path.0, fs::Permissions::from_mode(mode))?;
@@ -156,7 +144,7 @@ fn bind_unix(path: &Path, owner: SocketPermissions) -> io::Result<(UnixListener,
     if owner.user.is_some() || owner.group.is_some() {
         std::os::unix::fs::chown(&path.0, owner.user, owner.group)?;
     }
-    Ok((listener, path))
+    Ok(path)
 }
 
 /// Removes the socket file of a killed agent, which is one that accepts no connections.

@@ -13,6 +13,7 @@ mod banner;
 mod certificates;
 mod dns_updates;
 mod file_stamps;
+pub(super) mod forward_sockets;
 pub(super) mod forwards;
 mod join_strings;
 mod listeners;

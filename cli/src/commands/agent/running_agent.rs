@@ -84,9 +84,9 @@ impl RunningAgent {
         let stamps = FileStamps::read(config_files(&flags));
         config.agent.health.probe.tls.check().map_err(AgentError::Certificates)?;
         let certificates = AgentCertificates::load(&config)?;
-        let http_sockets = listeners::open_http(&config, &certificates.https)?;
         let mut forwards = AgentForwards::default();
-        let forward_sockets = forwards.open(&config)?;
+        let forward_sockets = forwards.open(&config, socket_handover::inherited_forward_sockets()?)?;
+        let http_sockets = listeners::open_http(&config, &certificates.https)?;
         let inherited = socket_handover::inherited_sockets()?;
         listeners::probe_dns(&config.dns.addrs, &config.dns.encrypted, &inherited)?;
         let metrics = AgentMetrics::new(config.http.metrics.clone());
@@ -288,7 +288,7 @@ impl RunningAgent {
         notify_service_manager(&[NotifyState::Stopping]);
         info!(target: "agent", "Requesting shutdown");
         self.stop_http.cancel();
-        let Self { dns, agent, http, mut signals, watches, .. } = self;
+        let Self { dns, forwards, agent, http, mut signals, watches, .. } = self;
         drop(watches);
         let ending = async {
             if tokio::time::timeout(DRAIN_TIME, http).await.is_err() {
@@ -298,6 +298,8 @@ impl RunningAgent {
                 socket_handover::leave_sockets(&dns);
                 dns.shutdown().await;
             }
+            // After DNS, whose sockets matter more if the service manager has no room for all.
+            forwards.stop();
             agent.shutdown().await;
         };
         tokio::select! {
@@ -351,7 +353,7 @@ impl RunningAgent {
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;
         let certificates = self.certificates.prepare(&next).await?;
-        let forward_sockets = self.forwards.open(&next).map_err(|error| error.to_string())?;
+        let forward_sockets = self.forwards.open(&next, Vec::new()).map_err(|error| error.to_string())?;
         let audit = reopen_audit_log(self.log.clone(), next.audit.clone()).await?;
         let declared = ReloadableConfig {
             services: next.agent.services.clone(),
