@@ -37,7 +37,8 @@ pub(crate) fn compare(word: &str, parts: &[(&str, Measure)], binaries: &[String]
     Ok(())
 }
 
-fn print(columns: &[Vec<Figure>]) {
+/// Prints the figures side by side, with their ratios to the last column.
+pub(crate) fn print(columns: &[Vec<Figure>]) {
     let Some(last) = columns.last() else { return };
     for (row, reference) in last.iter().enumerate() {
         let values: Vec<f64> = columns.iter().filter_map(|column| column.get(row)).map(|figure| figure.value).collect();

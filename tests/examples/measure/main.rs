@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `cluster`, `datacenters`, `health`, `keys`, `many` and `page` before the binaries select other
-//! measurements, described in their modules.
+//! The subcommands `cluster`, `datacenters`, `forward`, `health`, `keys`, `many` and `page` before the binaries select
+//! other measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -16,6 +16,7 @@ mod cluster;
 mod datacenters;
 mod dns;
 mod figures;
+mod forward;
 mod health;
 mod keys;
 mod many;
@@ -34,9 +35,10 @@ const ROUNDS: usize = 5;
 /// A measurement of other figures.
 type Comparison = fn(&[String]) -> Result<()>;
 
-const PARTS: [(&str, Comparison); 6] = [
+const PARTS: [(&str, Comparison); 7] = [
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
+    (forward::PART, forward::compare),
     (health::PART, health::compare),
     (keys::PART, keys::compare),
     (many::PART, many::compare),
