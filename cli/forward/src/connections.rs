@@ -10,7 +10,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
-use crate::{Instance, Traffic, relay::TrafficCounter};
+use crate::{
+    Instance, Traffic,
+    relay::{KeepaliveTrigger, TrafficCounter},
+};
 
 /// An open connection, shared by its task and the table.
 #[derive(Debug, Default)]
@@ -20,6 +23,7 @@ pub(crate) struct Connection {
     /// The instance, and the address at which it accepted the connection.
     pub(crate) instance: Mutex<Option<(Arc<Instance>, SocketAddr)>>,
     pub(crate) traffic: TrafficCounter,
+    pub(crate) keepalive: KeepaliveTrigger,
 }
 
 struct TableEntry {

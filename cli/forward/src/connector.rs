@@ -7,13 +7,9 @@ use std::{
     time::Duration,
 };
 
-use socket2::SockRef;
 use tokio::{net::TcpStream, sync::Semaphore, task::spawn_blocking, time::timeout};
 
-use crate::{
-    Instance,
-    relay::{RelaySocket, set_tcp_options},
-};
+use crate::{Instance, relay::RelaySocket};
 
 /// Maximum number of host names that are resolved at once, each in a thread. Further connections wait.
 const MAX_LOOKUPS: usize = 16;
@@ -26,7 +22,8 @@ pub(crate) async fn connect(instance: &Instance, time: Duration) -> io::Result<(
     for address in addresses.iter() {
         match timeout(time, TcpStream::connect(*address)).await {
             Ok(Ok(stream)) => {
-                set_tcp_options(SockRef::from(&stream))?;
+                // Bytes that are relayed are complete: they must not wait for more.
+                stream.set_nodelay(true)?;
                 return Ok((RelaySocket::tcp(stream), *address));
             }
             Ok(Err(error)) => last_error = Some(error),

@@ -231,7 +231,7 @@ impl Forward {
         }
     }
 
-    /// Closes the connections that have been idle for too long, and reports the traffic.
+    /// Closes the connections that have been idle for too long, gives the others keepalive, and reports the traffic.
     pub(crate) fn maintain(&self, idle_timeout: Option<Duration>) {
         // Sessions have a timeout of their own.
         if let Some(idle_timeout) = idle_timeout.filter(|_| !self.address.is_udp()) {
@@ -239,6 +239,7 @@ impl Forward {
         }
         let (mut open, mut traffic) = (0_u32, self.balancer.lock().closed_traffic());
         self.connections.for_each(|connection| {
+            connection.keepalive.fire();
             open += 1;
             traffic += connection.traffic.get();
         });

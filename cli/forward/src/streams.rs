@@ -7,7 +7,7 @@ use tracing::debug;
 use crate::{
     connections::Connection,
     connector::connect,
-    forward::{Attempts, Forward, InstanceUsage},
+    forward::{Admission, Attempts, Forward, InstanceUsage},
     proxy_protocol::Transport,
     relay::{ClientListener, RelaySocket, relay},
 };
@@ -20,11 +20,9 @@ pub(crate) async fn accept(forward: Arc<Forward>, listener: ClientListener) {
     loop {
         match listener.accept().await {
             Ok((client, address)) => {
-                let Some(admission) = forward.admit(address) else { continue };
-                admission.spawn(|admission| async move {
-                    let mut client = client;
-                    serve(&admission.forward, &admission.connection, &mut client).await;
-                });
+                if let Some(admission) = forward.admit(address) {
+                    admission.spawn(|admission| serve(admission, client));
+                }
             }
             // The client has given up.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -36,17 +34,22 @@ pub(crate) async fn accept(forward: Arc<Forward>, listener: ClientListener) {
     }
 }
 
-async fn serve(forward: &Forward, connection: &Connection, client: &mut RelaySocket) {
-    // Boxed, because it is larger than everything that an open connection needs.
-    let (usage, mut instance) = match Box::pin(connect_to_best(forward, connection)).await {
-        Ok(connected) => connected,
-        Err(reason) => return forward.refuse(&reason),
-    };
-    let header = forward.proxy_protocol().map_or_else(Vec::new, |version| {
-        version.header(Transport::Stream, connection.client.zip(client.local_address()).map(Into::into))
-    });
-    if let Err(error) = relay(client, &mut instance, header, &connection.traffic).await {
-        debug!(forward = forward.name(), instance = usage.instance.name, %error, "A connection was reset");
+#[expect(clippy::manual_async_fn, reason = "an async fn has its arguments twice, in the memory of each connection")]
+fn serve(admission: Admission, mut client: RelaySocket) -> impl Future<Output = ()> {
+    async move {
+        let Admission { forward, connection, .. } = &admission;
+        // Boxed, because it is larger than everything that an open connection needs.
+        let (usage, mut instance) = match Box::pin(connect_to_best(forward, connection)).await {
+            Ok(connected) => connected,
+            Err(reason) => return forward.refuse(&reason),
+        };
+        let header = forward.proxy_protocol().map_or_else(Vec::new, |version| {
+            version.header(Transport::Stream, connection.client.zip(client.local_address()).map(Into::into))
+        });
+        if let Err(error) = relay(&mut client, &mut instance, header, &connection.traffic, &connection.keepalive).await
+        {
+            debug!(forward = forward.name(), instance = usage.instance.name, %error, "A connection was reset");
+        }
     }
 }
 

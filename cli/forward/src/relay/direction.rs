@@ -10,7 +10,7 @@ use tokio::io::ReadBuf;
 
 use super::{pipe::Pipe, socket::RelaySocket};
 
-/// Size of the buffer that each thread copies through. Who fills it at once has more to send, which goes through a pipe.
+/// Size of the buffer that each thread copies through. A sender that fills it has more, which goes through a pipe.
 const BUFFER_SIZE: usize = 16 * 1024;
 
 thread_local! {
@@ -23,7 +23,7 @@ enum HeldBytes {
     #[default]
     None,
     /// In a buffer, from this position.
-    Copied(Vec<u8>, usize),
+    Copied(Box<[u8]>, u32),
     /// In a pipe.
     Piped(Pipe),
 }
@@ -42,7 +42,7 @@ enum Progress {
     Broken,
 }
 
-/// One direction of a connection.
+/// One direction of a connection. It is small, because each idle connection has two.
 #[derive(Default)]
 pub(super) struct Direction {
     held: HeldBytes,
@@ -51,24 +51,25 @@ pub(super) struct Direction {
     is_bulk: bool,
     /// Whether the kernel cannot splice these sockets.
     only_copies: bool,
-    bytes: u64,
+    /// Bytes read and not counted yet: those of one poll, which the runtime ends after 128 reads.
+    bytes: u32,
 }
 
 impl Direction {
     /// A direction that delivers `header` before the bytes of the sender.
     pub(super) fn starting_with(header: Vec<u8>) -> Self {
-        let held = if header.is_empty() { HeldBytes::None } else { HeldBytes::Copied(header, 0) };
+        let held = if header.is_empty() { HeldBytes::None } else { HeldBytes::Copied(header.into(), 0) };
         Self { held, ..Self::default() }
     }
 
-    /// Bytes read so far.
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
+    /// Bytes read since the last call.
+    pub(super) fn take_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.bytes).into()
     }
 
-    /// Whether the receiver stopped taking bytes before the sender ended.
-    pub(super) fn is_broken(&self) -> bool {
-        matches!(self.progress, Progress::Discarding | Progress::Broken)
+    /// Whether the receiver has got all bytes of the sender.
+    pub(super) fn has_ended(&self) -> bool {
+        self.progress == Progress::Ended
     }
 
     /// Moves bytes until one side has to wait. Ready at the end of the direction; an error of the sender ends the whole
@@ -76,18 +77,23 @@ impl Direction {
     ///
     /// An error of the receiver does not: it may have sent a response before it closed the connection, which the other
     /// direction still delivers.
+    ///
+    /// If the direction `is_last`, closing the sockets passes its end on.
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         from: &mut RelaySocket,
         to: &mut RelaySocket,
+        is_last: bool,
     ) -> Poll<io::Result<()>> {
         while matches!(self.progress, Progress::Open | Progress::SenderEnded) {
             if ready!(self.poll_deliver(cx, to)).is_err() {
                 (self.held, self.progress) = (HeldBytes::None, Progress::Discarding);
             } else if self.progress == Progress::SenderEnded {
-                // An error means that the receiver has closed the connection, too.
-                let _closed = ready!(to.poll_shutdown(cx));
+                if !is_last {
+                    // An error means that the receiver has closed the connection, too.
+                    let _closed = ready!(to.poll_shutdown(cx));
+                }
                 self.progress = Progress::Ended;
             } else if self.is_bulk {
                 ready!(self.poll_splice(cx, from))?;
@@ -107,8 +113,8 @@ impl Direction {
             match &mut self.held {
                 HeldBytes::None => return Poll::Ready(Ok(())),
                 HeldBytes::Copied(bytes, at) => {
-                    *at += ready!(to.poll_write(cx, bytes.get(*at..).unwrap_or_default()))?;
-                    if *at >= bytes.len() {
+                    *at += ready!(to.poll_write(cx, bytes.get(*at as usize..).unwrap_or_default()))? as u32;
+                    if *at as usize >= bytes.len() {
                         self.held = HeldBytes::None;
                     }
                 }
@@ -143,13 +149,13 @@ impl Direction {
                 self.progress = Progress::SenderEnded;
                 return Poll::Ready(Ok(()));
             }
-            self.bytes += bytes.len() as u64;
+            self.bytes += bytes.len() as u32;
             self.is_bulk = bytes.len() == BUFFER_SIZE && !self.only_copies;
             match to.poll_write(cx, bytes) {
                 Poll::Ready(Ok(written)) if written == bytes.len() => {}
-                Poll::Ready(Ok(written)) => self.held = HeldBytes::Copied(bytes.to_vec(), written),
+                Poll::Ready(Ok(written)) => self.held = HeldBytes::Copied(bytes.into(), written as u32),
                 Poll::Ready(Err(_)) => self.progress = Progress::Discarding,
-                Poll::Pending => self.held = HeldBytes::Copied(bytes.to_vec(), 0),
+                Poll::Pending => self.held = HeldBytes::Copied(bytes.into(), 0),
             }
             Poll::Ready(Ok(()))
         })
@@ -169,7 +175,7 @@ impl Direction {
                     self.progress = Progress::SenderEnded;
                 }
                 Ok(length) => {
-                    self.bytes += length as u64;
+                    self.bytes += length as u32;
                     self.is_bulk = length >= BUFFER_SIZE;
                     self.held = HeldBytes::Piped(pipe);
                 }

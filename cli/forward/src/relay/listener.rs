@@ -9,7 +9,7 @@ use std::{
 use socket2::SockRef;
 use tokio::net::{TcpListener, UnixListener};
 
-use super::socket::{RelaySocket, set_tcp_options};
+use super::{keepalive::enable_keepalive, socket::RelaySocket};
 
 /// A socket that accepts the clients of a forward.
 pub(crate) enum ClientListener {
@@ -21,7 +21,9 @@ impl ClientListener {
     /// Must be called within the runtime that accepts the connections.
     pub(crate) fn tcp(listener: net::TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
-        set_tcp_options(SockRef::from(&listener))?;
+        enable_keepalive(SockRef::from(&listener))?;
+        // Bytes that are relayed are complete: they must not wait for more.
+        SockRef::from(&listener).set_tcp_nodelay(true)?;
         Ok(Self::Tcp(TcpListener::from_std(listener)?))
     }
 

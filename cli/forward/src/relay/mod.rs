@@ -8,6 +8,7 @@
 //! A connection that is idle has neither buffer nor pipe.
 
 mod direction;
+mod keepalive;
 mod listener;
 mod pipe;
 mod socket;
@@ -20,9 +21,7 @@ use std::{
 };
 
 pub(crate) use self::{
-    listener::ClientListener,
-    pipe::set_max_pipes,
-    socket::{RelaySocket, set_tcp_options},
+    keepalive::KeepaliveTrigger, listener::ClientListener, pipe::set_max_pipes, socket::RelaySocket,
 };
 
 use self::direction::Direction;
@@ -44,8 +43,10 @@ impl TrafficCounter {
 
     /// Counts more traffic.
     pub(crate) fn add(&self, traffic: Traffic) {
-        self.to_instance.fetch_add(traffic.to_instance, Ordering::Relaxed);
-        self.to_client.fetch_add(traffic.to_client, Ordering::Relaxed);
+        for (counter, bytes) in [(&self.to_instance, traffic.to_instance), (&self.to_client, traffic.to_client)] {
+            // With one writer it needs no locked instruction.
+            counter.store(counter.load(Ordering::Relaxed) + bytes, Ordering::Relaxed);
+        }
     }
 
     /// The traffic of a connection that has ended. From then on the counter is empty, so that nobody counts it twice.
@@ -60,30 +61,37 @@ impl TrafficCounter {
 /// end its request and still read the response. The instance gets `header` first, which does not count as traffic.
 ///
 /// If a socket fails, both are reset when they are dropped: the other side must not take half a message for a whole one.
-pub(crate) async fn relay(
+pub(crate) fn relay(
     client: &mut RelaySocket,
     instance: &mut RelaySocket,
     header: Vec<u8>,
     counter: &TrafficCounter,
-) -> io::Result<()> {
+    keepalive: &KeepaliveTrigger,
+) -> impl Future<Output = io::Result<()>> {
     let (mut to_instance, mut to_client) = (Direction::starting_with(header), Direction::default());
-    let mut is_client_first = false;
-    poll_fn(|cx| {
+    let (mut is_armed, mut is_client_first) = (false, false);
+    poll_fn(move |cx| {
+        if !std::mem::replace(&mut is_armed, true) {
+            keepalive.arm(cx.waker());
+        } else if keepalive.take_due() {
+            instance.enable_keepalive()?;
+        }
+        let mut is_over = true;
         // In turns, because a busy direction can use up the task's share of the thread.
         is_client_first = !is_client_first;
-        let polled = if is_client_first {
-            [to_instance.poll(cx, client, instance)?, to_client.poll(cx, instance, client)?]
-        } else {
-            [to_client.poll(cx, instance, client)?, to_instance.poll(cx, client, instance)?]
-        };
-        counter.to_instance.store(to_instance.bytes(), Ordering::Relaxed);
-        counter.to_client.store(to_client.bytes(), Ordering::Relaxed);
-        if polled.iter().all(Poll::is_ready) { Poll::Ready(Ok::<_, io::Error>(())) } else { Poll::Pending }
+        for is_client in [is_client_first, !is_client_first] {
+            let polled = if is_client {
+                to_instance.poll(cx, client, instance, to_client.has_ended())
+            } else {
+                to_client.poll(cx, instance, client, to_instance.has_ended())
+            };
+            counter.add(Traffic { to_instance: to_instance.take_bytes(), to_client: to_client.take_bytes() });
+            is_over &= polled?.is_ready();
+        }
+        if is_over && to_instance.has_ended() && to_client.has_ended() {
+            client.close_gracefully();
+            instance.close_gracefully();
+        }
+        if is_over { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
-    .await?;
-    if !to_instance.is_broken() && !to_client.is_broken() {
-        client.close_gracefully();
-        instance.close_gracefully();
-    }
-    Ok(())
 }

@@ -9,16 +9,13 @@ use std::{
     time::Duration,
 };
 
-use socket2::{SockRef, TcpKeepalive};
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead as _, AsyncWrite as _, Interest, ReadBuf},
     net::{TcpStream, UnixStream},
 };
 
-/// Time without traffic after which the system checks whether the other host is still there, and the time between its
-/// attempts.
-const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+use super::keepalive::enable_keepalive;
 
 /// One side of a connection. Unless it is closed gracefully, it is reset when it is dropped.
 pub(crate) struct RelaySocket {
@@ -41,14 +38,6 @@ macro_rules! of_stream {
     };
 }
 
-/// Sets the options of a TCP connection. A listener passes its own on to those that it accepts.
-pub(crate) fn set_tcp_options(socket: SockRef<'_>) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_TIME).with_interval(KEEPALIVE_INTERVAL);
-    socket.set_tcp_keepalive(&keepalive)?;
-    // What a client sends is complete: it must not wait for more.
-    socket.set_tcp_nodelay(true)
-}
-
 impl RelaySocket {
     pub(crate) fn tcp(stream: TcpStream) -> Self {
         Self { stream: Stream::Tcp(stream), is_reset: true }
@@ -64,6 +53,10 @@ impl RelaySocket {
             Stream::Tcp(stream) => stream.local_addr().ok(),
             Stream::Unix(_) => None,
         }
+    }
+
+    pub(super) fn enable_keepalive(&self) -> io::Result<()> {
+        of_stream!(&self.stream, stream => enable_keepalive(SockRef::from(stream)))
     }
 
     /// Ends the connection without a reset when it is dropped.

@@ -72,9 +72,9 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
         dns_figures(label, &agents[0], &proxies[0], || match loaded {
             Some(proxy) => load.run(Workload::Requests, proxy.address, DNS_TIME).map(drop),
             None => {
- load.settle(DNS_TIME);
- Ok(())
- }
+                load.settle(DNS_TIME);
+                Ok(())
+            }
         })
     };
     print(&[dns("without load", None)?]);
@@ -96,7 +96,8 @@ fn start_agent(binary: &str, folder: &Path, load: &LoadGenerator) -> Result<(Age
     let home = folder.join(address.port().to_string());
     std::fs::create_dir(&home)?;
     let forward = format!("-hcl=forward {{ \"{address}\" = \"{SERVICE}\" }}");
-    let agent = Agent::spawn(binary, &home, &["-dev", &forward, "-hcl=forward_config { max_connections_each = 16384 }"])?;
+    let agent =
+        Agent::spawn(binary, &home, &["-dev", &forward, "-hcl=forward_config { max_connections_each = 16384 }"])?;
     agent.wait_for_leader()?;
     for instance in &load.instances {
         let service = json!({"ID": instance.port().to_string(), "Service": SERVICE, "Port": instance.port()});
@@ -141,7 +142,9 @@ fn throughput(load: &LoadGenerator, proxies: &[Proxy], workload: Workload) -> Re
                 figure("requests over kept connections", "/s", rate),
                 figure("processor time a request", "us", cost * 1e6),
             ],
-            Workload::Bytes => vec![figure("downloads", "GB/s", rate / 1e9), figure("processor time a GB", "ms", cost * 1e12)],
+            Workload::Bytes => {
+                vec![figure("downloads", "GB/s", rate / 1e9), figure("processor time a GB", "ms", cost * 1e12)]
+            }
         }
     };
     Ok(samples.iter().map(figures).collect())
