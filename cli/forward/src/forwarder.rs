@@ -7,6 +7,7 @@ use std::{
     os::unix::net::UnixListener,
     pin::Pin,
     sync::{Arc, Weak, atomic::Ordering},
+    thread,
     time::Duration,
 };
 
@@ -29,6 +30,9 @@ use crate::{
 /// Maximum time between checks for idle connections, and between reports of the traffic.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 const MAINTENANCE_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// Maximum number of threads that relay.
+const MAX_THREADS: usize = 16;
 
 /// A bound socket for a forward.
 #[derive(Debug)]
@@ -175,7 +179,10 @@ impl Forwarder {
     }
 
     fn start_runtime(&self) -> io::Result<Runtime> {
-        let runtime = Builder::new_multi_thread().thread_name("forward").enable_all().build()?;
+        // Half of the processors, so that no load on forwards takes all from DNS and from the programs of the host.
+        let threads = (thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, MAX_THREADS);
+        let runtime =
+            Builder::new_multi_thread().worker_threads(threads).thread_name("forward").enable_all().build()?;
         runtime.spawn(maintain(Arc::downgrade(&self.forwards), self.shared.clone()));
         Ok(runtime)
     }
