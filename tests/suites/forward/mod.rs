@@ -175,6 +175,8 @@ fn a_port_in_use_stops_the_start() {
         "{}",
         ended.err()
     );
+    let ended = AgentBuilder::dev().config(json!({"forward": {"udp://192.0.2.1:514": "log"}})).start_refused();
+    assert!(ended.err().contains("set another one with forward"), "{}", ended.err());
 }
 
 #[test]

@@ -35,6 +35,8 @@ pub(super) fn listen_error_hint(endpoint: &str, error: &io::Error, config: &Conf
         io::ErrorKind::AddrNotAvailable => {
             let address = if key.starts_with("ports.serf") || key == "ports.server" {
                 "bind_addr (-bind)"
+            } else if key == "forward" {
+                key
             } else {
                 "client_addr (-client) or addresses"
             };
