@@ -129,20 +129,6 @@ impl RunningAgent {
         if config.process.auto_reload {
             tasks::spawn(auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone()));
         }
-        if config.agent.server && agent.options().bootstrap_expect == 0 {
-            tasks::spawn(startup_hints::warn_while_leaderless(agent.clone(), stop_http.clone()));
-        }
-        if !config.agent.server {
-            tasks::spawn(startup_hints::warn_while_serverless(agent.clone(), stop_http.clone()));
-        }
-        if let Some(dns) = &dns {
-            tasks::spawn(report_freshness(
-                agent.clone(),
-                config.agent.node_name.clone(),
-                dns.staleness(),
-                stop_http.clone(),
-            ));
-        }
         let mut running = Self {
             flags,
             config,
@@ -160,9 +146,24 @@ impl RunningAgent {
             _socket_files: http_sockets.socket_files,
             _pid_file: pid_file,
         };
+        running.watch_servers();
         running.announce();
         running.watches.update(&running.config.watches, &running.config.http.addrs);
         Ok(running)
+    }
+
+    /// Starts the tasks that warn while there is no leader or server, and tell DNS how stale the catalog is.
+    fn watch_servers(&self) {
+        let (agent, stop) = (self.agent.clone(), self.stop_http.clone());
+        if let Some(dns) = &self.dns {
+            let node = self.config.agent.node_name.clone();
+            tasks::spawn(report_freshness(agent.clone(), node, dns.staleness(), stop.clone()));
+        }
+        if !self.config.agent.server {
+            tasks::spawn(startup_hints::warn_while_serverless(agent, stop));
+        } else if agent.options().bootstrap_expect == 0 {
+            tasks::spawn(startup_hints::warn_while_leaderless(agent, stop));
+        }
     }
 
     /// Lets the strings for further agents follow the gossip key.

@@ -17,7 +17,7 @@ const MAX_CHARACTERS: usize = 200;
 
 /// `GET /ui/events`.
 pub(in crate::http) async fn events(cx: AgentContext) -> Result<Reply, ApiError> {
-    let site = site_for(&cx, cx.api.agent.own_datacenter(), None);
+    let site = site_for(&cx, cx.api.agent.own_datacenter());
     let events = cx.api.events.snapshot();
     let shown: Vec<_> =
         events.iter().rev().filter(|it| cx.may_see(&Permission::read(Resource::Event, &it.event.name))).collect();

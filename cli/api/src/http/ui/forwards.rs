@@ -14,7 +14,7 @@ use crate::http::{
 
 /// `GET /ui/forwards`.
 pub(in crate::http) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
-    let site = site_for(&cx, cx.api.agent.own_datacenter(), None);
+    let site = site_for(&cx, cx.api.agent.own_datacenter());
     let forwards = cx.api.forwarder.status();
     let content = html! {
         @if forwards.is_empty() {

@@ -6,7 +6,7 @@ use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_catalog::model::{Check, HealthStatus};
-use usher_cluster::membership::Member;
+use usher_cluster::{membership::Member, raft::Leadership};
 
 use crate::http::reply::Reply;
 
@@ -55,8 +55,8 @@ pub(super) struct Site<'a> {
     datacenter: &'a str,
     /// The other datacenters.
     others: Vec<String>,
-    /// Set if there is no leader: the time since the last contact with one, or `None` if there was never one.
-    since_leader_contact: Option<Option<Duration>>,
+    /// Set if there is no leader.
+    leaderless: Option<Leadership>,
     /// Label of the link to the login; `None` for no link.
     user: Option<String>,
     /// Whether to say that more is shown after a login.
@@ -64,8 +64,13 @@ pub(super) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    pub(super) fn new(root_path: &'a str, datacenter: &'a str, since_leader_contact: Option<Option<Duration>>) -> Self {
-        Self { root_path, datacenter, others: Vec::new(), since_leader_contact, user: None, has_login_notice: false }
+    pub(super) fn new(root_path: &'a str, datacenter: &'a str) -> Self {
+        Self { root_path, datacenter, others: Vec::new(), leaderless: None, user: None, has_login_notice: false }
+    }
+
+    /// Warns that the page may be out of date, if there is no leader.
+    pub(super) fn with_leadership(self, leadership: Leadership) -> Self {
+        Self { leaderless: (!leadership.is_known).then_some(leadership), ..self }
     }
 
     /// Sets the label of the link to the login.
@@ -147,7 +152,7 @@ impl<'a> Site<'a> {
                     p.warning #state role="status" hidden {}
                     p #done role="status" hidden {}
                     main #main {
-                        @if let Some(since) = self.since_leader_contact { (out_of_date(since)) }
+                        @if let Some(leaderless) = self.leaderless { (out_of_date(leaderless.last_contact)) }
                         h1 { (title) }
                         @if self.has_login_notice && section != UiSection::Login {
                             p role="note" {
@@ -284,7 +289,7 @@ mod tests {
 
     #[test]
     fn names_are_one_part_of_a_path() {
-        let site = Site::new("/ui/", "dc1", None);
+        let site = Site::new("/ui/", "dc1");
         assert_eq!(site.link(&["services", "a/b?<c>"]), "/ui/dc1/services/a%2Fb%3F%3Cc%3E");
         assert_eq!(site.link_to_name("web.service.consul", "SRV"), "/ui/names?name=web%2Eservice%2Econsul&type=SRV");
     }

@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn the_way_to_a_key() {
-        let links = breadcrumbs(&Site::new("/ui/", "dc1", None), "a/b/c").into_string();
+        let links = breadcrumbs(&Site::new("/ui/", "dc1"), "a/b/c").into_string();
         for part in [">Keys</a> / ", "/ui/dc1/kv/a%2F\">a</a> / ", "/ui/dc1/kv/a%2Fb%2F\">b</a>"] {
             assert!(links.contains(part), "{part}: {links}");
         }

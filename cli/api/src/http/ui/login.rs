@@ -79,7 +79,7 @@ async fn page(cx: &AgentContext, error: Option<&str>) -> Reply {
     // The route is public, so the token is not resolved yet. A user with an unknown token must be able to open this
     // page.
     let authorizer = cx.api.agent.resolve_token(cx.authorizer.secret(), EntryPoint::Http).await;
-    let site = site_for(cx, cx.api.agent.own_datacenter(), None).with_user(user_label(&authorizer));
+    let site = site_for(cx, cx.api.agent.own_datacenter()).with_user(user_label(&authorizer));
     let login_path = format!("{}login", link_root(cx));
     let content = match user_label(&authorizer) {
         None => html! { p { "Access control is disabled: everyone can read and change everything." } },
@@ -130,7 +130,7 @@ pub(in crate::http) fn explain_refusal(
         return outcome;
     }
     let at = options.ui.path.as_deref().unwrap_or(PATH);
-    let site = super::frame::Site::new(at, datacenter, None).with_user(Some("Log in".to_owned()));
+    let site = super::frame::Site::new(at, datacenter).with_user(Some("Log in".to_owned()));
     let content = html! {
         p { (reason.trim_end()) "." }
         p { a href={ (at) "login" } { "Log in" } " with a token that has this permission." }

@@ -26,7 +26,7 @@ mod services;
 mod sessions;
 mod time;
 
-use std::{borrow::Cow, time::Duration};
+use std::borrow::Cow;
 
 use self::frame::Site;
 pub(super) use self::{
@@ -92,12 +92,8 @@ fn link_root(cx: &RequestContext) -> &str {
 }
 
 /// The context of a page, with the login label of the caller.
-fn site_for<'a>(
-    cx: &'a RequestContext,
-    datacenter: &'a str,
-    since_leader_contact: Option<Option<Duration>>,
-) -> Site<'a> {
-    Site::new(link_root(cx), datacenter, since_leader_contact)
+fn site_for<'a>(cx: &'a RequestContext, datacenter: &'a str) -> Site<'a> {
+    Site::new(link_root(cx), datacenter)
         .with_user(login::user_label(&cx.authorizer))
         .with_login_notice(login::is_logged_out(&cx.authorizer))
 }
@@ -130,20 +126,20 @@ pub(super) async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
     let datacenter = match cx.datacenter() {
         Ok(datacenter) => datacenter,
         // The datacenter is another one, and unreachable.
-        Err(no_path) => return Ok(site_for(&cx, name, None).not_found(&format!("{no_path}."))),
+        Err(no_path) => return Ok(site_for(&cx, name).not_found(&format!("{no_path}."))),
     };
     if name.is_empty() {
-        let site = site_for(&cx, datacenter.name(), None);
+        let site = site_for(&cx, datacenter.name());
         return Ok(response::redirect(&site.link(&["services"]), true));
     }
     if !datacenter.matches_name(name) {
-        let site = site_for(&cx, datacenter.name(), None);
+        let site = site_for(&cx, datacenter.name());
         return Ok(site.not_found(&format!("There is no datacenter {name}.")));
     }
     query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
-    let leadership = datacenter.leadership();
-    let since_leader_contact = (!leadership.is_known).then_some(leadership.last_contact);
-    let site = site_for(&cx, datacenter.name(), since_leader_contact).with_datacenters(datacenter.other_datacenters());
+    let site = site_for(&cx, datacenter.name())
+        .with_leadership(datacenter.leadership())
+        .with_datacenters(datacenter.other_datacenters());
     let state = datacenter.catalog().state();
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
     Ok(match (section, rest) {

@@ -27,7 +27,7 @@ const MAX_NAMES: usize = 25;
 pub(in crate::http) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
     let (name, kind) = (cx.params.value("name").trim(), cx.params.value("type"));
     let kind = if kind.is_empty() { "SRV" } else { kind };
-    let site = site_for(&cx, cx.api.agent.own_datacenter(), None);
+    let site = site_for(&cx, cx.api.agent.own_datacenter());
     let found = match (&cx.api.dns, name) {
         (None, _) => html! { p { "This agent does not answer DNS." } },
         (Some(dns), "") => {
