@@ -20,8 +20,8 @@ const SUSPENSION: Duration = Duration::from_secs(40);
 const ABSENCE: Duration = Duration::from_secs(45);
 /// Deadline for client agents to leave a server whose disk hangs.
 const SWITCHING: Duration = Duration::from_secs(10);
-/// Writes while a follower's disk hangs.
-const WRITES_DURING_HANG: usize = 5;
+/// Writes while a follower's disk hangs, half a second apart: for longer than it takes to notice that.
+const WRITES_DURING_HANG: usize = 6;
 /// Deadline for a new cluster to form, and for client agents to register there.
 const STARTING_ANEW: Duration = Duration::from_secs(30);
 
@@ -97,15 +97,17 @@ impl ClusterSimulation {
         Ok(())
     }
 
-    /// Lets the disk of each follower hang in turn. Client agents have to get the next writes from another server.
+    /// Lets the disk of each follower hang in turn. It has to say so, and client agents have to get all writes.
     pub(super) fn check_lag_is_silence(&mut self) -> Result<(), Violated> {
         for follower in 0..self.setup.servers {
             let Some(leader) = self.leader().filter(|leader| *leader != follower) else { continue };
             self.disks[follower].set_health(DiskHealth::Hanging);
-            // The first writes are applied from memory.
             for _ in 0..WRITES_DURING_HANG {
                 self.shared.send_command(leader, HostCommand::Write);
-                self.run_for(Duration::from_millis(200))?;
+                self.run_for(Duration::from_millis(500))?;
+            }
+            if self.shared.agents()[&follower].leadership().is_known {
+                self.shared.violate(format_args!("lag: the disk of host {follower} hangs, and it passes for current"));
             }
             let until = self.sim.elapsed() + SWITCHING;
             while let Err(reason) = convergence::clients_follow(&self.shared, &self.setup, leader) {
