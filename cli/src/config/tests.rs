@@ -60,6 +60,7 @@ const OURS: &[&str] = &[
     "forward_config.idle_timeout",
     "forward_config.max_connections",
     "forward_config.max_connections_each",
+    "forward_config.udp_idle_timeout",
     "forward_config.wait_timeout",
     "http_config.host_names",
     "ports.dns_https",
