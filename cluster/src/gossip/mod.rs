@@ -168,8 +168,11 @@ const MISSED_OPERATION: &str =
 const MAX_KEYRING_REQUESTS: usize = 16;
 /// Servers that an agent remembers.
 const MAX_SERVERS: usize = 16;
-/// Shortest interval between writes of the member snapshot.
+/// Shortest interval between writes of the member snapshot, and the members for which it is longer by that again: the
+/// larger a pool, the more often it changes, and the less one member matters for rejoining it.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
+const MEMBERS_PER_INTERVAL: usize = 20;
+const MAX_SNAPSHOT_INTERVALS: usize = 30;
 /// Longest time that a graceful leave may take, whatever the network does.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delivered user events queued for a subscriber. A subscriber that is slower loses the oldest.
@@ -483,7 +486,8 @@ impl Gossip {
             let stop = self.shared.stop.clone();
             let next_change = async {
                 let _ = self.members.changed().await;
-                sleep(SNAPSHOT_INTERVAL).await;
+                let intervals = (self.members.borrow().len() / MEMBERS_PER_INTERVAL).clamp(1, MAX_SNAPSHOT_INTERVALS);
+                sleep(SNAPSHOT_INTERVAL.mul_f64(intervals as f64)).await;
             };
             stop.run_until_cancelled(next_change).await;
         }

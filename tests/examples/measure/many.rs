@@ -33,7 +33,7 @@ const PARTS: [(&str, Measure); 6] = [
 ];
 
 const SERVERS: usize = 3;
-const LIMIT: Duration = Duration::from_secs(300);
+const LIMIT: Duration = Duration::from_secs(120);
 const SETTLING: Duration = Duration::from_secs(25);
 const RESTING: Duration = Duration::from_secs(20);
 
@@ -52,8 +52,7 @@ fn measure<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
     let name = |event: &str| format!("{CLIENTS} clients, {event}");
 
     let before = Usage::of(hosts);
-    hosts.iter_mut().skip(SERVERS).for_each(ClusterHost::start);
-    result.push(figure(name("all start: processes run after"), "s", before.at.elapsed().as_secs_f64()));
+    let before = Usage { at: start_at_once(hosts), ..before };
     result.extend(until_known(hosts, &before, &name("all start"))?);
 
     std::thread::sleep(SETTLING);
@@ -73,9 +72,22 @@ fn measure<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
 
     hosts.iter_mut().filter(|host| host.is_running()).for_each(ClusterHost::kill);
     let before = Usage::of(hosts);
-    hosts.iter_mut().for_each(ClusterHost::start);
+    let before = Usage { at: start_at_once(hosts), ..before };
     result.extend(until_known(hosts, &before, &name("all restart"))?);
     Ok(result)
+}
+
+/// Starts the hosts that do not run, and returns the time from which on they do. Each one is frozen until all exist: this
+/// program would get too little processor time beside them to start the rest.
+fn start_at_once(hosts: &mut [ClusterHost]) -> Instant {
+    let mut stopped: Vec<&mut ClusterHost> = hosts.iter_mut().filter(|host| !host.is_running()).collect();
+    for host in &mut stopped {
+        host.start();
+        host.freeze();
+    }
+    let began = Instant::now();
+    stopped.into_iter().for_each(ClusterHost::thaw);
+    began
 }
 
 /// Waits until every running agent knows which agents run, and returns the time and the cost since `before`.

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   little news ─► every member repeats each item in about twenty datagrams
-//!   much news ───► the backlog is full: further items are passed on once, and every member pulls what it misses
+//!   much news ───► a burst: fewer datagrams, in which items are passed on once, and every member pulls what it misses
 //! ```
 //!
 //! A pull lists fingerprints of what the member knows, and the reply has only the rest. So a member receives each record
 //! once, and gossip is at rest a few seconds after any amount of news.
 
-use std::{net::SocketAddr, num::NonZeroU8};
+use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
 
 use foca::State;
 use rand::seq::IteratorRandom;
@@ -20,6 +20,10 @@ use crate::gossip::{broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeR
 /// Changes of liveness that wait for transmission before further ones are not repeated. This member's own verdicts
 /// on others are repeated in any case, and are sent first.
 const MAX_BACKLOG: usize = 32;
+/// New records in one exchange from which on there is a burst.
+const BURST_RECORDS: usize = 4;
+/// Factor by which gossip rounds are rarer during a burst.
+const BURST_SLOWDOWN: u32 = 4;
 /// Pulls after the backlog was last full. Each doubles the pause before the next one.
 const CALM_PULLS: u32 = 4;
 
@@ -30,17 +34,39 @@ pub(super) struct PullSchedule {
     due: Option<Instant>,
     /// Pulls that follow even if nothing is known to be missing.
     remaining: u32,
+    /// End of the burst, unless much news goes on arriving.
+    burst_until: Option<Instant>,
 }
 
 impl GossipCore {
-    /// Whether further changes of liveness are repeated.
-    pub(super) fn has_room_for_updates(&self) -> bool {
-        self.foca.updates_backlog() < MAX_BACKLOG
+    /// Whether further news is repeated: the backlog has room, and there is no burst.
+    pub(super) fn repeats_news(&self, now: Instant) -> bool {
+        self.foca.updates_backlog() < MAX_BACKLOG && !self.is_burst(now)
     }
 
-    /// Passes a message to foca, which repeats all news in it; with a full backlog only once.
-    pub(super) fn pass_to_foca(&mut self, payload: &[u8]) -> Result<(), foca::Error> {
-        if self.has_room_for_updates() {
+    fn is_burst(&self, now: Instant) -> bool {
+        self.pulls.burst_until.is_some_and(|until| now < until)
+    }
+
+    fn prolong_burst(&mut self, now: Instant) {
+        self.pulls.burst_until = Some(now + 2 * self.timing.pull);
+    }
+
+    /// Records that an exchange has brought this many new records.
+    pub(super) fn count_new_records(&mut self, now: Instant, count: usize) {
+        if count >= BURST_RECORDS && self.foca.num_members() > MAX_BACKLOG {
+            self.prolong_burst(now);
+        }
+    }
+
+    /// The pause before the next gossip round. A member that runs late sends less, too.
+    pub(super) fn gossip_pause(&self, now: Instant, usual: Duration) -> Duration {
+        self.awareness.scale_timeout(usual).max(if self.is_burst(now) { BURST_SLOWDOWN * usual } else { usual })
+    }
+
+    /// Passes a message to foca, which repeats all news in it; during a burst only once.
+    pub(super) fn pass_to_foca(&mut self, now: Instant, payload: &[u8]) -> Result<(), foca::Error> {
+        if self.repeats_news(now) {
             return self.foca.handle_data(payload, &mut self.effects);
         }
         let config = self.foca_config();
@@ -51,7 +77,10 @@ impl GossipCore {
 
     /// Schedules a pull if this member may miss news.
     pub(super) fn review_pulls(&mut self, now: Instant) {
-        let is_congested = !self.has_room_for_updates() || self.foca.custom_broadcast_backlog() >= MAX_INFLIGHT_RECORDS;
+        if self.foca.updates_backlog() >= MAX_BACKLOG {
+            self.prolong_burst(now);
+        }
+        let is_congested = self.is_burst(now) || self.foca.custom_broadcast_backlog() >= MAX_INFLIGHT_RECORDS;
         if is_congested {
             self.pulls.remaining = CALM_PULLS;
         }

@@ -243,16 +243,17 @@ impl GossipCore {
         state
     }
 
-    /// Merges the state of another member. With `spread`, news is broadcast as far as the backlog has room.
+    /// Merges the state of another member. With `spread`, news is broadcast, unless there is too much of it.
     fn merge_state(&mut self, now: Instant, mut state: PushPullState, spread: bool) {
         let own = self.settings.advertise;
         self.drop_unconfirmed(&mut state);
         let PushPullState { members, records, events, .. } = state;
         self.merge_events(now, events);
-        let mut broadcasts_left = if spread { MAX_INFLIGHT_RECORDS } else { 0 };
+        let (repeats, mut news) = (spread && self.repeats_news(now), 0);
         for record in records {
-            if broadcasts_left > 0 && record.address != own && !self.table.lock().is_known(&record) {
-                broadcasts_left -= 1;
+            let is_news = record.address != own && !self.table.lock().is_known(&record);
+            news += usize::from(is_news);
+            if is_news && repeats && news <= MAX_INFLIGHT_RECORDS {
                 self.broadcast_record(record);
             } else {
                 self.table.lock().merge_record(record);
@@ -270,9 +271,12 @@ impl GossipCore {
             self.advance_start(started);
         }
         for (member, _) in members {
-            let spread = spread && self.has_room_for_updates();
+            let spread = spread && self.repeats_news(now);
             let result = self.foca.apply_many(std::iter::once(member), spread, &mut self.effects);
             self.log_foca_error(result);
+        }
+        if spread {
+            self.count_new_records(now, news);
         }
         self.evict_unknown_members();
         self.flush_effects(now);

@@ -256,7 +256,7 @@ impl GossipCore {
         }
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
-        let result = self.pass_to_foca(payload);
+        let result = self.pass_to_foca(now, payload);
         self.log_foca_error(result);
         self.evict_unknown_members();
         self.process_new_events(now);
@@ -445,12 +445,13 @@ impl GossipCore {
     }
 
     fn apply_effects(&mut self, now: Instant) {
-        for (timer, after) in self.effects.timers.drain(..) {
-            use foca::Timer::{ChangeSuspectToDown, ProbeRandomMember, SendIndirectProbe};
+        for (timer, after) in std::mem::take(&mut self.effects.timers) {
+            use foca::Timer::{ChangeSuspectToDown, PeriodicGossip, ProbeRandomMember, SendIndirectProbe};
             let after = match timer {
                 ProbeRandomMember(_) | SendIndirectProbe { .. } | ChangeSuspectToDown { .. } => {
                     self.awareness.scale_timeout(after)
                 }
+                PeriodicGossip(_) => self.gossip_pause(now, after),
                 _ => after,
             };
             if let ChangeSuspectToDown { member_id, .. } = &timer {
