@@ -63,7 +63,7 @@ fn the_search_goes_on_after_a_signed_denial() {
     let options = QuestionOptions { edns: Some(1232), authentic: true, ..QuestionOptions::default() };
     eventually("a validated denial", || match unbound.ask_with("nobody.service.consul A", &options) {
         reply if reply.metadata.authentic_data => Ok(()),
-        reply => Err(reply),
+        reply => Err(reply.to_string()),
     });
     for (host, expected) in [("db", "10.0.0.9"), ("wiki", "192.0.2.5")] {
         let found = eventually("an answer in time", || {

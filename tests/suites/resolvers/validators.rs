@@ -67,7 +67,7 @@ fn keys_that_were_made_with_a_clock_ahead_sign_after_its_correction() {
     let options = QuestionOptions { edns: Some(1232), authentic: true, ..QuestionOptions::default() };
     eventually("a validated answer", || match unbound.ask_with("n1.node.consul A", &options) {
         reply if reply.metadata.authentic_data && reply.answers.len() == 1 => Ok(()),
-        reply => Err(reply),
+        reply => Err(reply.to_string()),
     });
 }
 
