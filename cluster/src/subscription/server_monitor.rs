@@ -58,11 +58,12 @@ impl ServerMonitor {
     /// Takes over the server's applied index, and returns whether it has a leader; `None` if it is gone meanwhile.
     async fn probe(&mut self, server: SocketAddr) -> Result<Option<LeaderPresence>, CallError> {
         let SubscriptionContext { catalog, servers, .. } = &*self.context;
-        let is_known = self.server.replace(server) == Some(server) && !self.is_leaderless;
+        let is_known = self.server.take() == Some(server) && !self.is_leaderless;
         let update = tokio::select! {
             update = servers.upstream.progress(server, is_known.then_some(self.applied_index)) => update?,
             () = servers.wait_until_gone(server) => return Ok(None),
         };
+        self.server = Some(server);
         catalog.advance_applied_index(update.applied_index);
         // A growing log has a leader.
         let grows = std::mem::replace(&mut self.applied_index, update.applied_index) < update.applied_index;
