@@ -62,9 +62,11 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
     for contact in progress.iter().filter_map(|peer| peer.last_contact) {
         metrics::histogram!("raft.leader.lastContact").record(contact.as_secs_f64() * 1e3);
     }
-    let state = context.catalog.state();
+    let mut config = context.catalog.state().autopilot().config.clone();
+    // A server at rest has no contact between two heartbeats, which are far apart with a high multiplier.
+    config.last_contact_threshold = config.last_contact_threshold.max(2 * context.consensus.heartbeat_interval());
     let input = AutopilotInput {
-        config: &state.autopilot().config,
+        config: &config,
         members: &servers,
         clients: &clients,
         peers: &status.peers,

@@ -121,6 +121,11 @@ impl Consensus {
         }
     }
 
+    /// Time between two heartbeats of this server while it leads.
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
+        Duration::from_millis(self.raft.config().heartbeat_interval)
+    }
+
     /// State of leadership, without the copies that [`Consensus::status`] makes.
     pub fn leadership(&self) -> Leadership {
         let mut metrics = self.raft.metrics();

@@ -267,7 +267,7 @@ settings! {
     cleanup_dead_servers: bool { default: "true", debug: "AutopilotCleanupDeadServers",
         help: "Remove dead servers. The settings of autopilot apply until `usher operator autopilot set-config` changes them." }
     last_contact_threshold: DurationNs { default: "200ms", debug: "AutopilotLastContactThreshold",
-        help: "Maximum time without contact for a healthy server." }
+        help: "Maximum time without contact for a healthy server. At least two heartbeats of Raft apply." }
     max_trailing_logs: u64 { default: "250", debug: "AutopilotMaxTrailingLogs",
         help: "Maximum number of log entries by which a healthy server may lag." }
     min_quorum: u64 { default: "0", debug: "AutopilotMinQuorum",
