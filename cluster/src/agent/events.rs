@@ -26,7 +26,7 @@ use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     gossip::{Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner},
     leader::server_member::ServerMember,
-    membership::{Member, MemberList},
+    membership::MemberList,
     raft::ProposeError,
     rpc::message::RpcRequest,
 };
@@ -238,8 +238,7 @@ impl EventService {
 
     /// Whether this agent or one of its servers has access control.
     pub(super) fn has_access_control(&self) -> bool {
-        let is_closed = |member: &Member| ServerMember::of(member).is_some_and(|server| server.has_acl);
-        self.acl_resolver.settings().enabled || self.members.borrow().servers().iter().any(is_closed)
+        self.acl_resolver.settings().enabled || has_closed_server(&self.members.borrow())
     }
 
     /// Whether a server has allowed something, which is signed if `has_signed` says so. A client agent asks a server
@@ -248,7 +247,10 @@ impl EventService {
     async fn is_allowed(&self, has_signed: impl Fn(&ServerKey) -> bool) -> bool {
         let Some(servers) = &self.servers else {
             // A server that does not know its catalog yet has no key to verify with.
-            let is_known = self.catalog.is_ready() || !self.acl_resolver.settings().enabled;
+            // Gossip's own list has the members that came with the event; the published one follows a moment later.
+            let may_be_closed =
+                || self.has_access_control() || self.gossip.get().is_some_and(|it| has_closed_server(&it.members()));
+            let is_known = self.catalog.is_ready() || !may_be_closed();
             return is_known && self.key().is_none_or(|key| has_signed(&key));
         };
         if !self.has_access_control() {
@@ -268,6 +270,10 @@ impl EventService {
         }
         signatures.allow(&has_signed)
     }
+}
+
+fn has_closed_server(members: &MemberList) -> bool {
+    members.servers().iter().filter_map(ServerMember::of).any(|server| server.has_acl)
 }
 
 impl ServerSignatures {
