@@ -221,13 +221,6 @@ fn the_layers_point_downwards() {
             lines_where(source, used)
         });
     }
-    for (library, home) in [("openraft", "cluster/src/raft"), ("foca", "cluster/src/gossip")] {
-        let names = Regex::new(&format!(r#"(^|[^"])\b{library}::"#)).unwrap();
-        rule(&format!("{library} is named in one module"), |source| {
-            let is_home = source.path.starts_with(home) || source.path.ends_with("hygiene.rs");
-            if is_home { vec![] } else { lines_where(source, |line| names.is_match(line)) }
-        });
-    }
 }
 
 #[test]

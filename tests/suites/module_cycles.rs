@@ -20,8 +20,12 @@ const CRATES: &[&str] = &[
     "cluster/src",
     "cluster/catalog/src",
     "cluster/files/src",
+    "cluster/gossip/src",
     "cluster/probe/src",
+    "cluster/raft/src",
+    "cluster/runtime/src",
     "cluster/tls/src",
+    "cluster/transport/src",
     "dns/src",
 ];
 

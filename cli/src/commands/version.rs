@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
-use usher_cluster::membership::API_VERSION;
+use usher_gossip::membership::API_VERSION;
 
 use super::{CommandError, IgnoredArgs};
 use crate::output::Output;

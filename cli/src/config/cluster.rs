@@ -6,10 +6,8 @@ use std::{num::NonZeroU8, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use usher_catalog::autopilot::AutopilotConfig;
-use usher_cluster::{
-    agent::{AddressProvider, Options},
-    gossip::{EncryptionPolicy, GossipTuning},
-};
+use usher_cluster::agent::{AddressProvider, Options};
+use usher_gossip::{EncryptionPolicy, GossipTuning};
 
 use super::{
     ConfigError, Warning,

@@ -4,7 +4,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use tokio::task::JoinHandle;
-use usher_cluster::tasks;
+use usher_runtime::tasks;
 
 use super::{
     command_handler::{self, HandlerOutput},

@@ -1,7 +1,7 @@
 //! The commands that change the catalog, as the Raft log carries them, and the code that applies each.
 //!
 //! A command is complete: applying it needs no clock, no randomness and no data but the catalog, so that every server
-//! reaches the same state. The codec in `usher_cluster::raft` encodes commands.
+//! reaches the same state. The codec in `usher_raft` encodes commands.
 
 use std::fmt;
 

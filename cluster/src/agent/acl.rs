@@ -15,15 +15,13 @@ use serde::{Deserialize, Serialize};
 pub use crate::leader::AclOptions as Options;
 
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
-use crate::{
-    datadir::{DataDirError, data_dir_error, write_atomically},
-    raft::{AppliedCommand, ProposeError},
-};
 use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
 };
+use usher_raft::{AppliedCommand, ProposeError};
+use usher_runtime::datadir::{DataDirError, data_dir_error, write_atomically};
 
 /// File that keeps the tokens set by the API. Consul's name.
 const TOKENS: &str = "acl-tokens.json";
@@ -168,7 +166,7 @@ impl Agent {
         let path = path.join(TOKENS);
         let result = {
             let path = path.clone();
-            crate::blocking::run(move || persist_token(&path, kind, secret)).await.and_then(|result| result)
+            usher_runtime::blocking::run(move || persist_token(&path, kind, secret)).await.and_then(|result| result)
         };
         result.map_err(|source| TokenNotPersisted { path, source })
     }

@@ -7,13 +7,13 @@ use std::{
 };
 
 use crate::{
-    backoff::Backoff,
     datacenter::KnownServers,
     rpc::{self, admission::AgentIdentity},
     subscription::server_selector::ServerSelector as _,
-    transport::AgentTransport,
 };
+use usher_runtime::backoff::Backoff;
 use usher_tls::UnsignedIdentity;
+use usher_transport::AgentTransport;
 
 /// Pause while no server is known, and the first one after a failed request.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

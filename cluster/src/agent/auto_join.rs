@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 
 use super::join::{self, MAX_ADDRESSES};
-use crate::gossip::Gossip;
+use usher_gossip::Gossip;
 
 /// Time limit for one provider's reply.
 const ANSWER_TIME: Duration = Duration::from_secs(60);

@@ -21,16 +21,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::auto_join::JoinTargets;
 use crate::{
-    backoff::Backoff,
-    gossip::Gossip,
     leader::server_member::ServerMember,
-    membership::MemberList,
-    raft::Consensus,
     rpc::{
         ServerConnections,
-        message::{Identity, RpcRequest, RpcResponse, ServerIdentity},
+        message::{Identity, RpcRequest, RpcResponse},
     },
 };
+use usher_gossip::{Gossip, membership::MemberList};
+use usher_raft::{Consensus, ServerIdentity};
+use usher_runtime::backoff::Backoff;
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
 /// if they refuse the connection.

@@ -1,7 +1,8 @@
 //! Pools with servers of one, two and no clusters, as servers and client agents see them.
 
 use super::*;
-use crate::{membership::MemberInfo, raft::RaftPeer};
+use usher_gossip::membership::MemberInfo;
+use usher_raft::RaftPeer;
 
 /// A member whose id is its name, with the tag `cluster` unless that is empty. Names of client agents begin with `c`.
 fn member(name: &str, cluster: &str, status: MemberStatus) -> Member {

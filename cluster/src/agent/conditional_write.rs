@@ -8,7 +8,7 @@ use usher_catalog::{
 };
 
 use super::Datacenter;
-use crate::raft::ProposeError;
+use usher_raft::ProposeError;
 
 impl Datacenter {
     /// Commits the command that `derive` makes from the catalog by [`CatalogState::conditional`], with the caller's

@@ -14,12 +14,14 @@ use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{AgentRole, Inner};
-use crate::{gossip::PoolCoordinates, local::Proposer, membership::MemberStatus, raft::ProposeError};
+use crate::local::Proposer;
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, MAX_COORDINATES_PER_COMMAND,
     command::{Command, split_into_batches},
     coordinate::Coordinate,
 };
+use usher_gossip::{PoolCoordinates, membership::MemberStatus};
+use usher_raft::ProposeError;
 
 /// Pause before an agent's first report, when it has some measurements, and the shortest between two.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);

@@ -20,12 +20,14 @@ use super::{
 use crate::{
     archive::{SkippedRecords, SnapshotStream},
     datacenter::RouteError,
-    event::{EventError, NewEvent, UserEvent},
     history::History,
-    membership::Member,
-    raft::{AppliedCommand, Leadership, ProposeError, RaftPeer, RaftStatus},
     rpc::message::{ApiRequest, ApiResponse},
 };
+use usher_gossip::{
+    event::{EventError, NewEvent, UserEvent},
+    membership::Member,
+};
+use usher_raft::{AppliedCommand, Leadership, ProposeError, RaftPeer, RaftStatus};
 
 /// A datacenter with the permissions of one caller.
 #[derive(Clone)]

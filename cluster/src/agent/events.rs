@@ -21,20 +21,18 @@ use tokio::{
 };
 
 use super::leader_forwarder::ClientForwarder;
-use crate::{
-    datacenter::Router,
-    event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    gossip::{Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner},
-    leader::server_member::ServerMember,
-    membership::MemberList,
-    raft::ProposeError,
-    rpc::message::RpcRequest,
-};
+use crate::{datacenter::Router, leader::server_member::ServerMember, rpc::message::RpcRequest};
 use usher_catalog::{
     Catalog,
     acl::Secret,
     authz::{AclResolver, EntryPoint, Permission},
 };
+use usher_gossip::{
+    Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner,
+    event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
+    membership::MemberList,
+};
+use usher_raft::ProposeError;
 
 /// Events queued for a receiver. A slower one misses the oldest.
 const MAX_QUEUED_EVENTS: usize = 256;
@@ -132,7 +130,7 @@ impl EventService {
             return LeaveGuard::default();
         }
         #[cfg(test)]
-        if crate::simulation::bug() == Some(crate::simulation::Bug::UnsignedLeaves) {
+        if usher_runtime::simulation::Bug::UnsignedLeaves.is_reintroduced() {
             return LeaveGuard::default();
         }
         let service = Arc::downgrade(self);

@@ -7,16 +7,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    backoff::Backoff,
-    gossip::{Gossip, Keyring},
-    membership::{Member, MemberList, MemberStatus},
-    rpc::{
-        admission::{AgentIdentity, JoinReply, JoinRequest},
-        certificate_rpc,
-    },
-    transport::AgentTransport,
+use crate::rpc::{
+    admission::{AgentIdentity, JoinReply, JoinRequest},
+    certificate_rpc,
 };
+use usher_gossip::{
+    Gossip, Keyring,
+    membership::{Member, MemberList, MemberStatus},
+};
+use usher_runtime::backoff::Backoff;
+use usher_transport::AgentTransport;
 
 /// Time without servers after which a server is asked, and the longest pause between two attempts.
 const CUT_OFF_FOR: Duration = Duration::from_secs(5);

@@ -20,10 +20,7 @@ use super::{
     ticket::to_pem,
 };
 use crate::{
-    clock,
-    gossip::Keyring,
     leader::server_member::ServerMember,
-    membership::{Member, MemberList},
     rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
 };
 use usher_catalog::{
@@ -32,6 +29,11 @@ use usher_catalog::{
     authz::{AclResolver, EntryPoint, Permission, Resource},
     command::{Command, CommandRefusal},
 };
+use usher_gossip::{
+    Keyring,
+    membership::{Member, MemberList},
+};
+use usher_runtime::clock;
 
 /// Time limit for a change of the tokens.
 const CHANGE_TIME: Duration = Duration::from_secs(5);

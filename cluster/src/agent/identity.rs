@@ -8,13 +8,10 @@ use std::{
 use usher_catalog::command::Command;
 
 use super::Options;
-use crate::{
-    gossip,
-    local::node::{OwnNode, with_segment},
-    membership::{API_VERSION, RECONNECT_TIMEOUT, protocol},
-    rpc::message::ServerIdentity,
-};
+use crate::local::node::{OwnNode, with_segment};
 use usher_files::duration;
+use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, protocol};
+use usher_raft::ServerIdentity;
 
 /// The catalog node of an agent with these options.
 pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {
@@ -51,7 +48,7 @@ fn tag(addresses: &mut BTreeMap<String, String>, purpose: &str, address: IpAddr)
 /// Gossip tags in the datacenter's own pool. `options` has the ports that are in use.
 pub(super) fn lan_tags(options: &Options, node_id: &str) -> BTreeMap<String, String> {
     let mut tags = wan_tags(options, node_id);
-    tags.insert(gossip::ANNOUNCEMENT_TAG.to_owned(), "1".to_owned());
+    tags.insert(usher_gossip::ANNOUNCEMENT_TAG.to_owned(), "1".to_owned());
     if let Some(port) = options.serf_wan_port.filter(|_| options.server) {
         tags.insert("wan_join_port".to_owned(), port.to_string());
     }

@@ -5,7 +5,7 @@ use std::{net::IpAddr, net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream};
 
-use crate::gossip::{Gossip, JoinError};
+use usher_gossip::{Gossip, JoinError};
 
 /// Addresses in one call; a longer list is refused.
 pub(super) const MAX_ADDRESSES: usize = 1024;

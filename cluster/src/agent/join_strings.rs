@@ -8,7 +8,8 @@ use std::{fs, io, path::Path, sync::Arc};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 
-use crate::{datadir::write_atomically, gossip::Keyring};
+use usher_gossip::Keyring;
+use usher_runtime::datadir::write_atomically;
 
 /// The files, in the folder `secure` of the data directory.
 const FILES: [&str; 2] = ["secure/join-servers", "secure/join-clients"];
@@ -19,8 +20,9 @@ pub(super) async fn maintain_join_strings(data_dir: Arc<Path>, keyring: Arc<Keyr
     loop {
         if let Some(key) = keyring.primary_key() {
             let data_dir = data_dir.clone();
-            let updated =
-                crate::blocking::run(move || FILES.iter().try_for_each(|file| update_file(&data_dir.join(file), &key)));
+            let updated = usher_runtime::blocking::run(move || {
+                FILES.iter().try_for_each(|file| update_file(&data_dir.join(file), &key))
+            });
             if let Err(error) = updated.await.and_then(|updated| updated) {
                 tracing::warn!(target: "agent", %error, "The join strings have an older gossip key");
             }

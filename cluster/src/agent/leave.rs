@@ -4,12 +4,10 @@
 use std::time::Duration;
 
 use super::Inner;
-use crate::{
-    backoff::{Backoff, Retries},
-    raft::Consensus,
-    rpc::{ServerConnections, message::RpcRequest},
-};
+use crate::rpc::{ServerConnections, message::RpcRequest};
 use usher_catalog::acl::Secret;
+use usher_raft::Consensus;
+use usher_runtime::backoff::{Backoff, Retries};
 
 /// Time limit for a leadership transfer.
 const HAND_ON_TIME: Duration = Duration::from_secs(2);

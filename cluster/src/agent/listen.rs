@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{AgentStartError, Options};
-use crate::net::{TcpListener, UdpSocket};
+use usher_runtime::net::{TcpListener, UdpSocket};
 
 /// Attempts to find a port that is free for both UDP and TCP.
 const ATTEMPTS: usize = 16;

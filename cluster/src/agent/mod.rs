@@ -62,9 +62,6 @@ use self::{
 pub use crate::leader::{AclReplicationStatus, ClusterHealth, DnssecAlgorithm, DnssecOptions, ServerHealth};
 use crate::{
     datacenter::{RouteError, Router},
-    datadir::{DataDir, DataDirError},
-    event::UserEvent,
-    gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport},
     health::{HealthChecks, ReportError},
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService, server_member::ServerMember},
@@ -74,17 +71,20 @@ use crate::{
         definition::{CheckSpec, ServiceDefinition},
         lease_check_id,
     },
-    membership::Member,
-    raft::{Consensus, Leadership, ProposeError, RaftStatus},
     rpc::{
         self, ServerConnections, SubscriberRegistry,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
-    tasks::Tasks,
 };
 use usher_catalog::{
     Catalog, CoordinateEntry, SubscriptionKey, SubscriptionSnapshot, authz::AclResolver, coordinate::Coordinate,
     model::HealthStatus as CheckStatus,
+};
+use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
+use usher_raft::{Consensus, Leadership, ProposeError, RaftStatus};
+use usher_runtime::{
+    datadir::{DataDir, DataDirError},
+    tasks::Tasks,
 };
 
 /// How long a reload waits until the catalog has its changes.
@@ -99,7 +99,7 @@ const EACH_TIME: Duration = Duration::from_secs(2);
 pub enum AgentStartError {
     /// Raft could not start.
     #[error(transparent)]
-    Consensus(#[from] crate::raft::RaftStartError),
+    Consensus(#[from] usher_raft::RaftStartError),
     /// A port could not be opened.
     #[error("cannot listen on {protocol} {address}: {source}")]
     Listen {

@@ -6,7 +6,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::auto_join::JoinTargets;
-use crate::{backoff::Backoff, gossip::Gossip};
+use usher_gossip::Gossip;
+use usher_runtime::backoff::Backoff;
 
 /// Pauses after the first failed attempts, as long as they are shorter than the interval.
 const SOON: Backoff = Backoff::new(Duration::from_millis(250), Duration::MAX);

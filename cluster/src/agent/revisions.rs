@@ -11,8 +11,9 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use crate::{local::Proposer, raft::Consensus};
+use crate::local::Proposer;
 use usher_catalog::{Catalog, Topic, command::Command};
+use usher_raft::Consensus;
 
 /// Minimum time between revisions. A change that is undone within it appears in none.
 const MIN_REVISION_INTERVAL: Duration = Duration::from_secs(1);

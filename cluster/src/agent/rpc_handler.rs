@@ -20,11 +20,10 @@ use super::{
 use crate::{
     archive::SnapshotStream,
     datacenter::{RouteError, Router},
-    raft::{Consensus, ProposeError},
     rpc::{
         RpcHandler,
         admission::HostAdmission,
-        message::{ApiRequest, Identity, RpcFailure, RpcRequest, RpcResponse, ServerIdentity},
+        message::{ApiRequest, Identity, RpcFailure, RpcRequest, RpcResponse},
     },
     subscription::{self, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
@@ -34,6 +33,7 @@ use usher_catalog::{
     authz::{AclResolver, Authorizer, EntryPoint, Permission, Resource},
     command::Command,
 };
+use usher_raft::{Consensus, ProposeError, ServerIdentity};
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.
 const MIN_LEADER_SILENCE: Duration = Duration::from_millis(1);
@@ -169,7 +169,7 @@ impl RpcHandler for ServerRpcHandler {
         tokens: Vec<Secret>,
     ) -> BoxStream<'static, SubscriptionUpdate> {
         #[cfg(test)]
-        if crate::simulation::bug() == Some(crate::simulation::Bug::OwnForOthers) {
+        if usher_runtime::simulation::Bug::OwnForOthers.is_reintroduced() {
             return self.feed.subscribe(key, self.subscriber_acl(&tokens));
         }
         match self.router.catalog(datacenter) {

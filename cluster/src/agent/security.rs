@@ -12,14 +12,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::{Agent, Options};
-use crate::{
-    clock,
-    gossip::{Keyring, SecurityReporter},
-    leader::server_member::ServerMember,
-    membership::MemberStatus,
-    transport::AgentTransport,
-};
+use crate::leader::server_member::ServerMember;
 use usher_catalog::authz::AclSettings;
+use usher_gossip::{Keyring, SecurityReporter, membership::MemberStatus};
+use usher_runtime::clock;
+use usher_transport::AgentTransport;
 
 /// Members asked at a time.
 const MAX_REQUESTS: usize = 16;

@@ -24,16 +24,18 @@ use uuid::Uuid;
 use super::leader_forwarder::{LeaderForwarder, ServerForwarder};
 use crate::{
     archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream},
-    backoff::{Backoff, Retries},
     local::Proposer,
-    membership::{Member, MemberStatus},
-    raft::{Consensus, ProposeError},
-    tasks::{self, Tasks},
 };
 use usher_catalog::{
     Catalog, SnapshotRecord,
     command::{Command, CommandRefusal},
     restore::{RestoreStep, SnapshotPiece},
+};
+use usher_gossip::membership::{Member, MemberStatus};
+use usher_raft::{Consensus, ProposeError};
+use usher_runtime::{
+    backoff::{Backoff, Retries},
+    tasks::{self, Tasks},
 };
 
 /// Snapshots a server writes at the same time; more are refused.
@@ -105,7 +107,7 @@ impl SnapshotService {
             return Err(SnapshotError::NoLeader(ProposeError::NoLeader));
         }
         let status = self.consensus.status();
-        let archive = Archive::new(&self.catalog.state(), status.peers, status.term, crate::clock::now());
+        let archive = Archive::new(&self.catalog.state(), status.peers, status.term, usher_runtime::clock::now());
         let freshness = SnapshotFreshness {
             index: archive.index().max(1),
             known_leader: status.leader.is_some(),
@@ -119,7 +121,7 @@ impl SnapshotService {
 
 async fn write(archive: Archive, to: mpsc::Sender<io::Result<Bytes>>, _permit: OwnedSemaphorePermit) {
     let output = ChunkWriter { to: to.clone(), chunk: BytesMut::with_capacity(CHUNK) };
-    let result = crate::blocking::run(move || archive.write(output)?.flush()).await;
+    let result = usher_runtime::blocking::run(move || archive.write(output)?.flush()).await;
     if let Err(error) = result.and_then(|result| result) {
         // Fails if the receiver is gone, which is then the cause of this error.
         let _ = to.send(Err(error)).await;
@@ -180,8 +182,9 @@ pub(super) async fn restore(
     let file = Arc::new(file);
     let checked = file.clone();
     let read = |error: io::Error| ArchiveError::File(error);
-    let (info, skipped) =
-        crate::blocking::run(move || archive::check(&mut FileFromStart::of(&checked))).await.map_err(read)??;
+    let (info, skipped) = usher_runtime::blocking::run(move || archive::check(&mut FileFromStart::of(&checked)))
+        .await
+        .map_err(read)??;
     let restore = Uuid::new_v4();
     let restored = replace(forwarder, LiveNodeIds::of(members), file, restore, info.index).await;
     if let Err(error) = &restored {
@@ -203,7 +206,7 @@ async fn replace(
 ) -> Result<(), SnapshotRestoreError> {
     commit(forwarder, RestoreStep::Begin { restore }).await.map_err(not_done)?;
     let (sender, mut pieces) = mpsc::channel::<Arc<SnapshotPiece>>(WAITING);
-    let reading = tasks::spawn(crate::blocking::run(move || {
+    let reading = tasks::spawn(usher_runtime::blocking::run(move || {
         let closed = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         let adapt = |record: &mut SnapshotRecord| node_ids.remap_node_id(record);
         archive::read_pieces(&mut FileFromStart::of(&file), adapt, |piece| sender.blocking_send(piece).map_err(closed))

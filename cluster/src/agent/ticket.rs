@@ -15,8 +15,8 @@ use super::Agent;
 use crate::{
     leader::server_member::ServerMember,
     rpc::{admission::JoinRequest, certificate_rpc},
-    transport::AgentTransport,
 };
+use usher_transport::AgentTransport;
 
 pub use crate::rpc::admission::JoinReply;
 

@@ -14,11 +14,11 @@ use super::{
     consul::{self, SkippedRecords},
     dumped_record::DumpedRecord,
 };
-use crate::raft::{is_portable_state, read_portable_state};
 use usher_catalog::{
     SnapshotRecord,
     restore::{PIECE_BYTES, SnapshotPiece},
 };
+use usher_raft::{is_portable_state, read_portable_state};
 
 /// Maximum size of `meta.json` and `SHA256SUMS` in bytes.
 const SMALL: u64 = 1024 * 1024;

@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 use tar::Header;
 
 use super::{ArchiveInfo, META, STATE, SUMS};
-use crate::raft::{RaftPeer, write_portable_state};
 use usher_catalog::CatalogState;
+use usher_raft::{RaftPeer, write_portable_state};
 
 /// Version of Usher's state format: far above any that Consul's servers know.
 const VERSION: u64 = 1000;

@@ -29,18 +29,20 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::known_servers::KnownServers;
 use self::remote_datacenter::{RemoteCatalogContext, RemoteDatacenter};
 use crate::{
-    gossip::{Gossip, PoolCoordinates, ServerKey},
     leader::server_member::ServerMember,
-    membership::{Member, MemberList, MemberStatus},
     rpc::{
         ServerConnections,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
     subscription::server_selector::ServerSelector as _,
-    tasks::Tasks,
-    transport::AgentTransport,
 };
 use usher_catalog::{Catalog, RemoteDatacenters, authz::AclResolver};
+use usher_gossip::{
+    Gossip, PoolCoordinates, ServerKey,
+    membership::{Member, MemberList, MemberStatus},
+};
+use usher_runtime::tasks::Tasks;
+use usher_transport::AgentTransport;
 
 /// Interval at which distances are updated.
 const DISTANCE_INTERVAL: Duration = Duration::from_secs(10);
@@ -327,8 +329,8 @@ impl RemoteDatacenters for Router {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::MemberInfo;
     use usher_catalog::coordinate::Coordinate;
+    use usher_gossip::membership::MemberInfo;
 
     fn server(name: &str, datacenter: &str, status: MemberStatus) -> Member {
         let tags = [("role", "consul"), ("dc", datacenter), ("port", "8300")];

@@ -11,16 +11,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::{KnownServers, RouteError};
 use crate::{
-    backoff::{Backoff, Retries},
-    gossip::ServerKey,
     rpc::{
         CallError, ServerConnections,
         message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
     },
     subscription::{RemoteCacheOptions, SubscriptionCache, server_selector::ServerSelector as _},
-    tasks::Tasks,
 };
 use usher_catalog::{Catalog, authz::AclResolver};
+use usher_gossip::ServerKey;
+use usher_runtime::{
+    backoff::{Backoff, Retries},
+    tasks::Tasks,
+};
 
 /// Time limit for a request of the HTTP API: the longest wait of a blocking query, and a little more.
 const API_TIME: Duration = Duration::from_secs(11 * 60);

@@ -49,10 +49,10 @@ use self::{
 use crate::{
     definition::CheckSpec,
     local::{LocalRegistry, ResultTicket, fold_id, lease_check_id},
-    tasks::Tasks,
 };
 use usher_catalog::model::HealthStatus;
 use usher_probe::CheckOutcome;
+use usher_runtime::tasks::Tasks;
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ impl HealthChecks {
         let mut restored = HashSet::new();
         if let Some(data_dir) = data_dir {
             let path = data_dir.clone();
-            let saved = crate::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
+            let saved = usher_runtime::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
             restored = shared.restore(saved).await;
             tasks.spawn(result_saver.run(shared.clone(), data_dir, stop.clone()));
         }
@@ -190,7 +190,10 @@ impl HealthShared {
     async fn restore(&self, saved: result_file::SavedResults) -> HashSet<String> {
         // Shortest possible downtime; zero if the clock was set back.
         let downtime = saved.heard.map_or(Duration::ZERO, |heard| {
-            crate::clock::now().duration_since(heard).unwrap_or_default().saturating_sub(result_file::MAX_HEARD_ERROR)
+            usher_runtime::clock::now()
+                .duration_since(heard)
+                .unwrap_or_default()
+                .saturating_sub(result_file::MAX_HEARD_ERROR)
         });
         let specs = self.local.watch_specs().borrow().clone();
         let mut restored = HashSet::new();

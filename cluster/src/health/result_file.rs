@@ -27,8 +27,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::HealthShared;
-use crate::datadir::StagedFile;
 use usher_catalog::model::HealthStatus;
+use usher_runtime::datadir::StagedFile;
 
 /// File name.
 const FILE: &str = "check-results";
@@ -290,7 +290,7 @@ impl ResultFile {
         }
         let length = open.length + bytes.len() as u64;
         let file = open.file.clone();
-        crate::blocking::run(move || (&*file).write_all(&bytes)).await??;
+        usher_runtime::blocking::run(move || (&*file).write_all(&bytes)).await??;
         self.file = Some(OpenResultFile { length, ..open });
         Ok(())
     }
@@ -307,7 +307,7 @@ impl ResultFile {
         }
         encode_line(&heard_now(), &mut bytes);
         let (path, first) = (self.path.clone(), bytes.len() as u64);
-        let file = crate::blocking::run(move || {
+        let file = usher_runtime::blocking::run(move || {
             StagedFile::write_unsynced(&path, &bytes)?.publish()?;
             File::options().append(true).open(&path)
         });
@@ -323,7 +323,7 @@ fn result(check: String, known: Option<(HealthStatus, String)>) -> ResultLine {
 }
 
 fn heard_now() -> ResultLine {
-    let since = crate::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = usher_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     ResultLine::Heard(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 

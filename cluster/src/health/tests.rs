@@ -4,12 +4,12 @@
 use std::path::Path;
 
 use super::*;
-use crate::{
-    local::node::OwnNode,
-    local::{self, RegistrationSource, definition::ServiceDefinition, tests::FakeConsensus, validate::ScriptPolicy},
-    tasks::Tasks,
+use crate::local::{
+    self, RegistrationSource, definition::ServiceDefinition, node::OwnNode, tests::FakeConsensus,
+    validate::ScriptPolicy,
 };
 use usher_probe::ProbeOptions;
+use usher_runtime::tasks::Tasks;
 
 struct Host {
     local: Arc<LocalRegistry>,

@@ -9,13 +9,13 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::{LeaderContext, RETRY_PAUSES, server_member::ServerMember};
-use crate::clock;
 use usher_catalog::{
     CatalogState, SubscriptionKey, Topic, TopicWatch,
     acl::{AclChange, AclDefaults, AclPolicy, AclRecord, AclTemplatedPolicy, AclToken, Secret},
     authz::{AclSettings, AgentTokens},
     command::{Command, split_into_batches},
 };
+use usher_runtime::clock;
 
 /// Maximum time that an expired token stays.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -139,7 +139,7 @@ fn initial_tokens(options: &AclOptions) -> impl Iterator<Item = &Secret> {
 fn missing_tokens(options: &AclOptions, state: &CatalogState, lost: &[Secret]) -> Vec<Secret> {
     let is_first = state.acl_bootstrap_index() == 0;
     #[cfg(test)]
-    let is_first = is_first || crate::simulation::bug() == Some(crate::simulation::Bug::DeletedTokensReturn);
+    let is_first = is_first || usher_runtime::simulation::Bug::DeletedTokensReturn.is_reintroduced();
     let is_missing = |it: &&Secret| state.token_by_secret(it).is_none() && (is_first || lost.contains(it));
     initial_tokens(options).filter(is_missing).cloned().collect()
 }
@@ -230,7 +230,7 @@ async fn replicate_acl(context: &LeaderContext) {
 /// Always true, unless a simulation has reintroduced the bug.
 fn follows_restores() -> bool {
     #[cfg(test)]
-    if crate::simulation::bug() == Some(crate::simulation::Bug::RestoredTokensStay) {
+    if usher_runtime::simulation::Bug::RestoredTokensStay.is_reintroduced() {
         return false;
     }
     true

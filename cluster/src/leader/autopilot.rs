@@ -28,11 +28,9 @@ use super::{
     health_report::{ClusterHealth, ServerHealth},
     server_member::ServerMember,
 };
-use crate::{
-    membership::MemberStatus,
-    raft::{PeerProgress, RaftPeer},
-};
 use usher_catalog::autopilot::AutopilotConfig;
+use usher_gossip::membership::MemberStatus;
+use usher_raft::{PeerProgress, RaftPeer};
 
 /// Time after which a server unknown to gossip counts as dead.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);

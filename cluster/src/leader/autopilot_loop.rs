@@ -11,11 +11,9 @@ use super::{
     health_report::ClusterHealth,
     server_member::ServerMember,
 };
-use crate::{
-    membership::{Member, MemberStatus},
-    raft::RaftPeer,
-    rpc::message::{Identity, RpcRequest, RpcResponse, ServerIdentity},
-};
+use crate::rpc::message::{Identity, RpcRequest, RpcResponse};
+use usher_gossip::membership::{Member, MemberStatus};
+use usher_raft::{RaftPeer, ServerIdentity};
 
 /// Interval between two evaluations.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -74,7 +72,7 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
         last_index: status.last_log_index,
         term: status.term,
         now: Instant::now(),
-        wall: crate::clock::now(),
+        wall: usher_runtime::clock::now(),
     };
     let report = health.observe(&input);
     log_health_changes(context.health_report.0.load().as_deref(), &report);

@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use super::LeaderContext;
-use crate::{
-    raft::RaftPeer,
-    rpc::message::{RpcRequest, RpcResponse},
-};
+use crate::rpc::message::{RpcRequest, RpcResponse};
+use usher_raft::RaftPeer;
 
 /// Deadline for another server to report its disk space.
 const ANSWER_TIME: Duration = Duration::from_secs(2);

@@ -16,12 +16,12 @@ use super::{
     dnssec_rollover::{merge_keys, plan_rollover},
     server_member::ServerMember,
 };
-use crate::clock;
 use usher_catalog::{
     SubscriptionKey, Topic,
     command::{Command, CommandRefusal},
     signing_keys::{SigningChange, SigningKey, SigningKeys},
 };
+use usher_runtime::clock;
 
 /// Maximum time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);

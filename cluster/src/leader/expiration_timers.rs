@@ -106,7 +106,7 @@ impl ExpirationTimers {
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
     pub(super) fn postpone(&mut self, time: Duration) {
         #[cfg(test)]
-        if crate::simulation::bug() == Some(crate::simulation::Bug::SuspendedTimers) {
+        if usher_runtime::simulation::Bug::SuspendedTimers.is_reintroduced() {
             return;
         }
         self.session_ends.postpone(time);

@@ -7,7 +7,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 
-use crate::membership::MemberStatus;
+use usher_gossip::membership::MemberStatus;
 
 /// Health of the cluster (Consul's `/v1/operator/autopilot/health`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,17 +10,15 @@ use super::{
     LeaderContext, RETRY_PAUSES, acl, autopilot_loop, disk_full_handover, dnssec_keys, reconcile,
     server_member::ServerMember, sessions, stale_restores,
 };
-use crate::{
-    local::catalog_sync::comparison::CONSUL_SERVICE,
-    membership::{Member, MemberList},
-    raft::RaftPeer,
-};
+use crate::local::catalog_sync::comparison::CONSUL_SERVICE;
 use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
     command::{Command, CommandRefusal},
     model::HealthStatus,
 };
+use usher_gossip::membership::{Member, MemberList};
+use usher_raft::RaftPeer;
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);

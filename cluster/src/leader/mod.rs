@@ -41,13 +41,13 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 use crate::{
-    backoff::Backoff,
     local::{LocalRegistry, Proposer},
-    membership::MemberList,
-    raft::Consensus,
     rpc::ServerConnections,
 };
 use usher_catalog::{Catalog, authz::AclResolver, autopilot::AutopilotConfig};
+use usher_gossip::membership::MemberList;
+use usher_raft::Consensus;
+use usher_runtime::backoff::Backoff;
 
 /// Pauses of a duty between failed attempts.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));

@@ -25,16 +25,14 @@ use super::{
     serf_health::{alive_check, serf_health_check},
     server_member::ServerMember,
 };
-use crate::{
-    local::catalog_sync::comparison::{CONSUL_SERVICE, checks_match, services_match},
-    membership::{Member, MemberStatus, protocol},
-};
+use crate::local::catalog_sync::comparison::{CONSUL_SERVICE, checks_match, services_match};
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration},
     model::{HealthStatus, SERF_HEALTH, Service},
     transaction::TxnOp,
 };
+use usher_gossip::membership::{Member, MemberStatus, protocol};
 
 /// This server's own node.
 #[derive(Clone, Debug)]

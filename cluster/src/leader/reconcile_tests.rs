@@ -1,8 +1,8 @@
 //! Reconciliation for members in every status, with various catalogs.
 
 use super::*;
-use crate::membership::MemberInfo;
 use usher_catalog::ChangeSet;
+use usher_gossip::membership::MemberInfo;
 
 fn own() -> LocalServer {
     let tagged_addresses = BTreeMap::from([("lan".to_owned(), "10.0.0.1".to_owned())]);

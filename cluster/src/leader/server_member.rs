@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use usher_catalog::command::{Command, CommandRefusal};
 
-use crate::membership::{self, Member, MemberStatus};
+use usher_gossip::membership::{self, Member, MemberStatus};
 
 /// A server as gossip knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,21 +79,14 @@ pub(crate) fn check_servers_know(
     })
 }
 
-impl Member {
-    /// The node's UUID, from its tags.
-    pub(crate) fn id(&self) -> &str {
-        self.tags.get("id").map_or("", String::as_str)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::MemberInfo;
     use usher_catalog::{
         kv::{KvOperation, KvVerb},
         transaction::TxnOp,
     };
+    use usher_gossip::membership::MemberInfo;
 
     fn member(tags: &[(&str, &str)]) -> Member {
         Member::from(MemberInfo {

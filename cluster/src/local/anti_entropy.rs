@@ -6,8 +6,9 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 use super::{LocalRegistry, catalog_sync::comparison::next_full_sync_delay};
-use crate::{backoff::Backoff, raft::ProposeError};
 use usher_catalog::TopicWatch;
+use usher_raft::ProposeError;
+use usher_runtime::backoff::Backoff;
 
 /// Delay of a server's first full sync.
 const FIRST_SYNC_DELAY: Duration = Duration::from_secs(1);

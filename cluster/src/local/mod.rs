@@ -54,16 +54,14 @@ pub(crate) use self::{
     registrations::{CheckSpecs, RegistrationTable},
 };
 pub use crate::definition;
-use crate::{
-    datadir::{DataDirError, data_dir_error},
-    raft::{AppliedCommand, ProposeError},
-};
 use usher_catalog::{
     Catalog, Topic, TopicWatch,
     authz::{AclResolver, PermissionDenied},
     command::Command,
     model::{Check, HealthStatus, Service},
 };
+use usher_raft::{AppliedCommand, ProposeError};
+use usher_runtime::datadir::{DataDirError, data_dir_error};
 
 pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};
 pub(crate) use self::{anti_entropy::run as run_anti_entropy, check_results::push_task::run as run_check_sync};
@@ -216,7 +214,7 @@ impl LocalRegistry {
         options: Options,
         catalog: Arc<Catalog>,
         proposer: Arc<dyn Proposer>,
-        tasks: &crate::tasks::Tasks,
+        tasks: &usher_runtime::tasks::Tasks,
         stop: CancellationToken,
     ) -> Result<Arc<Self>, DataDirError> {
         let node_name = options.node.name.clone();
@@ -225,7 +223,7 @@ impl LocalRegistry {
             None => (None, RegistrationTable::new(&node_name)),
             Some(path) => {
                 let directory = path.clone();
-                let loaded = crate::blocking::run(move || load(&path, &node_name, options.scripts)).await;
+                let loaded = usher_runtime::blocking::run(move || load(&path, &node_name, options.scripts)).await;
                 let (store, records) = loaded.map_err(|error| data_dir_error(&directory, error.to_string()))??;
                 (Some(store), records)
             }

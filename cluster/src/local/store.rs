@@ -23,7 +23,9 @@ use super::{
     registrations::{FileChange, StoredCheck, StoredService},
     store_journal::{FileBatch, FileContents, Journal},
 };
-use crate::datadir::{DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory};
+use usher_runtime::datadir::{
+    DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory,
+};
 
 /// Version of the file format. Files of another version are refused.
 const VERSION: u32 = 1;
@@ -247,10 +249,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::{
-        datadir::synced,
-        local::definition::{CheckSpec, ServiceDefinition},
-    };
+    use crate::local::definition::{CheckSpec, ServiceDefinition};
+    use usher_runtime::simulation::synced_files;
 
     fn service(id: &str) -> FileChange {
         let definition =
@@ -300,9 +300,9 @@ mod tests {
     #[test]
     fn directories_are_synced_when_opened() {
         let (directory, store) = store();
-        synced::take();
+        synced_files::take();
         RegistrationStore::open(directory.path()).unwrap();
-        assert_eq!(synced::take(), [&store.services, &store.checks, directory.path()]);
+        assert_eq!(synced_files::take(), [&store.services, &store.checks, directory.path()]);
     }
 
     /// The process dies when some of the files are changed.

@@ -7,12 +7,12 @@ use std::{
 };
 
 use super::*;
-use crate::tasks::Tasks;
 use usher_catalog::{
     ChangeSet,
     command::{CommandRefusal, Deregistration},
     model::HealthStatus,
 };
+use usher_runtime::tasks::Tasks;
 
 /// Applies every command at once, or fails as without a leader.
 #[derive(Default)]

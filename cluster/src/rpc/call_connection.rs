@@ -21,13 +21,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     RpcHandler, chunked_response,
-    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
-    link::{CANCEL, PING, PONG, into_fragments},
     message::{RpcFailure, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscribers::{SubscriberGuard, SubscriberRegistry},
     wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE, failure_frame},
 };
-use crate::transport::CallerPrivilege;
+use usher_transport::{
+    CallerPrivilege,
+    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
+    link::{CANCEL, PING, PONG, into_fragments},
+};
 
 /// Open calls and subscriptions on one connection.
 const MAX_EXCHANGES: usize = 16 * 1024;

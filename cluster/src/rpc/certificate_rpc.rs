@@ -18,11 +18,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::{
     admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
-    frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
-    handshake::{self, Handshake, RpcType},
     wire,
 };
-use crate::transport::{AgentTransport, CertificateHolder};
+use usher_transport::{
+    AgentTransport, CertificateHolder,
+    frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
+    handshake::{self, Handshake, RpcType},
+};
 
 const REQUEST: u8 = 1;
 const CERTIFICATE: u8 = 2;

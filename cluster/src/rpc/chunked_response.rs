@@ -15,12 +15,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{
     CallError,
-    frame::RpcFrame,
-    link::ReplyStream,
     message::{ApiResponse, RpcFailure, RpcResponse},
     wire::{self, ANSWER, ANSWER_LIMIT, CHUNK, CREDIT, END, FAILURE},
 };
-use crate::tasks;
+use usher_runtime::tasks;
+use usher_transport::{frame::RpcFrame, link::ReplyStream};
 
 /// Frames of a response, the head included, that may be in flight to one caller. The caller buffers that many.
 pub(super) const CHUNK_WINDOW: usize = 16;

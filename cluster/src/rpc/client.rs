@@ -16,14 +16,16 @@ use tokio::{
 
 use super::{
     CallError, chunked_response,
+    message::{RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
+    wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
+};
+use usher_transport::{
+    AgentTransport,
     frame::RpcFrame,
     handshake::Handshake,
     link::{LinkConfig, LinkError, PendingReply, ReplyStream, RpcLink},
-    message::{RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
     pool::LinkPool,
-    wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
-use crate::transport::AgentTransport;
 
 /// Timeouts of connections for calls.
 const LINK_CONFIG: LinkConfig = LinkConfig {

@@ -6,14 +6,15 @@ use std::{io, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
+use usher_raft::ServerIdentity;
 use uuid::Uuid;
 
-use crate::event::NewEvent;
 use usher_catalog::{
     CoordinateEntry, SubscriptionKey, SubscriptionSnapshot,
     acl::Secret,
     command::{Command, CommandOutcome},
 };
+use usher_gossip::event::NewEvent;
 
 /// Longest time that a server waits for news about its log.
 pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
@@ -245,20 +246,6 @@ pub(crate) enum RpcFailure {
     /// This version does not know the request. Nothing was done.
     #[error("rpc error: the server does not know this request; is it an older version?")]
     Unknown,
-}
-
-/// Identity of a server, as exchanged during bootstrap.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct ServerIdentity {
-    /// Its Raft id.
-    pub(crate) raft_id: u64,
-    /// The node's UUID.
-    pub(crate) node_id: String,
-    /// The node's name.
-    pub(crate) name: String,
-    /// Address of its server port.
-    pub(crate) address: String,
 }
 
 /// Identity of a server, with its state.

@@ -9,11 +9,11 @@
 //!               5 a client agent's certificate, or a host's ticket (one request, then closed)
 //!
 //!   client ─► pool ─► link ═══ handshake, frames ═══ server ─► call_connection ─► RpcHandler
-//!   raft::network ──────┘                               └────► raft::inbound
+//!   usher_raft ─────────┘                               └────► usher_raft
 //! ```
 //!
-//! - `handshake`: the first bytes. `frame`: everything after them. `wire`: encoding of calls.
-//! - `link`, `pool`: client side of connections. `client`: calls and subscriptions over them.
+//! - `usher_transport` has the handshake, the frames and the client side of connections.
+//! - `wire`: encoding of calls. `client`: calls and subscriptions over those connections.
 //! - `server`, `call_connection`: the server side. `subscribers`: the open subscriptions there.
 //! - `admission`: how hosts join and prove which agent they are.
 //! - `snapshot_rpc`, `certificate_rpc`, `chunked_response`: both sides of a snapshot for a user, of a client agent's
@@ -26,11 +26,7 @@ mod call_connection;
 pub(crate) mod certificate_rpc;
 mod chunked_response;
 mod client;
-pub(crate) mod frame;
-pub(crate) mod handshake;
-pub(crate) mod link;
 pub mod message;
-pub(crate) mod pool;
 mod server;
 pub(crate) mod snapshot_rpc;
 mod subscribers;
@@ -51,10 +47,10 @@ use self::message::{RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate};
 pub use self::snapshot_rpc::{SnapshotFreshness, SnapshotStream};
 pub(crate) use self::{
     client::{ServerConnections, UpdateStream},
-    handshake::caller_id,
-    server::{RaftHandler, serve},
+    server::serve,
     subscribers::SubscriberRegistry,
 };
+pub(crate) use usher_transport::handshake::caller_id;
 
 /// Handles calls on a server.
 pub(crate) trait RpcHandler: Send + Sync + 'static {

@@ -12,24 +12,26 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::{io::AsyncReadExt as _, time::timeout};
 use tokio_util::sync::CancellationToken;
+use usher_raft::Consensus;
 use uuid::Uuid;
 
 use super::{
     RpcHandler,
     call_connection::{self, RpcCaller, SharedLimits},
-    certificate_rpc,
-    handshake::{self, Handshake, RpcType},
-    snapshot_rpc,
+    certificate_rpc, snapshot_rpc,
     subscribers::SubscriberRegistry,
 };
-use crate::{
+use usher_runtime::{
     net::{TcpListener, TcpStream},
     tasks::Tasks,
-    transport::{self, AcceptedConnection, AgentStream, AgentTransport, CallerPrivilege},
+};
+use usher_transport::{
+    AcceptedConnection, AgentStream, AgentTransport, CallerPrivilege,
+    handshake::{self, Handshake, RpcType},
 };
 
 /// Open connections in all.
@@ -41,24 +43,12 @@ const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 /// Pause after the system could not accept a connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Serves Raft connections of other servers.
-pub(crate) trait RaftHandler: Send + Sync + 'static {
-    /// This server's Raft id, which the handshake must name.
-    fn raft_id(&self) -> u64;
-
-    /// Serves a connection of another server until it ends.
-    fn serve_peer(&self, stream: AgentStream, sender: u64) -> BoxFuture<'_, io::Result<()>>;
-
-    /// Receives a snapshot from the leader.
-    fn receive_snapshot(&self, stream: AgentStream) -> BoxFuture<'_, io::Result<()>>;
-}
-
 /// State shared by all connections.
 #[derive(Clone)]
 struct ServerPort {
     transport: AgentTransport,
     handler: Arc<dyn RpcHandler>,
-    consensus: Arc<dyn RaftHandler>,
+    consensus: Consensus,
     capacity: SharedLimits,
     counts: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
@@ -69,7 +59,7 @@ pub(crate) fn serve(
     listener: TcpListener,
     transport: AgentTransport,
     handler: Arc<dyn RpcHandler>,
-    consensus: Arc<dyn RaftHandler>,
+    consensus: Consensus,
     tasks: &Tasks,
     stop: CancellationToken,
 ) -> SubscriberRegistry {
@@ -124,7 +114,7 @@ impl ServerPort {
                 Ok(Err(HandshakeError::Refused)) | Err(_) => return,
                 Ok(Err(HandshakeError::Io(error))) => {
                     tracing::debug!(target: "agent.rpc", "connection from {address} failed at its beginning: {error}");
-                    if let Some(reason) = transport::unacceptable_certificate(&error) {
+                    if let Some(reason) = usher_transport::unacceptable_certificate(&error) {
                         self.transport.warn_refused(address.ip(), &reason);
                     }
                     return;

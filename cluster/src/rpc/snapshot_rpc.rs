@@ -15,13 +15,13 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{
-    CallError, RpcHandler,
+use super::{CallError, RpcHandler, wire};
+use usher_runtime::tasks;
+use usher_transport::{
+    AgentTransport,
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
-    wire,
 };
-use crate::{tasks, transport::AgentTransport};
 
 /// A snapshot in transfer to the agent that requested it.
 #[derive(Debug)]

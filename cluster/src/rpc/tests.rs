@@ -18,20 +18,25 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     client::UpdateStream,
-    frame::{RpcFrame, write_frame},
-    handshake::{self, Handshake, RpcType},
     message::{ApiRequest, ApiResponse},
     *,
 };
 use crate::{
     archive::{SnapshotFreshness, SnapshotStream},
-    net::{TcpListener, TcpStream},
-    raft::{self, Consensus},
     subscription::SubscriptionSnapshot,
-    tasks::Tasks,
-    transport::{AgentStream, AgentTransport},
 };
 use usher_catalog::{Catalog, acl::Secret};
+use usher_raft::Consensus;
+use usher_runtime::{
+    net::{TcpListener, TcpStream},
+    tasks::Tasks,
+};
+use usher_transport::frame;
+use usher_transport::{
+    AgentStream, AgentTransport,
+    frame::{RpcFrame, write_frame},
+    handshake::{self, Handshake, RpcType},
+};
 
 /// Deadline that a starved machine meets, too; no test should need it.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -179,10 +184,20 @@ impl Served {
     pub(super) async fn start_with(transport: AgentTransport) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let options = raft::Options { address, bootstrap: false, ..raft::Options::for_tests(None) };
+        let options = usher_raft::Options {
+            directory: None,
+            address,
+            node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
+            node_name: "n1".to_owned(),
+            bootstrap: false,
+            multiplier: 1,
+            snapshot_threshold: 16384,
+            trailing_logs: 10240,
+            transport: AgentTransport::default(),
+        };
         let consensus = Consensus::start(options, Arc::new(Catalog::default())).await.unwrap();
         let (echo, stop, tasks) = (Echo::default(), CancellationToken::new(), Tasks::default());
-        serve(listener, transport, Arc::new(echo.clone()), Arc::new(consensus.clone()), &tasks, stop.clone());
+        serve(listener, transport, Arc::new(echo.clone()), consensus.clone(), &tasks, stop.clone());
         Self { address, echo, consensus, stop, tasks }
     }
 

@@ -6,13 +6,11 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use tempfile::TempDir;
 use usher_tls::{CertificateAuthorities, Options, TlsConfig, TlsConfigurator, certificate::CertificateFiles};
 
-use super::{
+use super::{message::RpcRequest, tests::Served, *};
+use usher_transport::{
+    AgentTransport,
     handshake::{self, Handshake, RpcType},
-    message::RpcRequest,
-    tests::Served,
-    *,
 };
-use crate::transport::AgentTransport;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 

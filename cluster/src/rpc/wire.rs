@@ -7,10 +7,10 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     CallError,
-    frame::RpcFrame,
     message::{RpcFailure, RpcResponse},
 };
 use usher_catalog::msgpack;
+use usher_transport::frame::RpcFrame;
 
 /// Frame kind: a request.
 pub(super) const CALL: u8 = 16;
@@ -81,7 +81,7 @@ pub(super) async fn decode_offloaded<T: DeserializeOwned + Send + 'static>(bytes
     if bytes.len() <= MAX_INLINE_BYTES {
         return decode(&bytes);
     }
-    crate::blocking::run(move || decode(&bytes)).await.map_err(|error| error.to_string())?
+    usher_runtime::blocking::run(move || decode(&bytes)).await.map_err(|error| error.to_string())?
 }
 
 /// Encodes a value, on a blocking thread if it is `large`.
@@ -92,7 +92,7 @@ where
     if !large {
         return encode(&value, limit);
     }
-    crate::blocking::run(move || encode(&value, limit)).await.map_err(|error| error.to_string())?
+    usher_runtime::blocking::run(move || encode(&value, limit)).await.map_err(|error| error.to_string())?
 }
 
 /// Encodes a subscription: its window, then its key or request.

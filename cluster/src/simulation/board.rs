@@ -13,7 +13,8 @@ use std::{
 use usher_tests::linearizability::{CallHistory, CallResult, RegisterKey, RegisterOperation, RegisterValue};
 
 use super::{faults::Host, shared_names::SharedEntry};
-use crate::{agent::Agent, gossip::Gossip, membership::Member};
+use crate::agent::Agent;
+use usher_gossip::{Gossip, membership::Member};
 
 /// The shared state. Clones share it.
 #[derive(Clone, Default)]

@@ -29,10 +29,8 @@ use super::{
     operators::{self, Backup, ForgottenGuard},
     time,
 };
-use crate::{
-    net::packet_loss,
-    raft::simulated::{DiskHealth, SimulatedDisk},
-};
+use usher_raft::simulated::{DiskHealth, SimulatedDisk};
+use usher_runtime::simulation::{Bug, packet_loss};
 
 /// Step of the simulation: the network delivers at this granularity.
 const TICK: Duration = Duration::from_millis(5);
@@ -216,7 +214,7 @@ impl ClusterSimulation {
         let mut random = StdRng::seed_from_u64(self.setup.seed);
         let span = (from + Duration::from_secs(1), from + STORM);
         let hosts = (self.setup.servers, self.setup.clients);
-        self.plan = faults::plan(&mut random, self.setup.intensity, hosts, span, super::bug());
+        self.plan = faults::plan(&mut random, self.setup.intensity, hosts, span, Bug::reintroduced());
         if self.setup.is_closed {
             self.plan.extend(faults::forgotten_guards(&mut random, hosts, span));
             self.plan.sort_by_key(|planned| planned.from);

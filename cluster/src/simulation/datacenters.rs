@@ -31,8 +31,6 @@ use super::{
 };
 use crate::{
     agent::{Agent, ApiHandler, Options, acl},
-    net::packet_loss,
-    raft::{ProposeError, simulated::SimulatedDisk},
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_catalog::{
@@ -42,6 +40,8 @@ use usher_catalog::{
     model::Service,
     restore::{RestoreStep, SnapshotPiece},
 };
+use usher_raft::{ProposeError, simulated::SimulatedDisk};
+use usher_runtime::simulation::packet_loss;
 use uuid::Uuid;
 
 const TICK: Duration = Duration::from_millis(5);

@@ -10,7 +10,7 @@ use super::{
     invariants::{closed, completeness, convergence},
     observer, renewals,
 };
-use crate::raft::simulated::DiskHealth;
+use usher_raft::simulated::DiskHealth;
 
 /// Deadline for all hosts to notice a dead one.
 const NOTICING: Duration = Duration::from_secs(20);

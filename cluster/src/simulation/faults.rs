@@ -10,7 +10,7 @@ use rand::{
 };
 
 use super::{Bug, closed_cluster::MissingGuard};
-use crate::raft::simulated::DiskHealth;
+use usher_raft::simulated::DiskHealth;
 
 /// Number of a host: servers first, then clients.
 pub(super) type Host = usize;

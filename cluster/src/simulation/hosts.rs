@@ -21,8 +21,10 @@ use super::{
 };
 use crate::{
     agent::{Agent, Options},
-    gossip::{self, Gossip, GossipPool},
     local::definition::ServiceDefinition,
+};
+use usher_gossip::{Gossip, GossipPool};
+use usher_runtime::{
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
 };
@@ -123,8 +125,8 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, is_clo
 }
 
 /// Options of a member of the gossip pool that is no agent.
-pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -> gossip::Options {
-    gossip::Options {
+pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -> usher_gossip::Options {
+    usher_gossip::Options {
         pool: GossipPool::Lan,
         cluster: "dc1".to_owned(),
         name: name.to_owned(),
@@ -133,23 +135,25 @@ pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -
         tags: BTreeMap::new(),
         reconnect_timeout: Duration::from_secs(72 * 3600),
         keyring: Arc::default(),
-        encryption_policy: gossip::EncryptionPolicy::default(),
-        tuning: gossip::GossipTuning::default(),
+        encryption_policy: usher_gossip::EncryptionPolicy::default(),
+        tuning: usher_gossip::GossipTuning::default(),
         snapshot: None,
         rejoin_after_leave: false,
         allowed_networks: Vec::new(),
-        names: gossip::NameRegistry::default(),
-        keyring_guard: gossip::KeyringGuard::default(),
-        security: gossip::SecurityReporter::default(),
-        leave_guard: gossip::LeaveGuard::default(),
+        names: usher_gossip::NameRegistry::default(),
+        keyring_guard: usher_gossip::KeyringGuard::default(),
+        security: usher_gossip::SecurityReporter::default(),
+        leave_guard: usher_gossip::LeaveGuard::default(),
     }
 }
 
 /// Process of a host that runs gossip only.
 pub(super) async fn run_gossip(shared: SimulationBoard, host: Host) -> turmoil::Result {
     let advertise = SocketAddr::new(address(host), 8301);
-    let options =
-        gossip::Options { snapshot: Some(folder(host)), ..gossip_options(&name(host), &node_id(host), advertise) };
+    let options = usher_gossip::Options {
+        snapshot: Some(folder(host)),
+        ..gossip_options(&name(host), &node_id(host), advertise)
+    };
     let (udp, tcp) = (UdpSocket::bind(advertise).await?, TcpListener::bind(advertise).await?);
     let gossip = Gossip::start(options, udp, tcp, &Tasks::default(), CancellationToken::new());
     shared.gossip_started(host, gossip.clone());

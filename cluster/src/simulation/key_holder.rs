@@ -20,11 +20,9 @@ use super::{
     hosts,
     operators::STRANGER,
 };
-use crate::{
-    agent::Agent,
-    event::NewEvent,
-    gossip::{self, Gossip, Keyring, KeyringOperation},
-    membership::RECONNECT_TIMEOUT,
+use crate::agent::Agent;
+use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
+use usher_runtime::{
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
 };
@@ -60,7 +58,7 @@ async fn visit(
     let claimed = if rand::random_range(0..4) > 0 { name(target) } else { STRANGER.to_owned() };
     let id = ids.get(&claimed).cloned().filter(|_| rand::random()).unwrap_or_else(|| hosts::node_id(hosts));
     let tags = [("role", "node"), ("dc", "dc1"), ("id", &id), (RECONNECT_TIMEOUT, "1s")];
-    let options = gossip::Options {
+    let options = usher_gossip::Options {
         tags: tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         keyring: Arc::new(Keyring::load(Some(GOSSIP_KEY), None).unwrap()),
         ..hosts::gossip_options(&claimed, &id, at)

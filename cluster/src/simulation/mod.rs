@@ -44,105 +44,13 @@ mod shared_names;
 mod time;
 mod workload;
 
-use std::{
-    cell::Cell,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::Duration;
 
 use usher_catalog::{command::Command, transaction::TxnOp};
+use usher_runtime::simulation::Bug;
 
-use self::faults::FaultIntensity;
-pub(crate) use self::{closed_cluster::MANAGEMENT, observer::observe};
-
-/// A bug reintroduced on purpose, to test that simulations find it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Bug {
-    /// Appends and votes are acknowledged before they are synced.
-    AcknowledgeBeforeSync,
-    /// Votes are not persisted: a restarted server votes again in the same term.
-    ForgetVote,
-    /// Installing a snapshot changes the catalog without waking watchers.
-    SilentSnapshot,
-    /// A node name stays with the first agent that had it.
-    NamesAreKept,
-    /// After a recovery by `peers.json` the whole log counts as committed.
-    RecoveryCommitsAll,
-    /// A copy of a server takes over its Raft id.
-    CopiesAreTaken,
-    /// Agents call any server in the pool, also of other clusters.
-    AnyCluster,
-    /// A server passes off its own catalog as another datacenter's.
-    OwnForOthers,
-    /// Servers are reached at their configured addresses, even if another server has them.
-    ConfiguredAddresses,
-    /// Commands that rest on something read are applied although it has changed.
-    UnconditionalWrites,
-    /// The time in which the leader's machine stood still counts for sessions and leases.
-    SuspendedTimers,
-    /// Tokens of the configuration that were deleted are created again by the next leader.
-    DeletedTokensReturn,
-    /// A server without access control serves the data of a cluster that has it.
-    OpenServers,
-    /// Whoever says in gossip that a host has left is believed.
-    UnsignedLeaves,
-    /// A client agent stays with a server that is cut off from the datacenter whose data it relays.
-    SilentRelays,
-    /// Tokens that a restored catalog brings back stay until the next change in the primary datacenter.
-    RestoredTokensStay,
-    /// A server whose disk hangs passes for current.
-    HiddenLag,
-    /// A client agent keeps the log indexes of a cluster that is gone.
-    FormerIndexes,
-    /// An instance is removed for its expired lease although it has registered again.
-    UnconditionalExpiry,
-}
-
-impl Bug {
-    const ALL: [Self; 19] = [
-        Self::AcknowledgeBeforeSync,
-        Self::ForgetVote,
-        Self::SilentSnapshot,
-        Self::NamesAreKept,
-        Self::RecoveryCommitsAll,
-        Self::CopiesAreTaken,
-        Self::AnyCluster,
-        Self::OwnForOthers,
-        Self::ConfiguredAddresses,
-        Self::UnconditionalWrites,
-        Self::SuspendedTimers,
-        Self::DeletedTokensReturn,
-        Self::OpenServers,
-        Self::UnsignedLeaves,
-        Self::SilentRelays,
-        Self::RestoredTokensStay,
-        Self::HiddenLag,
-        Self::FormerIndexes,
-        Self::UnconditionalExpiry,
-    ];
-
-    fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|bug| format!("{bug:?}") == name)
-    }
-}
-
-thread_local! {
-    static BUG: Cell<Option<Bug>> = const { Cell::new(None) };
-}
-
-/// Whether the caller runs on a simulated host.
-pub(crate) fn is_running() -> bool {
-    turmoil::in_simulation()
-}
-
-/// Wall clock of a simulated host. Every simulation begins at the same time in 2027.
-pub(crate) fn wall_clock() -> Option<SystemTime> {
-    turmoil::sim_elapsed().map(|elapsed| UNIX_EPOCH + time::EPOCH + elapsed)
-}
-
-/// The reintroduced bug of this simulation, if any.
-pub(crate) fn bug() -> Option<Bug> {
-    BUG.get()
-}
+pub(crate) use self::closed_cluster::MANAGEMENT;
+use self::{faults::FaultIntensity, observer::observe};
 
 /// Returns the command, without its conditions if that bug is reintroduced.
 pub(crate) fn without_conditions(command: Command) -> Command {
@@ -156,7 +64,7 @@ pub(crate) fn without_expiry_conditions(command: Command) -> Command {
 
 fn strip_conditions(command: Command, with: Bug) -> Command {
     match command {
-        Command::Transaction(mut operations) if bug() == Some(with) => {
+        Command::Transaction(mut operations) if with.is_reintroduced() => {
             operations.retain(|operation| matches!(operation, TxnOp::Register(_) | TxnOp::Deregister(_)));
             Command::Transaction(operations)
         }
@@ -166,14 +74,8 @@ fn strip_conditions(command: Command, with: Bug) -> Command {
 
 /// The time of faults: none if a drill brings out the reintroduced bug by itself.
 fn storm_time(usual: Duration) -> Duration {
-    match bug() {
-        Some(Bug::SilentRelays | Bug::HiddenLag | Bug::UnconditionalExpiry) => Duration::ZERO,
-        _ => usual,
-    }
-}
-
-fn set_bug(bug: Option<Bug>) {
-    BUG.set(bug);
+    let has_drill = [Bug::SilentRelays, Bug::HiddenLag, Bug::UnconditionalExpiry].into_iter().any(Bug::is_reintroduced);
+    if has_drill { Duration::ZERO } else { usual }
 }
 
 /// Software on the hosts.

@@ -3,6 +3,8 @@
 
 use std::cell::RefCell;
 
+use usher_raft::simulated::{self, RaftEvent};
+
 use super::invariants::{one_leader::OneLeader, state_machine::StateMachineSafety};
 
 thread_local! {
@@ -11,21 +13,19 @@ thread_local! {
 
 /// Events of all servers so far.
 #[derive(Debug, Default)]
-pub(crate) struct Observer {
+pub(super) struct Observer {
     leaders: OneLeader,
     applied: StateMachineSafety,
     violations: Vec<String>,
 }
 
 impl Observer {
-    /// Records that a server follows (or is) the leader `id` of `term`.
-    pub(crate) fn leader(&mut self, term: u64, id: u64) {
-        self.violations.extend(self.leaders.see(term, id).err());
-    }
-
-    /// Records that a server applied the entry with that index.
-    pub(crate) fn applied(&mut self, index: u64, checksum: u32) {
-        self.violations.extend(self.applied.see(index, checksum).err());
+    fn see(&mut self, event: RaftEvent) {
+        let result = match event {
+            RaftEvent::Leader { term, id } => self.leaders.see(term, id),
+            RaftEvent::Applied { index, checksum } => self.applied.see(index, checksum),
+        };
+        self.violations.extend(result.err());
     }
 
     /// Number of terms with a leader, and the last index applied.
@@ -42,10 +42,11 @@ impl Observer {
 /// Starts to observe this thread.
 pub(super) fn begin() {
     OBSERVER.set(Some(Observer::default()));
+    simulated::set_observer(|event| observe(|it| it.see(event)));
 }
 
 /// Calls this thread's observer, if there is one.
-pub(crate) fn observe<T: Default>(tell: impl FnOnce(&mut Observer) -> T) -> T {
+pub(super) fn observe<T: Default>(tell: impl FnOnce(&mut Observer) -> T) -> T {
     OBSERVER.with_borrow_mut(|observer| observer.as_mut().map(tell)).unwrap_or_default()
 }
 
@@ -57,13 +58,13 @@ mod tests {
     fn two_leaders_of_a_term_and_two_entries_of_an_index_are_seen() {
         let mut observer = Observer::default();
         for (term, id) in [(1, 7), (1, 7), (2, 8)] {
-            observer.leader(term, id);
+            observer.see(RaftEvent::Leader { term, id });
         }
-        observer.applied(1, 5);
-        observer.applied(1, 5);
+        observer.see(RaftEvent::Applied { index: 1, checksum: 5 });
+        observer.see(RaftEvent::Applied { index: 1, checksum: 5 });
         assert_eq!(observer.take_violations(), Vec::<String>::new());
-        observer.leader(1, 8);
-        observer.applied(1, 6);
+        observer.see(RaftEvent::Leader { term: 1, id: 8 });
+        observer.see(RaftEvent::Applied { index: 1, checksum: 6 });
         assert_eq!(observer.take_violations().len(), 2);
         assert_eq!(observer.progress(), (2, 1));
     }

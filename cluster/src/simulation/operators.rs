@@ -22,10 +22,8 @@ use super::{
     faults::{Host, RestartFlags},
     invariants::convergence,
 };
-use crate::{
-    agent::{Agent, Options},
-    raft::simulated::SimulatedDisk,
-};
+use crate::agent::{Agent, Options};
+use usher_raft::simulated::SimulatedDisk;
 
 /// Node name of a server of another cluster.
 pub(super) const STRANGER: &str = "stranger";

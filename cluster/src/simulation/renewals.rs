@@ -8,7 +8,6 @@ use uuid::Uuid;
 use super::board::SimulationBoard;
 use crate::{
     agent::{Agent, Destination},
-    raft::AppliedCommand,
     rpc::message::ApiRequest,
 };
 use usher_catalog::{
@@ -17,6 +16,7 @@ use usher_catalog::{
     model::Service,
     session::{Session, SessionChange},
 };
+use usher_raft::AppliedCommand;
 
 /// TTL of the session, which lasts twice as long without a renewal.
 const TTL: Duration = Duration::from_secs(5);

@@ -274,7 +274,7 @@ fn one() {
     let run = move || {
         entropy::seed(seed);
         time::set(Duration::ZERO);
-        super::set_bug(bug);
+        bug.into_iter().for_each(Bug::reintroduce);
         cluster::run(&bug.map_or_else(|| ClusterSetup::of(seed), |bug| ClusterSetup::to_find(seed, bug)))
     };
     let report = std::thread::Builder::new().stack_size(STACK).spawn(run).unwrap().join().unwrap();
@@ -303,7 +303,7 @@ fn one_of_datacenters() {
     let run = move || {
         entropy::seed(seed);
         time::set(Duration::ZERO);
-        super::set_bug(bug);
+        bug.into_iter().for_each(Bug::reintroduce);
         datacenters::run(seed)
     };
     let ended = std::thread::Builder::new().stack_size(STACK).spawn(run).unwrap().join().unwrap();

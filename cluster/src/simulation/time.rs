@@ -10,10 +10,10 @@
 
 use std::{cell::Cell, time::Duration};
 
+use usher_runtime::simulation::EPOCH;
+
 /// Monotonic clock at the start of a simulation: more than any duration that is subtracted from it.
 const BEGIN: Duration = Duration::from_secs(1_000_000);
-/// Wall clock at the start of a simulation, in 2027.
-pub(super) const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
 thread_local! {
     static ELAPSED: Cell<Option<Duration>> = const { Cell::new(None) };

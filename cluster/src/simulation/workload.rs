@@ -12,7 +12,6 @@ use uuid::Uuid;
 use super::{board::SimulationBoard, faults::Host, renewals, shared_names};
 use crate::{
     agent::{Agent, ApiHandler, Destination},
-    raft::{AppliedCommand, ProposeError},
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_catalog::{
@@ -22,6 +21,7 @@ use usher_catalog::{
     model::Service,
     session::{Session, SessionChange},
 };
+use usher_raft::{AppliedCommand, ProposeError};
 
 /// Number of registers: few, so that operations collide.
 pub(super) const KEYS: RegisterKey = 5;

@@ -43,7 +43,7 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
             Err(error) => {
                 tracing::debug!(target: "agent.client", %server, %error, "cannot request its applied index");
                 #[cfg(test)]
-                if crate::simulation::bug() == Some(crate::simulation::Bug::SilentRelays) {
+                if usher_runtime::simulation::Bug::SilentRelays.is_reintroduced() {
                     continue;
                 }
                 if monitor.context.servers.timeouts.abandons_silent {

@@ -27,8 +27,10 @@ use super::{
     upstream_servers::{ServerTimeouts, UpstreamServers},
     write_history::{HistoryWrites, WriteHistory},
 };
-use crate::{raft::ProposeError, rpc::ServerConnections, tasks::Tasks};
+use crate::rpc::ServerConnections;
 use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver};
+use usher_raft::ProposeError;
+use usher_runtime::tasks::Tasks;
 
 /// Interval at which reads are checked.
 const SWEEP: Duration = Duration::from_secs(60);

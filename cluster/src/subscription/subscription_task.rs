@@ -9,10 +9,8 @@ use super::{
     SubscriptionContext, SubscriptionKey,
     partial_catalog::{ApplyResult, NewSubscription, SubscriptionProgress},
 };
-use crate::{
-    backoff::Backoff,
-    rpc::{CallError, message::LeaderPresence},
-};
+use crate::rpc::{CallError, message::LeaderPresence};
+use usher_runtime::backoff::Backoff;
 
 /// A subscription is renewed after this time, and up to as long again, so that load moves to servers that joined later.
 const RENEW: Duration = Duration::from_secs(300);

@@ -28,16 +28,14 @@ use super::{
     upstream::{PROBE_KEY, SubscriptionUpstream},
     upstream_servers::{ServerTimeouts, UpstreamServers},
 };
-use crate::{
-    raft::{Leadership, ProposeError},
-    rpc::{CallError, message::LeaderPresence},
-    tasks::Tasks,
-};
+use crate::rpc::{CallError, message::LeaderPresence};
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, SubscriptionSource, Topic,
     command::{Command, Registration},
     model::Service,
 };
+use usher_raft::{Leadership, ProposeError};
+use usher_runtime::tasks::Tasks;
 
 /// A server: its catalog, and counts of its requests.
 #[derive(Default)]

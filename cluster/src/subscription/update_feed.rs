@@ -14,8 +14,10 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
-use crate::{raft::Leadership, rpc::message::PROGRESS_HOLD, tasks::Tasks};
+use crate::rpc::message::PROGRESS_HOLD;
 use usher_catalog::{Catalog, CatalogState, TopicWatch};
+use usher_raft::Leadership;
+use usher_runtime::tasks::Tasks;
 
 /// Pause after an update for each item in it: a large service that changes constantly is sent less often, a small one
 /// at once.

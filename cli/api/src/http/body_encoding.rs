@@ -8,7 +8,7 @@ use flate2::{Compression, write::GzEncoder};
 use futures_util::{Stream, stream};
 use hyper::body::Frame;
 use tokio::sync::mpsc;
-use usher_cluster::tasks;
+use usher_runtime::tasks;
 
 /// Size of a piece of a streamed list in bytes, about.
 const PIECE_SIZE: usize = 64 * 1024;

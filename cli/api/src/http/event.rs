@@ -11,10 +11,8 @@ use http::StatusCode;
 use serde::Serialize;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 use usher_catalog::authz::{Permission, Resource};
-use usher_cluster::{
-    event::{ACTION_EVENT, EVENT_VERSION, EventError, NewEvent, RENEWAL_EVENT, UserEvent},
-    tasks,
-};
+use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, EventError, NewEvent, RENEWAL_EVENT, UserEvent};
+use usher_runtime::tasks;
 use uuid::Uuid;
 
 use super::{

@@ -4,10 +4,8 @@ use std::{collections::VecDeque, sync::Arc};
 
 use regex::Regex;
 use tokio::sync::watch;
-use usher_cluster::{
-    event::{NewEvent, UserEvent},
-    local::LocalState,
-};
+use usher_cluster::local::LocalState;
+use usher_gossip::event::{NewEvent, UserEvent};
 
 use crate::filter;
 

@@ -60,7 +60,7 @@ pub(super) fn keyring_errors(pools: &[PoolKeyReport], datacenter: &str) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use usher_cluster::gossip::KeyringReport;
+    use usher_gossip::KeyringReport;
 
     use super::*;
 

@@ -12,11 +12,9 @@ use usher_catalog::{
     autopilot::{AutopilotChange, AutopilotConfig, StoredAutopilotConfig},
     command::{Command, CommandRefusal},
 };
-use usher_cluster::{
-    agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth},
-    gossip::KeyringOperation,
-    raft::ProposeError,
-};
+use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
+use usher_gossip::KeyringOperation;
+use usher_raft::ProposeError;
 
 use super::{
     body::{self, BodyError, BodyFields},
@@ -324,7 +322,7 @@ fn seconds(time: std::time::SystemTime) -> String {
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use usher_cluster::membership::MemberStatus;
+    use usher_gossip::membership::MemberStatus;
 
     use super::*;
 

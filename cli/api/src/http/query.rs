@@ -15,10 +15,8 @@ use std::time::Duration;
 use rand::RngExt;
 use tokio::time::Instant;
 use usher_catalog::{CatalogState, Indexed, Topic};
-use usher_cluster::{
-    agent::Datacenter,
-    raft::{Leadership, ProposeError},
-};
+use usher_cluster::agent::Datacenter;
+use usher_raft::{Leadership, ProposeError};
 
 use super::{
     context::RequestContext,

@@ -19,9 +19,11 @@ use usher_catalog::{
 };
 use usher_cluster::{
     agent::Agent,
+    rpc::message::{ApiRequest, ApiResponse},
+};
+use usher_gossip::{
     event::{ACTION_EVENT, NewEvent},
     membership::MemberStatus,
-    rpc::message::{ApiRequest, ApiResponse},
 };
 
 use super::{

@@ -8,7 +8,8 @@ use http::{Request, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use usher_catalog::{authz::PermissionDenied, command::CommandRefusal};
-use usher_cluster::{datacenter::RouteError, health::ReportError, local::LocalError, raft::ProposeError};
+use usher_cluster::{datacenter::RouteError, health::ReportError, local::LocalError};
+use usher_raft::ProposeError;
 
 use super::{body_encoding, limits::MAX_BUFFERED_LIST};
 

@@ -13,11 +13,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use serde::Serialize;
 use tokio::{sync::oneshot, time::sleep};
 use usher_catalog::acl::{AclChange, AclPolicy, AclTemplatedPolicy, AclToken, Secret};
-use usher_cluster::{
-    agent::security::MemberSecurity,
+use usher_cluster::{agent::security::MemberSecurity, rpc::message::ApiRequest};
+use usher_gossip::{
     event::{NewEvent, RENEWAL_EVENT},
     membership::MemberStatus,
-    rpc::message::ApiRequest,
 };
 use uuid::Uuid;
 

@@ -186,7 +186,7 @@ impl<'a> ExpectedSettings<'a> {
 
 #[cfg(test)]
 mod tests {
-    use usher_cluster::membership::MemberStatus;
+    use usher_gossip::membership::MemberStatus;
 
     use super::*;
 

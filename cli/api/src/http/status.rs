@@ -1,7 +1,7 @@
 //! `/v1/status/…` and `/v1/operator/raft/configuration`: the leader and the servers.
 
 use serde::Serialize;
-use usher_cluster::raft::RaftPeer;
+use usher_raft::RaftPeer;
 
 use super::{
     context::RequestContext,

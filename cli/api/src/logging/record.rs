@@ -140,9 +140,9 @@ impl Visit for LogRecord {
 /// explicit target (`agent.http`) stays as it is.
 pub(super) fn module(target: &str) -> &str {
     const NAMES: [(&str, &str); 13] = [
-        ("usher_cluster::raft", "agent.server.raft"),
+        ("usher_raft", "agent.server.raft"),
         ("usher_cluster::leader", "agent.server"),
-        ("usher_cluster::membership", "agent.server.serf.lan"),
+        ("usher_gossip::membership", "agent.server.serf.lan"),
         ("usher_catalog", "agent.fsm"),
         ("usher_cluster::local", "agent"),
         ("usher_cluster", "agent"),
@@ -221,7 +221,7 @@ mod tests {
     fn modules_by_target() {
         for (target, expected) in [
             ("agent.http", "agent.http"),
-            ("usher_cluster::raft::store", "agent.server.raft"),
+            ("usher_raft::store", "agent.server.raft"),
             ("usher_cluster::agent", "agent"),
             ("usher_api::http::dispatch", "agent.http"),
             ("usher::commands", "agent"),

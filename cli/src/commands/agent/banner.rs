@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use usher_cluster::membership::API_VERSION;
+use usher_gossip::membership::API_VERSION;
 
 use crate::config::{Config, VERSION};
 

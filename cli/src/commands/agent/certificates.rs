@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use usher_cluster::tasks;
 use usher_dns::serve::TlsIdentity;
+use usher_runtime::tasks;
 use usher_tls::{
     CertificateAuthorities, ClientVerifier, TlsConfig, TlsConfigurator,
     certificate::{CertificateFiles, ReloadableCertificate},

@@ -15,11 +15,12 @@ use usher_catalog::{
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
-use usher_cluster::{agent::Agent, raft::ProposeError};
+use usher_cluster::agent::Agent;
 use usher_dns::{
     client::DnsClient,
     serve::{DeriveUpdate, UpdateForwarder, UpdateRefusal, UpdateRoute, UpdateWriter},
 };
+use usher_raft::ProposeError;
 
 /// The way of DNS updates from this agent to the catalog.
 pub(super) fn route(agent: &Agent, log: &LogHub) -> UpdateRoute {

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
 use tracing::{debug, info, warn};
-use usher_cluster::tasks;
 use usher_dns::{
     instance_query::{InstanceList, ListedInstance},
     serve::DnsHandle,
 };
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
+use usher_runtime::tasks;
 
 use super::{
     forward_sockets::{ForwardSockets, InheritedForwardSockets},

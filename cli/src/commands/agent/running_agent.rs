@@ -11,14 +11,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use usher_catalog::SubscriptionKey;
-use usher_cluster::{
-    agent::{Agent, Options, ReloadableConfig},
-    membership::MemberStatus,
-    tasks,
-};
+use usher_cluster::agent::{Agent, Options, ReloadableConfig};
 use usher_dns::serve::{
     CatalogStaleness, DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity,
 };
+use usher_gossip::membership::MemberStatus;
+use usher_runtime::tasks;
 
 use super::{
     AgentError, auto_reload, banner,

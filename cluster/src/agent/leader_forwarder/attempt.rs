@@ -4,15 +4,13 @@ use std::{net::SocketAddr, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::{
-    backoff::{Backoff, Retries},
-    raft::{AppliedCommand, ProposeError},
-    rpc::{
-        CallError, ServerConnections,
-        message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
-    },
+use crate::rpc::{
+    CallError, ServerConnections,
+    message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
 };
 use usher_catalog::authz::PermissionDenied;
+use usher_raft::{AppliedCommand, ProposeError};
+use usher_runtime::backoff::{Backoff, Retries};
 
 /// Time limit for the commit of a write that reached the leader (Consul's enqueue limit).
 pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);

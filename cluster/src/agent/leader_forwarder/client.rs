@@ -9,9 +9,6 @@ use super::{
 use crate::{
     archive::SnapshotStream,
     datacenter::KnownServers,
-    event::{NewEvent, ServerSignature, UserEvent},
-    gossip::ServerKey,
-    raft::{AppliedCommand, ProposeError},
     rpc::{
         self, CallError, ServerConnections,
         message::{RpcFailure, RpcRequest, RpcResponse},
@@ -19,6 +16,11 @@ use crate::{
     subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
 use usher_catalog::{Catalog, CoordinateEntry, acl::Secret, command::Command};
+use usher_gossip::{
+    ServerKey,
+    event::{NewEvent, ServerSignature, UserEvent},
+};
+use usher_raft::{AppliedCommand, ProposeError};
 
 /// Has servers do what a client agent cannot do itself.
 pub(in crate::agent) struct ClientForwarder {

@@ -21,10 +21,10 @@ use futures_util::{FutureExt, future::BoxFuture};
 pub(super) use self::{client::ClientForwarder, server::ServerForwarder};
 use crate::{
     local::Proposer,
-    raft::{AppliedCommand, ProposeError},
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_catalog::{Catalog, command::Command};
+use usher_raft::{AppliedCommand, ProposeError};
 
 /// Identity a command is committed with.
 #[derive(Clone)]

@@ -9,7 +9,6 @@ use super::{
 use crate::{
     datacenter::KnownServers,
     leader::{node_takeover, server_member::check_servers_know},
-    raft::{AppliedCommand, Consensus, LeaderOnlyError, ProposeError},
     rpc::{
         CallError, ServerConnections,
         message::{RpcFailure, RpcRequest, RpcResponse},
@@ -20,6 +19,7 @@ use usher_catalog::{
     authz::{self, AclResolver, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
 };
+use usher_raft::{AppliedCommand, Consensus, LeaderOnlyError, ProposeError};
 
 /// Attempts to take over another agent's node, if it changes at the same time.
 const MAX_TAKEOVERS: usize = 8;

@@ -12,11 +12,9 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::{
-    leader::server_member::ServerMember,
-    membership::{Member, MemberList, MemberStatus},
-    raft::{Consensus, RaftPeer},
-};
+use crate::leader::server_member::ServerMember;
+use usher_gossip::membership::{Member, MemberList, MemberStatus};
+use usher_raft::{Consensus, RaftPeer};
 
 /// Compares this server's access control with the cluster's.
 pub(super) struct AclAgreement {
@@ -45,7 +43,7 @@ impl AclAgreement {
     /// Whether the cluster has access control and this server has not.
     pub(super) fn is_in_question(&self) -> bool {
         #[cfg(test)]
-        if crate::simulation::bug() == Some(crate::simulation::Bug::OpenServers) {
+        if usher_runtime::simulation::Bug::OpenServers.is_reintroduced() {
             return false;
         }
         !self.is_enabled && *self.consensus.watch_access_control().borrow()
@@ -93,7 +91,7 @@ fn decide(own: u64, peers: &[RaftPeer], members: &[Member]) -> ServingDecision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::MemberInfo;
+    use usher_gossip::membership::MemberInfo;
 
     #[test]
     fn the_servers_of_the_configuration_decide() {

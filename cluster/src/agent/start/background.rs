@@ -14,12 +14,14 @@ use crate::{
         retry_join::RetryJoinTask,
         revisions,
     },
-    gossip::Gossip,
     leader::{self, LeaderContext, reconcile::LocalServer, server_member::ServerMember},
     local::{self, LocalRegistry, Proposer, node::OwnNode},
-    membership::{self, MemberList},
-    raft::{Consensus, RaftNode},
 };
+use usher_gossip::{
+    Gossip,
+    membership::{self, MemberList},
+};
+use usher_raft::{Consensus, RaftNode};
 
 /// Random delay of up to this much before a sync with the catalog after a new server has joined.
 const COMPARE_WITHIN: Duration = Duration::from_secs(3);

@@ -9,12 +9,12 @@ use crate::{
     agent::{Options, identity},
     datacenter::{KnownServers, Router},
     local::node::OwnNode,
-    membership::MemberList,
     rpc::{ServerConnections, admission::AgentIdentity},
-    tasks::Tasks,
-    transport::AgentTransport,
 };
 use usher_catalog::{Catalog, authz::AclResolver};
+use usher_gossip::membership::MemberList;
+use usher_runtime::tasks::Tasks;
+use usher_transport::AgentTransport;
 
 /// The parts that exist before an agent has its role.
 pub(super) struct AgentBase {

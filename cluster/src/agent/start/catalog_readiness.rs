@@ -14,11 +14,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::acl_agreement::{AclAgreement, ServingDecision};
-use crate::{
-    raft::{Consensus, RaftStatus},
-    tasks::Tasks,
-};
 use usher_catalog::Catalog;
+use usher_raft::{Consensus, RaftStatus};
+use usher_runtime::tasks::Tasks;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -117,7 +115,7 @@ fn is_member(status: &RaftStatus, raft_id: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::RaftPeer;
+    use usher_raft::RaftPeer;
 
     #[test]
     fn an_added_server_is_ready_when_it_has_caught_up() {

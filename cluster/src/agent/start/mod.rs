@@ -30,7 +30,6 @@ use super::{
 };
 use crate::{
     archive,
-    datadir::{DataDir, DataDirError},
     health::HealthChecks,
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService},
@@ -40,6 +39,7 @@ use crate::{
     },
     rpc::SubscriberRegistry,
 };
+use usher_runtime::datadir::{DataDir, DataDirError};
 
 pub(super) async fn start(mut options: Options) -> Result<Agent, AgentStartError> {
     take_over_consul_dir(&mut options)?;

@@ -10,16 +10,13 @@ use std::{
 use tokio::sync::watch;
 
 use super::base::AgentBase;
-use crate::{
-    agent::{
-        AgentRole, AgentStartError, Options, cluster_id::ClusterIdTracker, events::EventService,
-        gossip_key_recovery::GossipKeyRecovery, identity, join_strings, listen::PoolSockets, security,
-    },
-    gossip::{self, Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter},
-    membership::MemberList,
-    raft::Consensus,
+use crate::agent::{
+    AgentRole, AgentStartError, Options, cluster_id::ClusterIdTracker, events::EventService,
+    gossip_key_recovery::GossipKeyRecovery, identity, join_strings, listen::PoolSockets, security,
 };
 use usher_catalog::{Catalog, model::SERF_HEALTH};
+use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
+use usher_raft::Consensus;
 
 /// The gossip key rings of both pools.
 pub(super) struct PoolKeyrings {
@@ -110,8 +107,8 @@ fn start_lan(
     sockets: PoolSockets,
 ) -> Gossip {
     let options = &base.options;
-    let pool = gossip::Options {
-        pool: gossip::GossipPool::Lan,
+    let pool = usher_gossip::Options {
+        pool: usher_gossip::GossipPool::Lan,
         cluster: options.datacenter.clone(),
         name: options.node_name.clone(),
         node_id: base.node_id.clone(),
@@ -135,8 +132,8 @@ fn start_lan(
 fn start_wan(base: &AgentBase, keyrings: &PoolKeyrings, events: &Arc<EventService>, sockets: PoolSockets) -> Gossip {
     let options = &base.options;
     let name = format!("{}.{}", options.node_name, options.datacenter);
-    let pool = gossip::Options {
-        pool: gossip::GossipPool::Wan,
+    let pool = usher_gossip::Options {
+        pool: usher_gossip::GossipPool::Wan,
         cluster: String::new(),
         name: name.clone(),
         node_id: base.node_id.clone(),

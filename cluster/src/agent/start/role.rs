@@ -14,12 +14,12 @@ use crate::{
         rpc_handler::{ApiHandlerSlot, ServerRpcHandler},
         snapshot_service::SnapshotService,
     },
-    gossip::Keyring,
-    net::TcpListener,
-    raft::{self, Consensus},
     rpc::{self, SubscriberRegistry},
     subscription::{SubscriptionCache, UpdateFeed},
 };
+use usher_gossip::Keyring;
+use usher_raft::Consensus;
+use usher_runtime::net::TcpListener;
 
 impl AgentRole {
     /// Starts Raft on a server, and the subscriptions of a client agent.
@@ -114,14 +114,14 @@ impl ServerRole {
                 admitting: tokio::sync::Mutex::default(),
             },
         };
-        let consensus = Arc::new(self.consensus.clone());
+        let consensus = self.consensus.clone();
         rpc::serve(listener, base.transport.clone(), Arc::new(handler), consensus, tasks, stop.clone())
     }
 }
 
-fn consensus_options(base: &AgentBase) -> raft::Options {
+fn consensus_options(base: &AgentBase) -> usher_raft::Options {
     let options = &base.options;
-    raft::Options {
+    usher_raft::Options {
         directory: options.data_dir.as_ref().map(|path| path.join("raft")),
         address: SocketAddr::new(options.advertise, options.server_port),
         node_id: base.node_id.clone(),

@@ -20,9 +20,11 @@ use usher_catalog::model::HealthStatus;
 
 use super::{SkippedRecords, catalog, fields::RecordFields};
 use crate::{
-    datadir::{DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically},
     definition::{CheckSpec, ServiceDefinition},
     local::{self, InitialRegistrations},
+};
+use usher_runtime::datadir::{
+    DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically,
 };
 
 /// Usher's folder in Consul's data directory.
@@ -93,7 +95,7 @@ fn take_over(from: &Path, own: &Path) -> io::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    let (registered, skipped) = read(from, crate::clock::now())?;
+    let (registered, skipped) = read(from, usher_runtime::clock::now())?;
     let (services, checks) = (registered.services.len(), registered.checks.len());
     local::write_initial_registrations(&unfinished, registered).map_err(io::Error::other)?;
     fs::rename(&unfinished, own)?;

@@ -7,13 +7,14 @@ use super::{
     comparison::SyncMode,
     parts::{split_registration, without_service_tags},
 };
-use crate::{local::registrations::SyncTarget, raft::ProposeError};
+use crate::local::registrations::SyncTarget;
 use usher_catalog::{
     acl::Secret,
     authz::PermissionDenied,
     command::{Command, Registration},
     model::Check,
 };
+use usher_raft::ProposeError;
 
 impl CatalogSync {
     /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting

@@ -41,7 +41,6 @@ use super::{
     registrations::{OperationEffect, RegistrationOperation, SyncTarget},
     writer::RegistrationEditor,
 };
-use crate::raft::{AppliedCommand, ProposeError};
 use usher_catalog::{
     Catalog,
     acl::Secret,
@@ -50,6 +49,7 @@ use usher_catalog::{
     msgpack::encoded_length,
     transaction,
 };
+use usher_raft::{AppliedCommand, ProposeError};
 
 /// Number of locks that serialise changes of one service. Different services rarely share one.
 const LOCKS: usize = 64;

@@ -6,7 +6,9 @@ use std::{sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::{backoff::Backoff, local::LocalRegistry, raft::ProposeError};
+use crate::local::LocalRegistry;
+use usher_raft::ProposeError;
+use usher_runtime::backoff::Backoff;
 
 /// Checks per batch.
 const MAX_BATCH: usize = 256;

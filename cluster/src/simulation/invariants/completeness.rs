@@ -4,8 +4,9 @@
 
 use std::net::IpAddr;
 
-use crate::{membership::MemberStatus, simulation::board::SimulationBoard};
+use crate::simulation::board::SimulationBoard;
 use usher_catalog::model::{HealthStatus, SERF_HEALTH};
+use usher_gossip::membership::MemberStatus;
 
 /// `Ok` if every host knows that the node of that name and address is dead; otherwise the first that does not.
 pub(in crate::simulation) fn check(shared: &SimulationBoard, name: &str, address: IpAddr) -> Result<(), String> {

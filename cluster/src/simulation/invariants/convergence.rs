@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use crate::{
     agent::Agent,
-    membership::MemberStatus,
     simulation::{
         ClusterSetup, Software, board::SimulationBoard, cluster, faults::Host, operators::STRANGER, workload,
     },
 };
+use usher_gossip::membership::MemberStatus;
 
 /// `Ok` if the cluster has converged; otherwise the first difference.
 pub(in crate::simulation) fn check(shared: &SimulationBoard, setup: &ClusterSetup) -> Result<(), String> {
@@ -35,7 +35,7 @@ pub(in crate::simulation) fn one_leader(servers: &[(Host, Agent)]) -> Result<(),
     if followed.len() != 1 {
         return Err(format!("they follow {followed:?}"));
     }
-    let voters = |status: &crate::raft::RaftStatus| status.peers.iter().filter(|peer| peer.voter).count();
+    let voters = |status: &usher_raft::RaftStatus| status.peers.iter().filter(|peer| peer.voter).count();
     match statuses.iter().find(|status| voters(status) != servers.len()) {
         Some(status) => Err(format!("a server knows {} voters", voters(status))),
         None => Ok(()),

@@ -3,10 +3,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::{
-    membership::MemberStatus,
-    simulation::{board::SimulationBoard, faults::Host, operators::STRANGER},
-};
+use crate::simulation::{board::SimulationBoard, faults::Host, operators::STRANGER};
+use usher_gossip::membership::MemberStatus;
 
 /// Time after the end of a cause in which it still counts, because rumours of it are still spreading.
 const AFTERMATH: Duration = Duration::from_secs(30);

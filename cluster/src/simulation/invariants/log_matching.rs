@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::raft::simulated::{EntryFingerprint, SimulatedDisk};
+use usher_raft::simulated::{EntryFingerprint, SimulatedDisk};
 
 /// Compares each pair of disks.
 pub(in crate::simulation) fn check(disks: &[SimulatedDisk]) -> Result<(), String> {

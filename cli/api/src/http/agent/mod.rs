@@ -26,7 +26,8 @@ use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::oneshot;
 use usher_catalog::model::{Check, Service};
-use usher_cluster::{agent::Destination, local::LocalState, membership::Member, rpc::message::ApiRequest};
+use usher_cluster::{agent::Destination, local::LocalState, rpc::message::ApiRequest};
+use usher_gossip::membership::Member;
 
 use self::views::{MEMBER, MemberView};
 use super::{
@@ -140,7 +141,7 @@ fn unknown_service(id: &str) -> ApiError {
 mod tests {
     use std::{collections::BTreeMap, net::Ipv4Addr};
 
-    use usher_cluster::membership::{Member, MemberInfo, MemberStatus};
+    use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
 
     use super::member_node;
 

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use usher_cluster::{
     agent::{Agent, Options},
     local::LocalState,
-    membership::{API_VERSION, Member, MemberStatus},
-    raft::RaftStatus,
 };
+use usher_gossip::membership::{API_VERSION, Member, MemberStatus};
+use usher_raft::RaftStatus;
 
 use super::views::MemberView;
 use crate::http::{
@@ -200,7 +200,7 @@ fn pool_stats(members: &[Member]) -> BTreeMap<&'static str, String> {
 
 #[cfg(test)]
 mod tests {
-    use usher_cluster::raft::{RaftPeer, RaftStatus};
+    use usher_raft::{RaftPeer, RaftStatus};
 
     use super::{demote_lost_leader, raft_stats};
 

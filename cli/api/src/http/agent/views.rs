@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use usher_catalog::model::Service;
-use usher_cluster::membership::Member;
+use usher_gossip::membership::Member;
 
 use crate::{
     filter::{FieldGetter, FieldTable},
@@ -176,7 +176,7 @@ mod tests {
     use std::{collections::BTreeMap, net::Ipv4Addr};
 
     use usher_catalog::model::Service;
-    use usher_cluster::membership::{Member, MemberInfo, MemberStatus};
+    use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
 
     use super::{AgentServiceView, MemberView, ServiceHealthView};
 

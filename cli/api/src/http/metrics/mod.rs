@@ -26,10 +26,8 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
 use serde::Serialize;
 use usher_catalog::model::HealthStatus;
-use usher_cluster::{
-    agent::{Agent, ClusterHealth},
-    membership::API_VERSION,
-};
+use usher_cluster::agent::{Agent, ClusterHealth};
+use usher_gossip::membership::API_VERSION;
 
 pub(super) use self::statsd::SEND_INTERVAL;
 pub use self::{filter::MetricsFilter, statsd::MetricsSinks};

@@ -36,7 +36,7 @@ use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
-use usher_cluster::tasks::Tasks;
+use usher_runtime::tasks::Tasks;
 use usher_tls::TlsConfigurator;
 
 use self::socket::{ClientSocket, HalfCloseSignal, NoHalfClose, SharedSocket};

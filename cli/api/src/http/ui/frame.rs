@@ -6,7 +6,8 @@ use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_catalog::model::{Check, HealthStatus};
-use usher_cluster::{membership::Member, raft::Leadership};
+use usher_gossip::membership::Member;
+use usher_raft::Leadership;
 
 use crate::http::reply::Reply;
 

@@ -5,7 +5,8 @@ use usher_catalog::{
     CatalogState,
     authz::{Permission, Resource},
 };
-use usher_cluster::{agent::Datacenter, membership::MemberStatus};
+use usher_cluster::agent::Datacenter;
+use usher_gossip::membership::MemberStatus;
 
 use super::frame::{self, Site, UiSection};
 use crate::http::{

@@ -16,7 +16,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
-use usher_cluster::tasks;
+use usher_runtime::tasks;
 
 use self::page_diff::{diff, split_html};
 use super::{explain_refusal, is_ui_view};

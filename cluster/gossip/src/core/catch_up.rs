@@ -1,0 +1,121 @@
+//! Catching up over TCP when there is more news than datagrams carry, as when a rack starts or fails.
+//!
+//! ```text
+//!   little news ─► every member repeats each item in about twenty datagrams
+//!   much news ───► a burst: fewer datagrams, in which items are passed on once, and every member pulls what it misses
+//! ```
+//!
+//! A pull lists fingerprints of what the member knows, and the reply has only the rest. So a member receives each record
+//! once, and gossip is at rest a few seconds after any amount of news.
+
+use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
+
+use foca::State;
+use rand::seq::IteratorRandom;
+use tokio::time::Instant;
+
+use super::{CoreOutput, GossipCore};
+use crate::{broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeRequest, timers::TimerTask};
+
+/// Changes of liveness that wait for transmission before further ones are not repeated. This member's own verdicts
+/// on others are repeated in any case, and are sent first.
+const MAX_BACKLOG: usize = 32;
+/// New records in one exchange from which on there is a burst.
+const BURST_RECORDS: usize = 4;
+/// Factor by which gossip rounds are rarer during a burst.
+const BURST_SLOWDOWN: u32 = 4;
+/// Pulls after the backlog was last full. Each doubles the pause before the next one.
+const CALM_PULLS: u32 = 4;
+
+/// Schedule of the pulls.
+#[derive(Debug, Default)]
+pub(super) struct PullSchedule {
+    /// Time of the next pull. Other timers of [`TimerTask::Pull`] are outdated.
+    due: Option<Instant>,
+    /// Pulls that follow even if nothing is known to be missing.
+    remaining: u32,
+    /// End of the burst, unless much news goes on arriving.
+    burst_until: Option<Instant>,
+}
+
+impl GossipCore {
+    /// Whether further news is repeated: the backlog has room, and there is no burst.
+    pub(super) fn repeats_news(&self, now: Instant) -> bool {
+        self.foca.updates_backlog() < MAX_BACKLOG && !self.is_burst(now)
+    }
+
+    fn is_burst(&self, now: Instant) -> bool {
+        self.pulls.burst_until.is_some_and(|until| now < until)
+    }
+
+    fn prolong_burst(&mut self, now: Instant) {
+        self.pulls.burst_until = Some(now + 2 * self.timing.pull);
+    }
+
+    /// Records that an exchange has brought this many new records.
+    pub(super) fn count_new_records(&mut self, now: Instant, count: usize) {
+        if count >= BURST_RECORDS && self.foca.num_members() > MAX_BACKLOG {
+            self.prolong_burst(now);
+        }
+    }
+
+    /// The pause before the next gossip round. A member that runs late sends less, too.
+    pub(super) fn gossip_pause(&self, now: Instant, usual: Duration) -> Duration {
+        self.awareness.scale_timeout(usual).max(if self.is_burst(now) { BURST_SLOWDOWN * usual } else { usual })
+    }
+
+    /// Passes a message to foca, which repeats all news in it; during a burst only once.
+    pub(super) fn pass_to_foca(&mut self, now: Instant, payload: &[u8]) -> Result<(), foca::Error> {
+        if self.repeats_news(now) {
+            return self.foca.handle_data(payload, &mut self.effects);
+        }
+        let config = self.foca_config();
+        self.foca.set_config(foca::Config { max_transmissions: NonZeroU8::MIN, ..config.clone() })?;
+        let handled = self.foca.handle_data(payload, &mut self.effects);
+        self.foca.set_config(config).and(handled)
+    }
+
+    /// Schedules a pull if this member may miss news.
+    pub(super) fn review_pulls(&mut self, now: Instant) {
+        if self.foca.updates_backlog() >= MAX_BACKLOG {
+            self.prolong_burst(now);
+        }
+        let is_congested = self.is_burst(now) || self.foca.custom_broadcast_backlog() >= MAX_INFLIGHT_RECORDS;
+        if is_congested {
+            self.pulls.remaining = CALM_PULLS;
+        }
+        let is_soon = self.pulls.due.is_some_and(|due| due <= now + self.timing.pull);
+        if !is_soon && (is_congested || !self.table.lock().missing_records().is_empty()) {
+            self.schedule_pull(now + self.timing.pull / 4);
+        }
+    }
+
+    /// Pulls from a member whose record is missing, which has at least that; or else from any member.
+    pub(super) fn pull_if_due(&mut self, now: Instant) {
+        if self.pulls.due.take_if(|due| *due <= now).is_none() || self.has_left() {
+            return;
+        }
+        let unknown = self.table.lock().missing_records().iter().copied().choose(&mut self.rng);
+        if unknown.is_none() && self.pulls.remaining == 0 {
+            return;
+        }
+        let alive = |member: &foca::Member<_>| member.state() == State::Alive;
+        if let Some(to) = unknown.or_else(|| self.random_member(alive).map(|member| member.address)) {
+            self.pull(now, to);
+        }
+        let doublings = if unknown.is_some() { 0 } else { CALM_PULLS - self.pulls.remaining };
+        self.pulls.remaining = self.pulls.remaining.saturating_sub(1);
+        self.schedule_pull(now + self.timing.pull * (1 << doublings));
+    }
+
+    fn pull(&mut self, now: Instant, to: SocketAddr) {
+        let state = self.push_pull_state(now).into_pull();
+        let request = ExchangeRequest::PushPull { join: false, state };
+        self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
+    }
+
+    fn schedule_pull(&mut self, due: Instant) {
+        self.pulls.due = Some(due);
+        self.timers.schedule(due, TimerTask::Pull);
+    }
+}

@@ -1,0 +1,306 @@
+//! Requests and replies over TCP: push/pull, probes of members that datagrams do not reach, and checks of identity.
+
+use std::{
+    collections::{HashMap, HashSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use foca::State;
+use tokio::time::Instant;
+
+use super::GossipCore;
+use crate::{
+    broadcast_handler::MAX_INFLIGHT_RECORDS,
+    core::CoreOutput,
+    exchange::{ExchangeReply, ExchangeRequest, PushPullState},
+    identity::MemberIdentity,
+    record::MemberRecord,
+    table::MemberConflict,
+    timers::TimerTask,
+    timing,
+};
+
+/// Outcome of a request.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum RequestOutcome {
+    /// Send this reply.
+    Reply(ExchangeReply),
+    /// The requester claims a name or id that another member holds. Send [`ExchangeRequest::Identify`] to the holder.
+    /// If its reply is not `expected`, call [`GossipCore::declare_down`] and handle the request again; otherwise refuse
+    /// it with `refusal`.
+    VerifyHolder {
+        /// Member that had the name or id first.
+        holder: SocketAddr,
+        /// Reply of the holder if it is still there.
+        expected: ExchangeReply,
+        /// Reason to send with the refusal.
+        refusal: String,
+        /// The request, to be handled again.
+        request: Box<ExchangeRequest>,
+    },
+}
+
+enum JoinRejection {
+    Refused(String),
+    VerifyHolder { holder: SocketAddr, expected: ExchangeReply, refusal: String },
+}
+
+impl GossipCore {
+    /// Request that joins this member to the pool of the receiver.
+    pub(crate) fn join_request(&self, now: Instant) -> ExchangeRequest {
+        ExchangeRequest::PushPull { join: true, state: self.push_pull_state(now) }
+    }
+
+    /// Handles a request of another member.
+    pub(crate) fn handle_request(&mut self, now: Instant, request: ExchangeRequest) -> RequestOutcome {
+        self.table.lock().set_now(now);
+        if self.is_leaving() && !matches!(request, ExchangeRequest::Identify) {
+            return RequestOutcome::Reply(ExchangeReply::Refused(format!("{} is leaving", self.settings.name)));
+        }
+        match request {
+            ExchangeRequest::PushPull { join, state } => self.handle_push_pull(now, join, state),
+            ExchangeRequest::TcpPing { asker, suspicion, ping } => {
+                RequestOutcome::Reply(self.handle_tcp_ping(now, asker, suspicion, &ping))
+            }
+            ExchangeRequest::CompareDigest(digest) => {
+                RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
+            }
+            ExchangeRequest::Identify => RequestOutcome::Reply(self.identity_reply()),
+            ExchangeRequest::Keyring { .. } | ExchangeRequest::DescribeSecurity => {
+                RequestOutcome::Reply(ExchangeReply::Refused("this member cannot answer that".to_owned()))
+            }
+        }
+    }
+
+    /// Handles the reply of `from` to a [`CoreOutput::Request`] or a [`GossipCore::join_request`].
+    pub(crate) fn on_reply(&mut self, now: Instant, from: SocketAddr, reply: ExchangeReply) {
+        self.table.lock().set_now(now);
+        if self.has_left() {
+            return;
+        }
+        match reply {
+            ExchangeReply::PushPull(state) => {
+                // Members that this one did not know are no news to the pool it joins, but to the members it knew
+                // before.
+                let has_others = self.foca.num_members() > 0;
+                self.merge_state(now, state, has_others);
+            }
+            ExchangeReply::TcpAck { member, packets } => {
+                let from_identity = *member.id();
+                let result = self.foca.apply_many(std::iter::once(member), true, &mut self.effects);
+                self.log_foca_error(result);
+                let was_unacked = self.effects.unacked_ping(&from_identity).is_some();
+                for packet in packets {
+                    self.handle_foca_data(now, &packet);
+                }
+                if was_unacked && self.effects.unacked_ping(&from_identity).is_none() {
+                    let name = self.name_at(from);
+                    pool_log!(
+                        self.settings.pool,
+                        debug,
+                        "{name} responds over TCP but not over UDP: packets are lost or blocked"
+                    );
+                }
+            }
+            ExchangeReply::DigestMatches(false) => self.push_pull(now, from),
+            ExchangeReply::DigestMatches(true) => {}
+            ExchangeReply::Refused(reason) => pool_log!(self.settings.pool, debug, "{from} refused: {reason}"),
+            ExchangeReply::Identity { .. } | ExchangeReply::Keyring(_) | ExchangeReply::Security(_) => {}
+        }
+        self.flush_effects(now);
+    }
+
+    /// Handles a refused connection: the host is up and the process is not. A suspect at this address gets only two
+    /// more probe intervals to refute.
+    pub(crate) fn on_connection_refused(&mut self, now: Instant, address: SocketAddr) {
+        let timer = self.suspicion_timers.remove(&address);
+        if let Some(timer) = timer {
+            let grace = self
+                .awareness
+                .scale_timeout(2 * timing::foca_config(self.settings.pool, self.settings.tuning, 1, 0).probe_period);
+            self.timers.schedule(now + grace, TimerTask::Foca(timer));
+        }
+    }
+
+    /// Sends a digest of the local state to `to`. A push/pull follows only if the states differ, which is rare.
+    pub(super) fn compare_digest(&mut self, now: Instant, to: SocketAddr) {
+        let request = ExchangeRequest::CompareDigest(self.push_pull_state(now).digest());
+        self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
+    }
+
+    /// Starts a push/pull with `to`.
+    pub(super) fn push_pull(&mut self, now: Instant, to: SocketAddr) {
+        let request = ExchangeRequest::PushPull { join: false, state: self.push_pull_state(now) };
+        self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
+    }
+
+    /// Probes a member over TCP. The request has the local view of that member, so that it can refute a suspicion.
+    pub(super) fn tcp_ping(&mut self, to: SocketAddr, ping: Vec<u8>) {
+        let Some(suspicion) = self.foca_member(to).cloned() else { return };
+        let asker = self.own_member();
+        let request = ExchangeRequest::TcpPing { asker, suspicion, ping };
+        self.outputs.push(CoreOutput::Request { to, request, deadline: Duration::from_secs(5) });
+    }
+
+    fn handle_push_pull(&mut self, now: Instant, join: bool, state: PushPullState) -> RequestOutcome {
+        let Some((sender, record)) = state.sender() else {
+            return RequestOutcome::Reply(ExchangeReply::Refused("it does not report its identity".to_owned()));
+        };
+        // A member that contacts itself learns nothing.
+        if sender.address == self.settings.advertise && sender.started == self.foca.identity().started {
+            return RequestOutcome::Reply(ExchangeReply::PushPull(self.push_pull_state(now)));
+        }
+        // The statuses decide, even if the pool is large and they are not published yet.
+        if join && self.table.lock().has_rival(record) {
+            self.refresh_members(now);
+        }
+        if join && let Some(rejection) = self.check_join(record) {
+            return match rejection {
+                JoinRejection::Refused(reason) => RequestOutcome::Reply(ExchangeReply::Refused(reason)),
+                JoinRejection::VerifyHolder { holder, expected, refusal } => {
+                    let request = Box::new(ExchangeRequest::PushPull { join, state });
+                    RequestOutcome::VerifyHolder { holder, expected, refusal, request }
+                }
+            };
+        }
+        let reply = ExchangeReply::PushPull(self.push_pull_state(now).without(&state.known));
+        self.merge_state(now, state, true);
+        RequestOutcome::Reply(reply)
+    }
+
+    /// Checks whether a joining member claims the address, name or id of another one.
+    fn check_join(&self, record: &MemberRecord) -> Option<JoinRejection> {
+        if record.address == self.settings.advertise {
+            let own = &self.settings.name;
+            return Some(JoinRejection::Refused(format!(
+                "{} is the address of '{own}', which is alive and was asked to admit '{}'",
+                record.address, record.name
+            )));
+        }
+        let table = self.table.lock();
+        let MemberConflict { claim, holder, claimant } = table.conflict_of(record)?;
+        let refusal = format!("{claim} is in use: {holder} has it, and {claimant} claims it");
+        let Some(entry) = table.entry(holder) else {
+            return Some(JoinRejection::Refused(refusal));
+        };
+        let expected = ExchangeReply::Identity { name: entry.record.name.clone(), id: entry.record.node_id.clone() };
+        Some(JoinRejection::VerifyHolder { holder, expected, refusal })
+    }
+
+    fn handle_tcp_ping(
+        &mut self,
+        now: Instant,
+        asker: foca::Member<MemberIdentity>,
+        suspicion: foca::Member<MemberIdentity>,
+        ping: &[u8],
+    ) -> ExchangeReply {
+        let to = asker.id().address;
+        let result = self.foca.apply_many([asker, suspicion].into_iter(), true, &mut self.effects);
+        self.log_foca_error(result);
+        self.flush_effects(now);
+        let before = self.outputs.len();
+        if !ping.is_empty() {
+            self.handle_foca_data(now, ping);
+        }
+        let mut packets = Vec::new();
+        let new_outputs = self.outputs.split_off(before);
+        for output in new_outputs {
+            match output {
+                CoreOutput::Datagram { to: target, payload } if target == to => packets.push(payload),
+                other => self.outputs.push(other),
+            }
+        }
+        ExchangeReply::TcpAck { member: self.own_member(), packets }
+    }
+
+    fn identity_reply(&self) -> ExchangeReply {
+        ExchangeReply::Identity { name: self.settings.name.clone(), id: self.settings.node_id.clone() }
+    }
+
+    fn own_member(&self) -> foca::Member<MemberIdentity> {
+        foca::Member::new(*self.foca.identity(), self.effects.incarnation, State::Alive)
+    }
+
+    /// The whole local state, with this member first.
+    pub(super) fn push_pull_state(&self, now: Instant) -> PushPullState {
+        let table = self.table.lock();
+        let mut state = PushPullState {
+            members: vec![(self.own_member(), 0)],
+            records: vec![Arc::new(table.own().clone())],
+            events: self.events.lock().to_wire(now),
+            known: Vec::new(),
+        };
+        for member in self.foca.iter_membership_state().filter(|it| it.id().address != self.settings.advertise) {
+            // Receivers read the time only of members that are down.
+            let entry = if member.state() == State::Down { table.entry(member.id().address) } else { None };
+            let since = entry.map_or(now, |entry| entry.since);
+            let seconds = now.saturating_duration_since(since).as_secs();
+            state.members.push((member.clone(), u32::try_from(seconds).unwrap_or(u32::MAX)));
+        }
+        state.records.extend(table.entries().map(|(_, entry)| entry.record.clone()));
+        state
+    }
+
+    /// Merges the state of another member. With `spread`, news is broadcast, unless there is too much of it.
+    fn merge_state(&mut self, now: Instant, mut state: PushPullState, spread: bool) {
+        let own = self.settings.advertise;
+        self.drop_unconfirmed(&mut state);
+        let PushPullState { members, records, events, .. } = state;
+        self.merge_events(now, events);
+        let (repeats, mut news) = (spread && self.repeats_news(now), 0);
+        for record in records {
+            let is_news = record.address != own && !self.table.lock().is_known(&record);
+            news += usize::from(is_news);
+            if is_news && repeats && news <= MAX_INFLIGHT_RECORDS {
+                self.broadcast_record(record);
+            } else {
+                self.table.lock().merge_record(record);
+            }
+        }
+        for (member, seconds) in members.iter().filter(|(member, _)| member.state() == State::Down) {
+            if let Some(since) = now.checked_sub(Duration::from_secs(u64::from(*seconds))) {
+                self.table.lock().set_since(member.id().address, since);
+            }
+        }
+        if let Some(started) =
+            members.iter().map(|(member, _)| member.id()).filter(|it| it.address == own).map(|it| it.started).max()
+            && started > self.foca.identity().started
+        {
+            self.advance_start(started);
+        }
+        for (member, _) in members {
+            let spread = spread && self.repeats_news(now);
+            let result = self.foca.apply_many(std::iter::once(member), spread, &mut self.effects);
+            self.log_foca_error(result);
+        }
+        if spread {
+            self.count_new_records(now, news);
+        }
+        self.evict_unknown_members();
+        self.flush_effects(now);
+    }
+
+    /// Drops the members without a record, which may be made up; real ones are seen again. Also drops those that have been
+    /// gone for longer than they are remembered, so that they are not added again.
+    fn drop_unconfirmed(&self, state: &mut PushPullState) {
+        let table = self.table.lock();
+        let received: HashMap<SocketAddr, &MemberRecord> = state.records.iter().map(|it| (it.address, &**it)).collect();
+        let mut expired = HashSet::new();
+        state.members.retain(|(member, seconds)| {
+            let address = member.id().address;
+            let Some(record) = received.get(&address).copied().or_else(|| Some(&*table.entry(address)?.record)) else {
+                return address == self.settings.advertise;
+            };
+            let is_expired = member.state() == State::Down
+                && Duration::from_secs(u64::from(*seconds)) >= self.settings.reap_timeouts.of(record)
+                && self.foca_member(address).is_none();
+            if is_expired {
+                expired.insert(address);
+            }
+            !is_expired
+        });
+        state.records.retain(|record| !expired.contains(&record.address));
+    }
+}

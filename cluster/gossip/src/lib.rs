@@ -1,0 +1,532 @@
+//! Membership and failure detection by gossip (SWIM), and user events. The only crate that names foca.
+//!
+//! ```text
+//!   driver: sockets and tasks ──► envelope: version, cluster, encryption
+//!     │
+//!     ▼
+//!   core (pure): foca, timers, table, awareness ──► records: names, tags, leave intents
+//! ```
+//!
+//! foca detects failures by datagrams. Names and tags are Usher's own: they travel as foca's custom broadcasts and by
+//! push/pull over TCP, which also repairs the loss of datagrams. Member statuses are serf's.
+
+/// Logs under the target of a pool: `pool_log!(pool, info, "...")`.
+macro_rules! pool_log {
+    ($pool:expr, $level:ident, $($message:tt)*) => {
+        match $pool {
+            $crate::GossipPool::Lan => tracing::$level!(target: "agent.serf.lan", $($message)*),
+            $crate::GossipPool::Wan => tracing::$level!(target: "agent.serf.wan", $($message)*),
+        }
+    };
+}
+
+mod awareness;
+mod broadcast_handler;
+mod claims;
+mod codec;
+mod consul_detection;
+mod core;
+mod driver;
+mod envelope;
+pub mod event;
+mod event_buffer;
+mod exchange;
+mod fingerprint;
+mod identity;
+mod keyring;
+mod leave_guard;
+mod liveness;
+pub mod membership;
+mod name_registry;
+mod record;
+mod security_reporter;
+mod server_signature;
+mod snapshot;
+mod stream;
+mod table;
+#[cfg(test)]
+mod tests;
+mod timers;
+mod timing;
+
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+
+use futures_util::StreamExt;
+use ipnet::IpNet;
+use rand::{SeedableRng, rngs::StdRng, seq::SliceRandom};
+use tokio::{
+    sync::{broadcast, mpsc, oneshot, watch},
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+pub use self::{
+    core::PoolCoordinates,
+    leave_guard::{ANNOUNCEMENT_TAG, LeaveGuard},
+    name_registry::NameRegistry,
+    security_reporter::SecurityReporter,
+    server_signature::{KeyringGuard, ServerKey, ServerSigner},
+};
+use self::{
+    core::{CoreSettings, GossipCore},
+    driver::{DriverCommand, GossipDriver, GossipShared, MAX_COMMANDS},
+    envelope::{Envelope, OVERHEAD, RejectionLog},
+    exchange::{ExchangeReply, ExchangeRequest},
+    snapshot::MemberSnapshot,
+    stream::{ExchangeError, StreamTransport},
+    table::ReapTimeouts,
+};
+pub use self::{
+    envelope::EncryptionPolicy,
+    keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport},
+    timing::GossipTuning,
+};
+use crate::{
+    event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
+    membership::{Member, MemberList, MemberStatus},
+};
+use usher_runtime::{
+    backoff::Backoff,
+    net::{TcpListener, UdpSocket},
+    tasks::Tasks,
+};
+
+/// Gossip pool; decides the timing and the log target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GossipPool {
+    /// The agents of one datacenter.
+    Lan,
+    /// The servers of all datacenters.
+    Wan,
+}
+
+/// Settings of a pool member.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The pool.
+    pub pool: GossipPool,
+    /// Name of the cluster (the datacenter): agents of another one are refused. Empty in the WAN pool.
+    pub cluster: String,
+    /// Member name, unique in the pool.
+    pub name: String,
+    /// Node UUID, unique in the pool.
+    pub node_id: String,
+    /// Address at which other members reach this one (UDP and TCP).
+    pub advertise: SocketAddr,
+    /// Advertised tags.
+    pub tags: BTreeMap<String, String>,
+    /// Time for which to reconnect to a failed member before it is reaped (Consul: 72 h).
+    pub reconnect_timeout: Duration,
+    /// Encryption keys; without any, gossip is plaintext.
+    pub keyring: Arc<Keyring>,
+    /// Treatment of plaintext gossip when there are keys.
+    pub encryption_policy: EncryptionPolicy,
+    /// Intervals and timeouts set by the operator.
+    pub tuning: GossipTuning,
+    /// File that keeps the known members across restarts; `None` keeps nothing.
+    pub snapshot: Option<PathBuf>,
+    /// Whether a member that left gracefully rejoins the known members at its next start.
+    pub rejoin_after_leave: bool,
+    /// Networks that may gossip; empty allows all.
+    pub allowed_networks: Vec<IpNet>,
+    /// Owners of member names.
+    pub names: NameRegistry,
+    /// Decides whether members that are down have left.
+    pub leave_guard: LeaveGuard,
+    /// Decides which key operations of other members count.
+    pub keyring_guard: KeyringGuard,
+    /// Tells other members how this agent is secured.
+    pub security: SecurityReporter,
+}
+
+/// Reason why a join failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinError {
+    /// There is no reply from this address.
+    #[error("Failed to join {address}: {reason}")]
+    Unreachable {
+        /// Address to join.
+        address: SocketAddr,
+        /// Reason.
+        reason: String,
+    },
+    /// There is an agent that cannot be joined: it has another cluster, key or version, is one of Consul, or knows this
+    /// member's name or id at another address (the text names both addresses).
+    #[error("Failed to join {address}: {reason}")]
+    Refused {
+        /// Address to join.
+        address: SocketAddr,
+        /// Reason.
+        reason: String,
+    },
+}
+
+/// Time until members that left are reaped, as in Consul.
+const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Timeout of a key operation at one member, and of a question about its settings.
+const KEYRING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Message for a member that has failed, and so misses key operations.
+const MISSED_OPERATION: &str =
+    "it has failed and misses changes of the keys: set `encrypt` to the new key there before it starts again";
+/// Members contacted at a time for a key operation.
+const MAX_KEYRING_REQUESTS: usize = 16;
+/// Servers that an agent remembers.
+const MAX_SERVERS: usize = 16;
+/// Shortest interval between writes of the member snapshot, and the members for which it is longer by that again: the
+/// larger a pool, the more often it changes, and the less one member matters for rejoining it.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
+const MEMBERS_PER_INTERVAL: usize = 20;
+const MAX_SNAPSHOT_INTERVALS: usize = 30;
+/// Longest time that a graceful leave may take, whatever the network does.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delivered user events queued for a subscriber. A subscriber that is slower loses the oldest.
+const MAX_QUEUED_EVENTS: usize = 256;
+/// Longest pause between attempts to rejoin.
+const MAX_REJOIN_PAUSE: Duration = Duration::from_secs(30);
+
+/// A running pool member. Clones share it.
+#[derive(Clone)]
+pub struct Gossip {
+    members: watch::Receiver<Arc<MemberList>>,
+    events: broadcast::Sender<SignedEvent>,
+    tags: Arc<watch::Sender<BTreeMap<String, String>>>,
+    name: Arc<str>,
+    timing: timing::PoolTiming,
+    shared: GossipShared,
+    /// Addresses of the servers' RPC ports before the restart.
+    former_servers: Arc<[SocketAddr]>,
+}
+
+impl Gossip {
+    /// Starts a pool member on these sockets, which runs until `stop`.
+    pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &Tasks, stop: CancellationToken) -> Self {
+        let mut known = options.snapshot.as_deref().map(MemberSnapshot::read).unwrap_or_default();
+        // This agent may have the former address of another one.
+        known.members.retain(|address| *address != options.advertise);
+        options.leave_guard.remember(known.signed_leaves);
+        // Later than all previous start times, even if the clock was set back.
+        let started = now_in_microseconds().max(known.started.saturating_add(1));
+        let (sender, commands) = mpsc::channel(MAX_COMMANDS);
+        let shared = GossipShared {
+            pool: options.pool,
+            cluster: options.cluster.as_str().into(),
+            name: options.name.as_str().into(),
+            transport: StreamTransport::new(
+                Envelope::new(&options.cluster, options.keyring.clone(), options.encryption_policy),
+                &options.allowed_networks,
+            ),
+            keyring: options.keyring.clone(),
+            keyring_guard: options.keyring_guard.clone(),
+            security: options.security.clone(),
+            commands: sender,
+            rejections: Arc::new(RejectionLog::default()),
+            tasks: tasks.clone(),
+            stop,
+        };
+        let core = GossipCore::new(settings(&options, started), rng(), Instant::now());
+        let (sender, members) = watch::channel(core.members().clone());
+        let (new_tags, tags) = watch::channel(options.tags.clone());
+        let events = broadcast::Sender::new(MAX_QUEUED_EVENTS);
+        let gossip = Self {
+            members,
+            events: events.clone(),
+            tags: Arc::new(new_tags),
+            name: shared.name.clone(),
+            timing: timing::PoolTiming::of(options.pool),
+            shared: shared.clone(),
+            former_servers: known.servers.into(),
+        };
+        let (request_permits, leave_waiters) = (GossipDriver::new_request_permits(), Vec::new());
+        let driver = GossipDriver {
+            core,
+            udp,
+            shared: shared.clone(),
+            commands,
+            tags,
+            members: sender,
+            events,
+            request_permits,
+            leave_waiters,
+        };
+        tasks.spawn(driver.run());
+        tasks.spawn(driver::accept(tcp, shared));
+        if let Some(path) = options.snapshot.clone() {
+            tasks.spawn(gossip.clone().write_snapshots(path, started, options.advertise, options.leave_guard));
+        }
+        if !known.members.is_empty() && (!known.left || options.rejoin_after_leave) {
+            tasks.spawn(gossip.clone().rejoin(known.members));
+        }
+        gossip
+    }
+
+    /// All known members, this one included, ordered by name. Left and failed ones stay until they are reaped.
+    pub fn members(&self) -> Arc<MemberList> {
+        self.members.borrow().clone()
+    }
+
+    /// Subscribes to changes of [`Gossip::members`].
+    pub fn watch_members(&self) -> watch::Receiver<Arc<MemberList>> {
+        self.members.clone()
+    }
+
+    /// Addresses of the other servers' RPC ports: at most [`MAX_SERVERS`] of the members, or else those before the restart.
+    pub fn server_addresses(&self) -> Vec<SocketAddr> {
+        let members = self.members.borrow();
+        let others = members.servers().iter().filter(|member| *member.name != *self.name);
+        let servers: Vec<SocketAddr> = others.filter_map(|it| it.server_address()).take(MAX_SERVERS).collect();
+        if servers.is_empty() { self.former_servers.to_vec() } else { servers }
+    }
+
+    /// Joins the pool of the member at `address` by push/pull over TCP. When this returns, the members of that pool are
+    /// known here.
+    pub async fn join(&self, address: SocketAddr) -> Result<(), JoinError> {
+        let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
+        let (sender, request) = oneshot::channel();
+        self.command(DriverCommand::BuildJoinRequest(sender)).await;
+        let request = request.await.map_err(|_| stopped())?;
+        let reply = match self.send_join(address, &request).await {
+            Ok(reply) => reply,
+            Err(ExchangeError::ConnectionRefused) => {
+                return Err(JoinError::Unreachable { address, reason: ExchangeError::ConnectionRefused.to_string() });
+            }
+            Err(_)
+                if self.shared.transport.is_allowed(address.ip())
+                    && consul_detection::is_consul_agent_at(address).await =>
+            {
+                let reason = "it is an agent of Consul, which cannot be a member of a cluster of Usher".to_owned();
+                return Err(JoinError::Refused { address, reason });
+            }
+            Err(ExchangeError::Refused(reason)) => return Err(JoinError::Refused { address, reason }),
+            Err(error) => return Err(JoinError::Unreachable { address, reason: error.to_string() }),
+        };
+        if !matches!(reply, ExchangeReply::PushPull(_)) {
+            return Err(JoinError::Refused { address, reason: "the response does not match the request".to_owned() });
+        }
+        let (sender, done) = oneshot::channel();
+        self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
+        done.await.map_err(|_| stopped())
+    }
+
+    /// Sends the request that joins a pool. If the member refuses it, the configured key is tried: the keys may have
+    /// been changed while this agent was down.
+    async fn send_join(&self, address: SocketAddr, request: &ExchangeRequest) -> Result<ExchangeReply, ExchangeError> {
+        let GossipShared { transport, keyring, pool, .. } = &self.shared;
+        let reply = transport.exchange(address, request, self.timing.exchange).await;
+        let configured = match &reply {
+            Err(ExchangeError::Refused(_)) => keyring.configured_key(),
+            _ => None,
+        };
+        let Some(configured) = configured else { return reply };
+        let transport = transport.with_keyring(Arc::new(configured));
+        let Ok(accepted) = transport.exchange(address, request, self.timing.exchange).await else { return reply };
+        let keyring = keyring.clone();
+        match usher_runtime::blocking::run(move || keyring.adopt_configured_key()).await {
+            Ok(Ok(())) => pool_log!(*pool, info, "the keys have changed: `encrypt` is now the primary key"),
+            Ok(Err(error)) => {
+                pool_log!(*pool, error, "`encrypt` is now the primary key, but cannot be stored: {error}")
+            }
+            Err(error) => pool_log!(*pool, error, "`encrypt` cannot be used: {error}"),
+        }
+        Ok(accepted)
+    }
+
+    /// Network coordinates of this member and of those it has probed. Empty once it has stopped.
+    pub async fn coordinates(&self) -> PoolCoordinates {
+        let (sender, coordinates) = oneshot::channel();
+        self.command(DriverCommand::GetCoordinates(sender)).await;
+        coordinates.await.unwrap_or_default()
+    }
+
+    /// Start time of this member's process, which a server's signature is for when it leaves. 0 once it has stopped.
+    pub async fn started(&self) -> u64 {
+        let (sender, started) = oneshot::channel();
+        self.command(DriverCommand::GetStarted(sender)).await;
+        started.await.unwrap_or_default()
+    }
+
+    /// Leaves the pool gracefully (status `leaving`, then `left`), and waits until some members know. In a cluster with
+    /// access control `signature` is a server's: without it the servers take this member for failed.
+    pub async fn leave(&self, signature: Option<ServerSignature>) {
+        let (sender, done) = oneshot::channel();
+        self.command(DriverCommand::Leave(signature, sender)).await;
+        if timeout(LEAVE_TIMEOUT, done).await.is_err() {
+            pool_log!(self.shared.pool, debug, "leaving took too long");
+        }
+    }
+
+    /// Fires a user event to all members, this one included. A server signs it in a cluster with access control.
+    pub async fn fire(&self, event: NewEvent, signer: Option<ServerSigner>) -> Result<UserEvent, EventError> {
+        let (sender, done) = oneshot::channel();
+        self.command(DriverCommand::Fire(event, signer, sender)).await;
+        done.await.map_err(|_| EventError::Left)?
+    }
+
+    /// Subscribes to user events, in the order of Lamport time as far as possible. A subscriber that is too slow loses
+    /// events and gets an error that says so.
+    pub fn events(&self) -> broadcast::Receiver<SignedEvent> {
+        self.events.subscribe()
+    }
+
+    /// Marks a failed member as left; with `prune` it is removed from the whole pool at once. A living member refutes
+    /// this. A server signs it in a cluster with access control. The error's text is Consul's (`agent: No node found with
+    /// name 'x'`).
+    pub async fn force_leave(&self, name: &str, prune: bool, signer: Option<ServerSigner>) -> Result<(), String> {
+        let (sender, done) = oneshot::channel();
+        self.command(DriverCommand::ForceLeave { name: name.to_owned(), prune, signer, done: sender }).await;
+        done.await.map_err(|_| "this agent has stopped".to_owned())?
+    }
+
+    /// Replaces the advertised tags.
+    pub fn set_tags(&self, tags: BTreeMap<String, String>) {
+        self.tags.send_replace(tags);
+    }
+
+    /// Number of keys in the keyring; 0 without encryption.
+    pub fn key_count(&self) -> usize {
+        self.shared.keyring.key_count()
+    }
+
+    /// Applies a key operation at every living member, this one included, and reports the results. A server signs it in
+    /// a cluster with access control.
+    pub async fn apply_keyring_operation(
+        &self,
+        operation: KeyringOperation,
+        signer: Option<&ServerSigner>,
+    ) -> KeyringReport {
+        let members = self.members();
+        let alive: Vec<Member> = members.iter().filter(|it| it.status == MemberStatus::Alive).cloned().collect();
+        let replies = futures_util::stream::iter(alive).map(|member| {
+            let operation = operation.clone();
+            async move {
+                let signature = signer.and_then(|signer| signer.sign_key_operation(&member.name, &operation));
+                let reply = self.apply_keyring_operation_at(&member, operation, signature).await;
+                (member.name.clone(), reply)
+            }
+        });
+        let mut replies = replies.buffer_unordered(MAX_KEYRING_REQUESTS);
+        let mut report = KeyringReport::default();
+        while let Some((name, reply)) = replies.next().await {
+            report.count(&name, reply);
+        }
+        drop(replies);
+        let failed = members.iter().filter(|it| it.status == MemberStatus::Failed);
+        report.messages.extend(failed.map(|it| (it.name.clone(), MISSED_OPERATION.to_owned())));
+        report
+    }
+
+    async fn apply_keyring_operation_at(
+        &self,
+        member: &Member,
+        operation: KeyringOperation,
+        signature: Option<ServerSignature>,
+    ) -> Result<keyring::KeyringReply, String> {
+        if *member.name == *self.name {
+            let keyring = self.shared.keyring.clone();
+            return usher_runtime::blocking::run(move || keyring.apply(&operation)).await.map_err(|it| it.to_string());
+        }
+        let address = SocketAddr::new(member.address, member.port);
+        let request = ExchangeRequest::Keyring { operation, signature };
+        match self.shared.transport.exchange(address, &request, KEYRING_TIMEOUT).await {
+            Ok(ExchangeReply::Keyring(reply)) => Ok(reply),
+            Ok(_) => Err("the response does not match the request".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Asks a member how it is secured.
+    pub async fn describe_security(&self, member: &Member) -> Result<Vec<u8>, String> {
+        if *member.name == *self.name {
+            return Ok(self.shared.security.describe());
+        }
+        let address = SocketAddr::new(member.address, member.port);
+        let request = ExchangeRequest::DescribeSecurity;
+        match self.shared.transport.exchange(address, &request, KEYRING_TIMEOUT).await {
+            Ok(ExchangeReply::Security(settings)) => Ok(settings),
+            Ok(_) => Err("the reply belongs to another request".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn command(&self, command: DriverCommand) {
+        // The driver ends with the agent. A caller that waits for a reply then sees the channel closed.
+        let _ = self.shared.commands.send(command).await;
+    }
+
+    /// Saves the member snapshot whenever it changes, and once more at shutdown.
+    async fn write_snapshots(mut self, path: PathBuf, started: u64, own: SocketAddr, guard: LeaveGuard) {
+        let mut written = None;
+        loop {
+            let snapshot = MemberSnapshot {
+                servers: self.server_addresses(),
+                signed_leaves: guard.fingerprints(),
+                ..MemberSnapshot::of(started, own, &self.members.borrow_and_update())
+            };
+            if written.as_ref() != Some(&snapshot) {
+                let (path, snapshot) = (path.clone(), snapshot.clone());
+                // Runs elsewhere, since a slow disk must not hold up gossip. It fails only if the runtime ends.
+                let _ = usher_runtime::blocking::run(move || snapshot.write(&path)).await;
+            }
+            let stopped = self.shared.stop.is_cancelled();
+            if stopped && written.as_ref() == Some(&snapshot) {
+                return;
+            }
+            written = Some(snapshot);
+            if stopped {
+                continue;
+            }
+            let stop = self.shared.stop.clone();
+            let next_change = async {
+                let _ = self.members.changed().await;
+                let intervals = (self.members.borrow().len() / MEMBERS_PER_INTERVAL).clamp(1, MAX_SNAPSHOT_INTERVALS);
+                sleep(SNAPSHOT_INTERVAL.mul_f64(intervals as f64)).await;
+            };
+            stop.run_until_cancelled(next_change).await;
+        }
+    }
+
+    /// Tries to join the members known before the restart, until one is found.
+    async fn rejoin(self, mut known: Vec<SocketAddr>) {
+        known.shuffle(&mut rng());
+        let (pool, mut pauses) = (self.shared.pool, Backoff::new(Duration::from_secs(1), MAX_REJOIN_PAUSE));
+        let is_alone = || self.members.borrow().iter().filter(|it| table::is_active(it.status)).count() <= 1;
+        let search = async {
+            while is_alone() {
+                for address in &known {
+                    match self.join(*address).await {
+                        Ok(()) => return pool_log!(pool, info, "rejoined {address}, which this agent knew before"),
+                        Err(error) => pool_log!(pool, debug, "rejoining: {error}"),
+                    }
+                }
+                pauses.wait().await;
+            }
+        };
+        let stop = self.shared.stop.clone();
+        stop.run_until_cancelled(search).await;
+    }
+}
+
+fn settings(options: &Options, started: u64) -> CoreSettings {
+    CoreSettings {
+        pool: options.pool,
+        tuning: options.tuning,
+        name: options.name.clone(),
+        node_id: options.node_id.clone(),
+        advertise: options.advertise,
+        tags: options.tags.clone(),
+        started,
+        reap_timeouts: ReapTimeouts { failed: options.reconnect_timeout, left: TOMBSTONE_TIMEOUT },
+        overhead: OVERHEAD,
+        names: options.names.clone(),
+        leave_guard: options.leave_guard.clone(),
+    }
+}
+
+/// The only source of randomness for gossip.
+fn rng() -> StdRng {
+    StdRng::from_rng(&mut rand::rng())
+}
+
+fn now_in_microseconds() -> u64 {
+    let now = usher_runtime::clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_micros()).unwrap_or(u64::MAX)
+}

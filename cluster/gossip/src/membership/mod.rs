@@ -1,0 +1,125 @@
+//! Members of a pool as other crates see them: name, address, tags and status.
+
+mod member_list;
+
+use std::{collections::BTreeMap, net::SocketAddr, ops::Deref, sync::Arc};
+
+pub use self::member_list::MemberList;
+
+/// Version of Consul whose API agents implement. Clients read it where Consul reports its own version, and choose their
+/// requests by it.
+pub const API_VERSION: &str = "1.22.0";
+
+/// Version of Usher whose agents report it in place of [`API_VERSION`].
+const USHER_BUILD_VERSION: &str = "0.1.0";
+
+/// Version of Consul's API that a member implements, from its `build` tag: the part before the first colon.
+pub fn api_version(build: &str) -> &str {
+    match build.split_once(':').map_or(build, |(version, _)| version) {
+        USHER_BUILD_VERSION => API_VERSION,
+        version => version,
+    }
+}
+
+/// Versions of Consul's protocols, as reported for members. Clients choose their requests by them.
+pub mod protocol {
+    /// Consul's protocol, in the tag `vsn`.
+    pub const CONSUL: &str = "2";
+    /// Its oldest version, in `vsn_min`.
+    pub const CONSUL_MIN: &str = "2";
+    /// Its newest version, in `vsn_max`.
+    pub const CONSUL_MAX: &str = "3";
+    /// Raft's protocol, in `raft_vsn`.
+    pub const RAFT: &str = "3";
+    /// Serf's protocol.
+    pub const SERF_CURRENT: &str = "2";
+    /// Its oldest version.
+    pub const SERF_MIN: &str = "1";
+    /// Its newest version.
+    pub const SERF_MAX: &str = "5";
+}
+
+/// Tag with a client agent's own reconnect timeout: how long others try to reach it after it failed. The name is
+/// Consul's.
+pub const RECONNECT_TIMEOUT: &str = "rc_tm";
+
+/// A member of a gossip pool. Clones share the description, because every change of one member creates a new list of
+/// all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member(Arc<MemberInfo>);
+
+impl From<MemberInfo> for Member {
+    fn from(info: MemberInfo) -> Self {
+        Self(Arc::new(info))
+    }
+}
+
+impl Deref for Member {
+    type Target = MemberInfo;
+
+    fn deref(&self) -> &MemberInfo {
+        &self.0
+    }
+}
+
+/// Description of a [`Member`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberInfo {
+    /// Node name (`<name>.<datacenter>` in the WAN pool).
+    pub name: String,
+    /// Advertised address.
+    pub address: std::net::IpAddr,
+    /// Gossip port.
+    pub port: u16,
+    /// Advertised tags: `role`, `dc`, `id`, `vsn`, `build`, `port`, …
+    pub tags: Arc<BTreeMap<String, String>>,
+    /// Status in the pool.
+    pub status: MemberStatus,
+}
+
+impl MemberInfo {
+    /// The node's UUID, from its tags.
+    pub fn id(&self) -> &str {
+        self.tags.get("id").map_or("", String::as_str)
+    }
+
+    /// Whether it is a server, and not a client agent.
+    pub fn is_server(&self) -> bool {
+        self.tags.get("role").is_some_and(|role| role == "consul")
+    }
+
+    /// Address of its server port, if it is a server.
+    pub fn server_address(&self) -> Option<SocketAddr> {
+        let port = self.tags.get("port").filter(|_| self.is_server())?;
+        let port = port.parse().ok().filter(|port| *port != 0)?;
+        Some(SocketAddr::new(self.address, port))
+    }
+}
+
+/// Serf's member statuses. The numbers are those of Consul's HTTP API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberStatus {
+    /// Unknown.
+    None = 0,
+    /// Responds to probes.
+    Alive = 1,
+    /// Announced that it is leaving.
+    Leaving = 2,
+    /// Left gracefully, or by `force-leave`.
+    Left = 3,
+    /// Does not respond to probes.
+    Failed = 4,
+}
+
+impl MemberStatus {
+    /// Status as the `members` command prints it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Alive => "alive",
+            Self::Leaving => "leaving",
+            Self::Left => "left",
+            Self::Failed => "failed",
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Changes of the cluster's configuration: learners and voters. On the leader only, one change at a time.
+
+pub(crate) mod duplicate_id;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use openraft::{
+    ChangeMembers, Instant as _,
+    errors::{ChangeMembershipError, ClientWriteError, ForwardToLeader, RaftError},
+};
+use tokio::time::timeout;
+
+pub use self::duplicate_id::PeerMatch;
+use super::{
+    Consensus, RaftMetrics, latest_metrics,
+    types::{Membership, RaftNode, TypeConfig},
+};
+use crate::ServerIdentity;
+use usher_runtime::backoff::{Backoff, Retries};
+
+/// Maximum wait for an earlier change, or for a new leader to commit its first entry.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Deadline for a quorum to commit a change. A voter may have died too recently for the quorum check to know.
+const AGREEMENT: Duration = Duration::from_secs(10);
+/// Pauses between attempts.
+const PAUSES: Backoff = Backoff::constant(Duration::from_millis(10));
+
+/// Reason the configuration was not changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigurationChangeError {
+    /// This server is not the leader. Nothing was done.
+    #[error("not the leader")]
+    NotLeader,
+    /// No such server.
+    #[error("server {0} is not part of the configuration")]
+    NotFound(u64),
+    /// The remaining voters would have no quorum. Nothing was done.
+    #[error("without server {server} only {alive} of {voters} voters would be alive, which is not a quorum")]
+    WouldLoseQuorum {
+        /// Raft id of the server to remove.
+        server: u64,
+        /// Remaining voters that are alive.
+        alive: usize,
+        /// Remaining voters.
+        voters: usize,
+    },
+    /// Leadership was lost before the commit: the change may or may not take effect.
+    #[error("leadership lost while committing log")]
+    OutcomeUnknown,
+    /// No quorum in time: the change may still take effect when the voters are back.
+    #[error(
+        "too few voters agreed to the change within {AGREEMENT:?}: it may still be completed when they respond again"
+    )]
+    TimedOut,
+    /// Refused for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// Raft has stopped.
+    #[error("Raft has stopped: {0}")]
+    Stopped(String),
+}
+
+type ConfigurationChange = ChangeMembers<u64, RaftNode>;
+
+impl Consensus {
+    /// Adds a server as a learner. Updates its name and address if it is in the configuration already.
+    pub async fn add_learner(&self, server: &ServerIdentity) -> Result<(), ConfigurationChangeError> {
+        let _turn = self.change_lock.lock().await;
+        let nodes = BTreeMap::from([(server.raft_id, RaftNode::from(server))]);
+        match self.membership().get_node(&server.raft_id) {
+            None => self.change_configuration(ConfigurationChange::AddNodes(nodes), true).await,
+            Some(known) if *known != RaftNode::from(server) => {
+                self.change_configuration(ConfigurationChange::SetNodes(nodes), true).await
+            }
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Updates a server's name and address in the configuration.
+    pub async fn update_server(&self, server: &ServerIdentity) -> Result<(), ConfigurationChangeError> {
+        let _turn = self.change_lock.lock().await;
+        let new = RaftNode::from(server);
+        match self.membership().get_node(&server.raft_id) {
+            None => Err(ConfigurationChangeError::NotFound(server.raft_id)),
+            Some(known) if *known == new => Ok(()),
+            Some(_) => {
+                self.change_configuration(ConfigurationChange::SetNodes(BTreeMap::from([(server.raft_id, new)])), true)
+                    .await
+            }
+        }
+    }
+
+    /// Makes a learner a voter.
+    pub async fn promote(&self, raft_id: u64) -> Result<(), ConfigurationChangeError> {
+        let _turn = self.change_lock.lock().await;
+        let membership = self.membership();
+        if membership.get_node(&raft_id).is_none() {
+            return Err(ConfigurationChangeError::NotFound(raft_id));
+        }
+        if membership.voter_ids().any(|id| id == raft_id) {
+            return self.leave_joint_configuration().await;
+        }
+        self.leave_joint_configuration().await?;
+        self.change_configuration(ConfigurationChange::AddVoterIds(BTreeSet::from([raft_id])), true).await
+    }
+
+    /// Removes a server, unless the remaining voters would have no quorum.
+    pub async fn remove_server(&self, raft_id: u64) -> Result<(), ConfigurationChangeError> {
+        let _turn = self.change_lock.lock().await;
+        self.leave_joint_configuration().await?;
+        let metrics = latest_metrics(&mut self.raft.metrics());
+        let membership = metrics.membership_config.membership();
+        if membership.get_node(&raft_id).is_none() {
+            return Err(ConfigurationChangeError::NotFound(raft_id));
+        }
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        if !voters.contains(&raft_id) {
+            return self.change_configuration(ConfigurationChange::RemoveNodes(BTreeSet::from([raft_id])), true).await;
+        }
+        self.ensure_quorum_without(&voters, raft_id).await?;
+        self.change_configuration(ConfigurationChange::RemoveVoters(BTreeSet::from([raft_id])), false).await
+    }
+
+    /// Completes a change left in a joint configuration by an earlier leader or by a recovery.
+    pub async fn finish_change(&self) -> Result<(), ConfigurationChangeError> {
+        if self.membership().get_joint_config().len() < 2 {
+            return Ok(());
+        }
+        let _turn = self.change_lock.lock().await;
+        self.leave_joint_configuration().await
+    }
+
+    /// As [`Self::finish_change`], for callers that hold the lock.
+    async fn leave_joint_configuration(&self) -> Result<(), ConfigurationChangeError> {
+        match self.membership().get_joint_config().len() {
+            0 | 1 => Ok(()),
+            _ => self.change_configuration(ConfigurationChange::AddVoterIds(BTreeSet::new()), true).await,
+        }
+    }
+
+    /// Refuses a removal that would leave no quorum alive. Waits up to one lease, since a new leader has not heard from
+    /// all voters yet.
+    async fn ensure_quorum_without(
+        &self,
+        voters: &BTreeSet<u64>,
+        removed: u64,
+    ) -> Result<(), ConfigurationChangeError> {
+        let remaining: Vec<u64> = voters.iter().copied().filter(|id| *id != removed).collect();
+        let mut retries = Retries::within(self.lease, PAUSES);
+        loop {
+            let metrics = latest_metrics(&mut self.raft.metrics());
+            let is_alive = |id: &&u64| **id == self.raft_id || self.has_answered_lately(&metrics, **id);
+            let alive = remaining.iter().filter(is_alive).count();
+            if alive > remaining.len() / 2 {
+                return Ok(());
+            }
+            if !retries.wait().await {
+                let voters = remaining.len();
+                return Err(ConfigurationChangeError::WouldLoseQuorum { server: removed, alive, voters });
+            }
+        }
+    }
+
+    /// Whether a peer has responded to the leader within the lease.
+    pub(super) fn has_answered_lately(&self, metrics: &RaftMetrics, id: u64) -> bool {
+        let last_response = metrics.heartbeat.as_ref().and_then(|responses| responses.get(&id).copied().flatten());
+        last_response.is_some_and(|at| at.elapsed() < self.lease)
+    }
+
+    fn membership(&self) -> Membership {
+        latest_metrics(&mut self.raft.metrics()).membership_config.membership().clone()
+    }
+
+    async fn change_configuration(
+        &self,
+        change: ConfigurationChange,
+        retain: bool,
+    ) -> Result<(), ConfigurationChangeError> {
+        let mut retries = Retries::within(PATIENCE, PAUSES);
+        loop {
+            // A change that times out in the joint configuration is completed by `finish_change`.
+            let error = match timeout(AGREEMENT, self.raft.change_membership(change.clone(), retain)).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(error)) => error,
+                Err(_) => return Err(ConfigurationChangeError::TimedOut),
+            };
+            let error = match error {
+                RaftError::APIError(error) => error,
+                RaftError::Fatal(fatal) => return Err(ConfigurationChangeError::Stopped(fatal.to_string())),
+            };
+            if !self.is_transient(&error) || !retries.wait().await {
+                return Err(refusal(error));
+            }
+        }
+    }
+
+    /// Whether a retry may succeed: another change is under way, or the leader is new.
+    fn is_transient(&self, error: &ClientWriteError<TypeConfig>) -> bool {
+        match error {
+            ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+            ) => true,
+            ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id: None, .. }) => self.status().is_leader,
+            _ => false,
+        }
+    }
+}
+
+fn refusal(error: ClientWriteError<TypeConfig>) -> ConfigurationChangeError {
+    match error {
+        ClientWriteError::ForwardToLeader(_) => ConfigurationChangeError::NotLeader,
+        ClientWriteError::LogEntryDiscarded(_) => ConfigurationChangeError::OutcomeUnknown,
+        other => ConfigurationChangeError::Refused(other.to_string()),
+    }
+}

@@ -1,0 +1,244 @@
+//! Server side of Raft's RPCs: decodes the frames of `wire`, passes them to openraft and returns its responses.
+//!
+//! Requests of one connection are passed on in the order they came, and each response is sent when it is ready. At the
+//! limit of requests in flight reading pauses. A request that cannot be decoded gets an error and the connection stays
+//! open, so that a leader of a newer version learns the reason.
+
+use std::{cmp::Ordering, io};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use openraft::{
+    RaftLogReader,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+};
+use tokio::{
+    io::{AsyncRead, BufReader},
+    sync::mpsc,
+    task::JoinSet,
+};
+
+use super::{
+    Consensus, Raft,
+    codec::CodecError,
+    configuration_change::duplicate_id::duplicate_id_reason,
+    log_store::LogStore,
+    types::{LogId, TypeConfig, term_of},
+    wire,
+};
+use usher_transport::{
+    AgentStream,
+    frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, write_frames},
+    link::{CANCEL, PING, PONG},
+};
+
+/// Requests in flight on one connection.
+const UNDER_WAY: usize = 64;
+/// Responses that wait to be written.
+const OUTBOX: usize = 64;
+
+impl Consensus {
+    /// Serves the connection of another server after its handshake, until it ends.
+    pub fn serve_peer(&self, stream: AgentStream, sender: u64) -> BoxFuture<'_, io::Result<()>> {
+        self.serve_requests(stream, sender).boxed()
+    }
+
+    /// Receives a snapshot from the leader.
+    pub fn receive_snapshot(&self, stream: AgentStream) -> BoxFuture<'_, io::Result<()>> {
+        self.receiver.receive(stream, &self.raft).boxed()
+    }
+
+    async fn serve_requests(&self, stream: AgentStream, sender: u64) -> io::Result<()> {
+        let (input, output) = tokio::io::split(stream);
+        let input = BufReader::with_capacity(64 * 1024, input);
+        let frames = FrameReader::new(input, wire::MESSAGE_LIMIT, self.inbound.clone(), FRAME_DEADLINE);
+        let (outbox, answers) = mpsc::channel(OUTBOX);
+        tokio::select! {
+            ended = self.read_peer(sender, frames, outbox) => ended,
+            ended = write_frames(output, answers) => ended,
+        }
+    }
+
+    fn handle_append(&self, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
+        let request = match wire::decode_append(body) {
+            Ok(request) => request,
+            Err(error) => return refused(&error),
+        };
+        let (raft, contact, log, failure) =
+            (self.raft.clone(), self.leader_contact.clone(), self.log.clone(), self.failure.clone());
+        contact.note_commit_index(request.leader_commit.map_or(0, |committed| committed.index));
+        async move {
+            if let Some(reason) = committed_conflict(log, &request).await {
+                failure.report(&reason);
+                return Err(reason);
+            }
+            let answer = raft.append_entries(request).await.map_err(refusal)?;
+            if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                contact.renew();
+            }
+            wire::encode_append_answer(&answer).map_err(refusal)
+        }
+        .boxed()
+    }
+
+    async fn read_peer<R: AsyncRead + Unpin>(
+        &self,
+        sender: u64,
+        mut frames: FrameReader<R>,
+        outbox: mpsc::Sender<RpcFrame>,
+    ) -> io::Result<()> {
+        let mut in_flight: JoinSet<()> = JoinSet::new();
+        while let Some(incoming) = frames.next().await? {
+            while in_flight.try_join_next().is_some() {}
+            if in_flight.len() >= UNDER_WAY {
+                in_flight.join_next().await;
+            }
+            let RpcFrame { kind, id, body } = incoming.frame;
+            let mut answer: BoxFuture<'static, Result<Bytes, String>> = match kind {
+                PING => {
+                    outbox.send(RpcFrame::empty(PONG, 0)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+                    continue;
+                }
+                // Raft requests cannot be cancelled.
+                CANCEL => continue,
+                wire::APPEND => self.handle_append(&body),
+                wire::DUPLICATE_ID => {
+                    self.failure.report(&duplicate_id_reason(self.raft_id, &String::from_utf8_lossy(&body)));
+                    async { Ok(Bytes::new()) }.boxed()
+                }
+                wire::VOTE => vote(self.raft.clone(), &body),
+                wire::PRE_VOTE => pre_vote(self.raft.clone(), &body),
+                wire::TRANSFER => transfer(self.raft.clone(), &body),
+                kind => {
+                    let reason = format!("a message of kind {kind} is not known");
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+                }
+            };
+            // The first poll queues the request in openraft. That keeps the order, whichever task polls next.
+            let early = (&mut answer).now_or_never();
+            let outbox = outbox.clone();
+            in_flight.spawn(
+                async move {
+                    let answer = match early {
+                        Some(answer) => answer,
+                        None => answer.await,
+                    };
+                    drop(incoming._taken);
+                    let _ = outbox.send(to_frame(sender, id, answer)).await;
+                }
+                .boxed(),
+            );
+        }
+        Ok(())
+    }
+}
+
+fn to_frame(sender: u64, id: u64, answer: Result<Bytes, String>) -> RpcFrame {
+    match answer {
+        Ok(body) => RpcFrame::new(wire::ANSWER, id, body),
+        Err(reason) => {
+            tracing::warn!(target: "agent.server.raft", "a message of server {sender} is refused: {reason}");
+            RpcFrame::new(wire::FAILED, id, reason)
+        }
+    }
+}
+
+fn refusal(error: impl ToString) -> String {
+    error.to_string()
+}
+
+fn refused(error: &CodecError) -> BoxFuture<'static, Result<Bytes, String>> {
+    let reason = error.to_string();
+    async move { Err(reason) }.boxed()
+}
+
+/// Reason this server cannot follow a leader: its committed entries are not in the leader's log. openraft takes that
+/// for impossible, and would leave the two logs different for ever.
+async fn committed_conflict(mut log: LogStore, request: &AppendEntriesRequest<TypeConfig>) -> Option<String> {
+    let committed = log.cache().committed()?;
+    // The vote is read after the committed entry, so a leader of this term or a later one has that entry.
+    let vote = log.read_vote().await.ok()??;
+    if request.vote.leader_id.term < vote.leader_id.term {
+        return None;
+    }
+    let at = request.entries.iter().map(|entry| &entry.log_id).find(|id| id.index >= committed.index);
+    let ends = [request.prev_log_id.as_ref(), request.leader_commit.as_ref(), at];
+    let last = request.entries.last().map(|entry| &entry.log_id);
+    let other = ends.into_iter().chain([last]).flatten().find(|id| conflicts_with(id, &committed))?;
+    Some(format!(
+        "entry {} of term {} is committed here, but not on the other servers (their leader has entry {} of term {}): \
+         this server was part of another cluster in the meantime, or was missing when this one was recovered. To add \
+         it as a new server, remove the folder raft in its data directory",
+        committed.index,
+        term_of(&committed),
+        other.index,
+        term_of(other)
+    ))
+}
+
+/// Whether an entry of the leader's log contradicts the committed entry: by index and term the two cannot be in one
+/// log.
+fn conflicts_with(entry: &LogId, committed: &LogId) -> bool {
+    let (entry, committed) = ((entry.index, term_of(entry)), (committed.index, term_of(committed)));
+    match entry.0.cmp(&committed.0) {
+        Ordering::Less => entry.1 > committed.1,
+        Ordering::Equal => entry.1 != committed.1,
+        Ordering::Greater => entry.1 < committed.1,
+    }
+}
+
+fn vote(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
+    let request = match wire::decode_vote(body) {
+        Ok(request) => request,
+        Err(error) => return refused(&error),
+    };
+    async move { wire::encode_vote_answer(&raft.vote(request).await.map_err(refusal)?).map_err(refusal) }.boxed()
+}
+
+fn pre_vote(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
+    let request = match wire::decode_vote(body) {
+        Ok(request) => request,
+        Err(error) => return refused(&error),
+    };
+    async move { wire::encode_vote_answer(&raft.pre_vote(request).await.map_err(refusal)?).map_err(refusal) }.boxed()
+}
+
+fn transfer(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
+    let request = match wire::decode_transfer(body) {
+        Ok(request) => request,
+        Err(error) => return refused(&error),
+    };
+    async move {
+        let answer = raft.handle_transfer_leader(request).await.map_err(refusal)?;
+        wire::encode_transfer_answer(&answer).map_err(refusal)
+    }
+    .boxed()
+}
+
+/// Creates the memory budget for large requests.
+pub(super) fn budget() -> MemoryBudget {
+    MemoryBudget::of_kib(128 * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::types::log_id, *};
+
+    #[test]
+    fn a_log_has_one_entry_in_each_place_and_terms_that_grow() {
+        let committed = log_id(5, 100);
+        for (term, index, expected) in [
+            (5, 100, false),
+            (4, 100, true),
+            (6, 100, true),
+            (5, 99, false),
+            (2, 50, false),
+            (6, 99, true),
+            (5, 101, false),
+            (6, 101, false),
+            (4, 101, true),
+        ] {
+            assert_eq!(conflicts_with(&log_id(term, index), &committed), expected, "term {term}, entry {index}");
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Operations of the leader, and the state of leadership: proposals without retries, read indexes, follower progress,
+//! and transfers of leadership.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use openraft::{
+    Instant as _, ReadPolicy,
+    async_runtime::watch::WatchReceiver as _,
+    errors::{ClientWriteError, LinearizableReadError, RaftError},
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::{AppliedCommand, Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
+use usher_catalog::command::{Command, CommandRefusal};
+
+/// Reason an operation of the leader was not done.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LeaderOnlyError {
+    /// This server is not the leader; the address is the leader's, if known. Nothing was done.
+    #[error("not the leader")]
+    NotLeader(Option<SocketAddr>),
+    /// Leadership was lost in the meantime: it may or may not have been done.
+    #[error("leadership lost while committing log")]
+    OutcomeUnknown,
+    /// The disk is full. Nothing was done.
+    #[error("{0}")]
+    DiskFull(String),
+    /// Raft has stopped.
+    #[error("Raft has stopped: {0}")]
+    Stopped(String),
+}
+
+/// State of leadership that a read needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Leadership {
+    /// Whether a leader is known and followed: by a recent contact, or, on the leader, by recent responses of a quorum.
+    pub is_known: bool,
+    /// Whether this server is the leader.
+    pub is_leader: bool,
+    /// Whether this server's disk hangs and the leader has committed entries that are not applied here.
+    pub misses_entries: bool,
+    /// Time since the last contact with the leader: zero on the leader, `None` if there was none.
+    pub last_contact: Option<Duration>,
+}
+
+/// Replication progress of another server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerProgress {
+    /// Its Raft id.
+    pub raft_id: u64,
+    /// Index of the last entry known to match.
+    pub matched_index: u64,
+    /// Term of that entry.
+    pub matched_term: u64,
+    /// Time since its last response; `None` if there was none.
+    pub last_contact: Option<Duration>,
+}
+
+/// Time that one server has to take over leadership before the next is tried.
+const TRANSFER_ATTEMPT: Duration = Duration::from_secs(2);
+/// Time that a leader with a full disk tries to transfer leadership.
+const RELIEF_TIME: Duration = Duration::from_secs(10);
+
+impl Consensus {
+    /// This server's Raft id.
+    pub fn raft_id(&self) -> u64 {
+        self.raft_id
+    }
+
+    /// Commits and applies a command if this server is the leader. On `Ok` a quorum has it on disk, and this server's
+    /// catalog shows it. If the future is dropped, the outcome is unknown.
+    pub async fn try_propose(&self, command: impl Into<Arc<Command>>) -> Result<AppliedCommand, LeaderOnlyError> {
+        let command: Arc<Command> = command.into();
+        if let Some(refused) = self.reject_oversized(&command) {
+            return Ok(refused);
+        }
+        if let Some(reason) = self.reject_when_disk_full(&command) {
+            return Err(LeaderOnlyError::DiskFull(reason));
+        }
+        let (kind, began) = (telemetry::command_histogram(&command), Instant::now());
+        match self.raft.client_write(Proposal::new(command)).await {
+            Ok(response) => {
+                telemetry::record_commit(kind, began.elapsed());
+                Ok(AppliedCommand { index: response.log_id.index, outcome: response.data.0.unwrap_or(Ok(Vec::new())) })
+            }
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
+                Err(LeaderOnlyError::NotLeader(self.redirect_address(to.leader_id)))
+            }
+            Err(RaftError::APIError(_)) => Err(LeaderOnlyError::OutcomeUnknown),
+            Err(RaftError::Fatal(fatal)) => Err(LeaderOnlyError::Stopped(self.stop_reason(&fatal))),
+        }
+    }
+
+    /// Refuses a command that is too large to be sent to every server, so that it never enters the log.
+    pub(super) fn reject_oversized(&self, command: &Command) -> Option<AppliedCommand> {
+        let refusal = CommandRefusal::Invalid(command.check_size().err()?.to_string());
+        Some(AppliedCommand { index: self.status().applied_index, outcome: Err(refusal) })
+    }
+
+    /// Reason to refuse a command that adds data while this leader's disk is full.
+    fn reject_when_disk_full(&self, command: &Command) -> Option<String> {
+        let space = &self.log.shared().disk.space;
+        let adds_here = || latest_metrics(&mut self.raft.metrics()).state == ServerState::Leader && command.adds_data();
+        space
+            .shortage()
+            .filter(|_| adds_here())
+            .and_then(|_| space.rejection(usher_catalog::msgpack::encoded_length(command)))
+    }
+
+    /// Read index for a linearizable read that begins now. Only the leader knows it, after contact with a quorum.
+    pub async fn read_index(&self) -> Result<u64, LeaderOnlyError> {
+        match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
+            Ok(linearizer) => Ok(linearizer.read_log_id().index()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
+                Err(LeaderOnlyError::NotLeader(self.redirect_address(to.leader_id)))
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
+                Err(LeaderOnlyError::NotLeader(None))
+            }
+            Err(RaftError::Fatal(fatal)) => Err(LeaderOnlyError::Stopped(self.stop_reason(&fatal))),
+        }
+    }
+
+    /// Time between two heartbeats of this server while it leads.
+    pub fn heartbeat_interval(&self) -> Duration {
+        Duration::from_millis(self.raft.config().heartbeat_interval)
+    }
+
+    /// State of leadership, without the copies that [`Consensus::status`] makes.
+    pub fn leadership(&self) -> Leadership {
+        let mut metrics = self.raft.metrics();
+        let metrics = metrics.borrow_and_update();
+        let is_own = metrics.state == ServerState::Leader;
+        let is_current = is_own || self.log.shared().disk.stalled_for().is_zero();
+        let applied = metrics.last_applied.map_or(0, |applied| applied.index);
+        Leadership {
+            is_known: is_current && self.leader_from(&metrics).is_some(),
+            is_leader: is_own,
+            misses_entries: !is_current && self.leader_contact.commit_index() > applied,
+            last_contact: if is_own { Some(Duration::ZERO) } else { self.since_leader_contact() },
+        }
+    }
+
+    /// Time since this server last followed its leader; `None` if it never did. While its disk hangs it hears of the
+    /// leader, but applies nothing.
+    pub(super) fn since_leader_contact(&self) -> Option<Duration> {
+        self.leader_contact.elapsed().map(|elapsed| elapsed.max(self.log.shared().disk.stalled_for()))
+    }
+
+    /// Raft id and address of the leader, if this server had contact with it recently, or is the leader and had
+    /// responses of a quorum recently.
+    pub fn leader(&self) -> Option<(u64, SocketAddr)> {
+        self.leader_from(&latest_metrics(&mut self.raft.metrics()))
+    }
+
+    /// Replication progress of all other servers. Empty if this server is not the leader.
+    pub fn peer_progress(&self) -> Vec<PeerProgress> {
+        let metrics = latest_metrics(&mut self.raft.metrics());
+        let last_response =
+            |id: &u64| metrics.heartbeat.as_ref().and_then(|responses| responses.get(id).copied().flatten());
+        let progress = metrics.replication.iter().flatten().filter(|(id, _)| **id != self.raft_id);
+        progress
+            .map(|(id, matched)| PeerProgress {
+                raft_id: *id,
+                matched_index: matched.map_or(0, |matched| matched.index),
+                matched_term: matched.as_ref().map_or(0, super::term_of),
+                last_contact: last_response(id).map(|at| at.elapsed()),
+            })
+            .collect()
+    }
+
+    /// Whether the log's disk is full.
+    pub fn is_disk_full(&self) -> bool {
+        self.log.shared().disk.space.shortage().is_some()
+    }
+
+    /// Waits until the log's disk is full.
+    pub async fn wait_until_disk_full(&self) {
+        let mut changes = self.log.shared().disk.space.subscribe();
+        while !self.is_disk_full() {
+            changes.next().await;
+        }
+    }
+
+    /// Transfers leadership to one of these voters. Heartbeats stop until one has it, so that the followers elect a
+    /// leader if the transfer fails.
+    pub async fn transfer_leadership_to(&self, targets: &[u64]) {
+        let _silence = HeartbeatPause::begin(&self.raft);
+        self.transfer_leadership(RELIEF_TIME, |id| targets.contains(&id)).await;
+    }
+
+    /// Transfers leadership to the most up-to-date voter that is alive and `may_lead`. Returns `false` if this server
+    /// still leads after `deadline`; it then stays the leader, but accepts no proposals until another election.
+    pub async fn transfer_leadership(&self, deadline: Duration, may_lead: impl Fn(u64) -> bool) -> bool {
+        let until = Instant::now() + deadline;
+        let mut tried = Vec::new();
+        loop {
+            let metrics = latest_metrics(&mut self.raft.metrics());
+            if metrics.state != ServerState::Leader {
+                return true;
+            }
+            if Instant::now() >= until {
+                return false;
+            }
+            let Some(target) = self.next_leader(&metrics, |id| may_lead(id) && !tried.contains(&id)) else {
+                if tried.is_empty() {
+                    return false;
+                }
+                tried.clear();
+                continue;
+            };
+            tried.push(target);
+            if self.raft.trigger().transfer_leader(target).await.is_err() {
+                return true;
+            }
+            self.wait_until_deposed(until.min(Instant::now() + TRANSFER_ATTEMPT)).await;
+        }
+    }
+
+    /// The most up-to-date voter that may lead.
+    fn next_leader(&self, metrics: &RaftMetrics, may_lead: impl Fn(u64) -> bool) -> Option<u64> {
+        let voters = metrics.membership_config.membership().voter_ids();
+        let able = voters.filter(|id| *id != self.raft_id && may_lead(*id) && self.has_answered_lately(metrics, *id));
+        able.max_by_key(|id| metrics.replication.as_ref().and_then(|matched| matched.get(id).copied().flatten()))
+    }
+
+    async fn wait_until_deposed(&self, until: Instant) {
+        let mut servers = self.raft.server_metrics();
+        while servers.borrow_and_update().state == ServerState::Leader {
+            if !matches!(timeout_at(until, servers.changed()).await, Ok(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn leader_from(&self, metrics: &RaftMetrics) -> Option<(u64, SocketAddr)> {
+        let id = metrics.current_leader?;
+        let membership = metrics.membership_config.membership();
+        // The configured address may be another server's by now.
+        let listed = membership.get_node(&id)?;
+        let address = self.addresses.address_of(id).unwrap_or_else(|| listed.address.clone()).parse().ok()?;
+        let is_fresh = match id == self.raft_id {
+            true => {
+                let is_alone = membership.voter_ids().all(|voter| voter == id);
+                is_alone || metrics.last_quorum_acked.is_none_or(|moment| moment.elapsed() < self.lease)
+            }
+            false => self.leader_contact.elapsed().is_some_and(|age| age < self.lease),
+        };
+        is_fresh.then_some((id, address))
+    }
+
+    /// Address of the leader for a redirect; `None` instead of this server's own.
+    fn redirect_address(&self, id: Option<u64>) -> Option<SocketAddr> {
+        let id = id.filter(|id| *id != self.raft_id)?;
+        self.leader().filter(|(known, _)| *known == id).map(|(_, address)| address)
+    }
+}
+
+/// Stops the leader's heartbeats until it is dropped.
+struct HeartbeatPause<'a>(&'a super::Raft);
+
+impl<'a> HeartbeatPause<'a> {
+    fn begin(raft: &'a super::Raft) -> Self {
+        raft.runtime_config().heartbeat(false);
+        Self(raft)
+    }
+}
+
+impl Drop for HeartbeatPause<'_> {
+    fn drop(&mut self) {
+        self.0.runtime_config().heartbeat(true);
+    }
+}

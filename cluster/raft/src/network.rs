@@ -1,0 +1,349 @@
+//! Client side of Raft's RPCs.
+//!
+//! Each peer has two connections: one for AppendEntries with entries, one for heartbeats and votes, which must not wait
+//! behind entries. A snapshot uses a connection of its own (`snapshot_transfer`). AppendEntries requests are pipelined;
+//! their responses are awaited in the order of the requests. openraft learns of an unreachable peer by an error and
+//! retries with growing pauses.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    future::Future,
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, future::BoxFuture, stream, stream::BoxStream};
+use openraft::{
+    RaftNetworkFactory, RaftNetworkV2,
+    alias::{SnapshotOf, VoteOf},
+    entry::RaftEntry as _,
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
+    network::{Backoff, RPCOption, RPCTypes},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
+};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::{
+    codec::CodecError,
+    server_lookup::ServerLookup,
+    snapshot::SnapshotData,
+    snapshot_transfer,
+    types::{LogId, RaftNode, TypeConfig},
+    wire,
+};
+use usher_runtime::backoff;
+use usher_transport::{
+    AgentTransport,
+    frame::RpcFrame,
+    handshake::{Handshake, RpcType},
+    link::{LinkConfig, LinkError, PendingReply, RpcLink},
+    pool::LinkPool,
+};
+
+/// Timeouts of the connections. A silent peer is dialled again soon, so that a healed network is used at once and not
+/// at TCP's next retransmission.
+const LINK_CONFIG: LinkConfig = LinkConfig {
+    dial: Duration::from_secs(1),
+    ping_after: Duration::from_millis(500),
+    silence_max: Duration::from_secs(2),
+    idle: Duration::from_secs(60),
+    answer_limit: wire::ANSWER_LIMIT,
+};
+/// AppendEntries requests in flight to one peer.
+const MAX_INFLIGHT: usize = 16;
+/// Pauses before an unreachable peer is tried again.
+const PAUSES: backoff::Backoff = backoff::Backoff::new(Duration::from_millis(25), Duration::from_millis(500));
+
+/// Peers that did not respond to the last request. Keeps the log to one message for each change. Clones share it.
+#[derive(Clone, Default)]
+struct UnreachableServers(Arc<Mutex<BTreeSet<u64>>>);
+
+impl UnreachableServers {
+    fn mark_reachable(&self, server: u64) {
+        if self.0.lock().remove(&server) {
+            tracing::info!(target: "agent.server.raft", "server is reachable again: server={server}");
+        }
+    }
+
+    fn mark_unreachable(&self, server: u64, reason: &str) {
+        if self.0.lock().insert(server) {
+            tracing::warn!(target: "agent.server.raft", error = %reason, "failed to contact server: server={server}");
+        }
+    }
+}
+
+/// Creates the clients of other servers, which share the connections.
+pub(super) struct RaftNetwork {
+    own: u64,
+    transport: AgentTransport,
+    bulk: LinkPool,
+    urgent: LinkPool,
+    addresses: ServerLookup,
+    out_of_reach: UnreachableServers,
+}
+
+impl RaftNetwork {
+    /// Creates the network of the server with Raft id `own`.
+    pub(super) fn new(own: u64, transport: AgentTransport, addresses: ServerLookup) -> Self {
+        let (bulk, urgent) = (LinkPool::default(), LinkPool::default());
+        Self { own, transport, bulk, urgent, addresses, out_of_reach: UnreachableServers::default() }
+    }
+
+    fn peer(&self, target: u64, server: &RaftNode, bulk: &LinkPool) -> PeerClient {
+        PeerClient {
+            own: self.own,
+            transport: self.transport.clone(),
+            target,
+            first_address: server.address.clone(),
+            addresses: self.addresses.clone(),
+            bulk: bulk.clone(),
+            urgent: self.urgent.clone(),
+            out_of_reach: self.out_of_reach.clone(),
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for RaftNetwork {
+    type Network = PeerClient;
+
+    async fn new_client(&mut self, target: u64, server: &RaftNode) -> PeerClient {
+        self.peer(target, server, &self.bulk)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, server: &RaftNode) -> PeerClient {
+        self.peer(target, server, &self.urgent)
+    }
+}
+
+/// Client of one peer.
+pub(super) struct PeerClient {
+    own: u64,
+    transport: AgentTransport,
+    target: u64,
+    first_address: String,
+    addresses: ServerLookup,
+    /// Connections for entries.
+    bulk: LinkPool,
+    /// Connections for heartbeats and votes.
+    urgent: LinkPool,
+    out_of_reach: UnreachableServers,
+}
+
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+
+impl PeerClient {
+    fn address(&self) -> Result<SocketAddr, Unreachable<TypeConfig>> {
+        let address = self.addresses.address_of(self.target).unwrap_or_else(|| self.first_address.clone());
+        address.parse().map_err(|_| Unreachable::from_string(format!("{address:?} is not an address")))
+    }
+
+    fn link(&self, pool: &LinkPool) -> Result<RpcLink, Unreachable<TypeConfig>> {
+        let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.own, target: self.target };
+        Ok(pool.link(&self.transport, self.address()?, handshake, LINK_CONFIG))
+    }
+
+    /// Sends one request and waits for its response as long as openraft allows.
+    async fn call(
+        &self,
+        kind: u8,
+        body: Result<Bytes, CodecError>,
+        option: RPCOption,
+        action: RPCTypes,
+    ) -> RpcResult<Bytes> {
+        let body = body.map_err(|error| NetworkError::new(&error))?;
+        let mut pending = self.link(&self.urgent)?.request(kind, body);
+        match timeout(option.soft_ttl(), pending.answer()).await {
+            Ok(answer) => self.read(answer).map(|frame| frame.body),
+            Err(_) => Err(Timeout { action, id: self.own, target: self.target, timeout: option.soft_ttl() }.into()),
+        }
+    }
+
+    fn read(&self, answer: Result<RpcFrame, LinkError>) -> RpcResult<RpcFrame> {
+        let target = self.target;
+        match answer {
+            Ok(frame) if frame.kind == wire::ANSWER => {
+                self.out_of_reach.mark_reachable(target);
+                Ok(frame)
+            }
+            Ok(frame) => {
+                let reason = String::from_utf8_lossy(&frame.body);
+                self.out_of_reach.mark_unreachable(target, &reason);
+                Err(Unreachable::from_string(format!("server {target}: {reason}")).into())
+            }
+            Err(LinkError { sent, reason }) => {
+                self.out_of_reach.mark_unreachable(target, &reason);
+                let reason = format!("server {target}: {reason}");
+                match sent {
+                    false => Err(Unreachable::from_string(reason).into()),
+                    true => Err(NetworkError::from_string(reason).into()),
+                }
+            }
+        }
+    }
+}
+
+fn damaged(error: &CodecError) -> RPCError<TypeConfig> {
+    NetworkError::new(error).into()
+}
+
+impl RaftNetworkV2<TypeConfig> for PeerClient {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+        let answer = self.call(wire::APPEND, wire::encode_append(&request), option, RPCTypes::AppendEntries).await?;
+        wire::decode_append_answer(&answer).map_err(|error| damaged(&error))
+    }
+
+    /// Sends requests as they come. Responses have no deadline of their own, since a follower may be writing to disk; a
+    /// connection that shows no sign of life closes and ends the stream.
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, AppendResult>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        Box::pin(async move {
+            let link = self.link(&self.bulk)?;
+            let pipeline = AppendPipeline { peer: self, link, input, inflight: VecDeque::new(), has_more: true };
+            let answers = stream::unfold(Some(pipeline), |pipeline| async { pipeline?.next().await });
+            Ok(answers.boxed())
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let answer = self.call(wire::VOTE, wire::encode_vote(&request), option, RPCTypes::Vote).await?;
+        wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
+    }
+
+    /// openraft's default implementation grants every pre-vote without asking the peer.
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let answer = self.call(wire::PRE_VOTE, wire::encode_vote(&request), option, RPCTypes::Vote).await?;
+        wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<TypeConfig>,
+        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let address = self.address()?;
+        let handshake = Handshake { rpc_type: RpcType::Snapshot, sender: self.own, target: self.target };
+        let to = (&self.transport, address);
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            sent = snapshot_transfer::send_snapshot(to, handshake, &vote, snapshot, option.soft_ttl()) => {
+                sent.map_err(|error| {
+                    Unreachable::from_string(format!("server {} at {address}: {error}", self.target)).into()
+                })
+            }
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        let body = wire::encode_transfer(&request);
+        let answer = self.call(wire::TRANSFER, body, option, RPCTypes::TransferLeader).await?;
+        wire::decode_transfer_answer(&answer).map_err(|error| damaged(&error))
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let mut pauses = PAUSES;
+        Some(Backoff::new(std::iter::repeat_with(move || pauses.next_pause())))
+    }
+}
+
+/// Pipeline of AppendEntries requests to one peer.
+struct AppendPipeline<'s, S> {
+    peer: &'s PeerClient,
+    link: RpcLink,
+    input: S,
+    inflight: VecDeque<InflightAppend>,
+    has_more: bool,
+}
+
+/// A request in flight.
+struct InflightAppend {
+    pending: PendingReply,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+}
+
+impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<'_, S> {
+    /// The next response, with the pipeline unless the response ends the stream.
+    async fn next(mut self) -> Option<(AppendResult, Option<Self>)> {
+        loop {
+            let may_send = self.has_more && self.inflight.len() < MAX_INFLIGHT;
+            let is_waiting = !self.inflight.is_empty();
+            tokio::select! {
+                biased;
+                request = self.input.next(), if may_send => match request {
+                    Some(request) => match self.send(&request) {
+                        Ok(()) => {}
+                        Err(error) => return Some((Err(error), None)),
+                    },
+                    None => self.has_more = false,
+                },
+                answer = first_answer(&mut self.inflight), if is_waiting => {
+                    let InflightAppend { prev, last, .. } = self.inflight.pop_front()?;
+                    let read = self.peer.read(answer).and_then(|frame| {
+                        wire::decode_append_answer(&frame.body).map_err(|error| damaged(&error))
+                    });
+                    let answer = match read {
+                        // Without a previous entry there can be no conflict: the response is invalid.
+                        Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
+                            return Some((Err(NetworkError::from_string("a conflict with nothing").into()), None));
+                        }
+                        Ok(answer) => answer,
+                        Err(error) => return Some((Err(error), None)),
+                    };
+                    let is_whole = matches!(answer, AppendEntriesResponse::Success);
+                    return Some((Ok(answer.into_stream_result(prev, last)), is_whole.then_some(self)));
+                },
+                // All requests are sent and have their responses. openraft opens another stream for more.
+                else => return None,
+            }
+        }
+    }
+
+    fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+        let body = wire::encode_append(request).map_err(|error| damaged(&error))?;
+        let last = request.entries.last().map(|entry| entry.log_id()).or(request.prev_log_id);
+        let pending = self.link.request(wire::APPEND, body);
+        self.inflight.push_back(InflightAppend { pending, prev: request.prev_log_id, last });
+        Ok(())
+    }
+}
+
+/// Response to the oldest request in flight; never resolves if there is none.
+async fn first_answer(inflight: &mut VecDeque<InflightAppend>) -> Result<RpcFrame, LinkError> {
+    match inflight.front_mut() {
+        Some(batch) => batch.pending.answer().await,
+        None => std::future::pending().await,
+    }
+}

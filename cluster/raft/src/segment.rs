@@ -1,0 +1,295 @@
+//! One segment file of the log: a header, then batches. Header and batches each begin at a sector boundary.
+//!
+//! ```text
+//!   header:  length (2) │ record `SegmentHeader` │ padding to a whole sector
+//!   batch:   checksum (4) │ length (4) │ sequence (8) │ records, each after its length (4) │ padding to whole sectors
+//! ```
+//!
+//! Numbers are little endian; a batch's length is that of its records. Synced sectors are never written again, so a
+//! torn write cannot damage acknowledged entries. Bytes after the last batch have no meaning: the checksum starts with
+//! a random salt of the file, so neither the remains of a torn write nor bytes stored as a value pass for a batch.
+//! Pure, except for creating and writing files.
+
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use rustix::{fs::FallocateFlags, io::Errno};
+
+use super::{
+    codec::{self, RecordKind, SegmentHeader as Head},
+    disk_space::{DiskSpace, SEGMENT_BYTES},
+};
+use usher_runtime::datadir::{FILE_MODE, free_space, sync_directory, sync_file};
+
+/// Bytes that a disk writes atomically.
+pub(super) const SECTOR: usize = 512;
+/// Disk space that the log leaves to the small files beside it.
+const SPARE_BYTES: u64 = 2 * 1024 * 1024;
+/// Name of the next segment until it is complete.
+const UNFINISHED: &str = "unfinished";
+/// Bytes of a batch before its records.
+const BATCH_HEAD: usize = 16;
+
+/// Encodes a record into one sector, after its length.
+pub(super) fn encode_sector(record: &[u8]) -> io::Result<[u8; SECTOR]> {
+    let mut sector = [0; SECTOR];
+    let length = u16::try_from(record.len()).map_err(io::Error::other)?;
+    let (head, body) = sector.split_at_mut(2);
+    head.copy_from_slice(&length.to_le_bytes());
+    body.get_mut(..record.len()).ok_or(io::ErrorKind::InvalidData)?.copy_from_slice(record);
+    Ok(sector)
+}
+
+/// Decodes the record at the start of a sector, if its length is valid.
+pub(super) fn decode_sector(bytes: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = bytes.split_first_chunk::<2>()?;
+    rest.get(..usize::from(u16::from_le_bytes(*length)))
+}
+
+/// Buffer for one batch, reused so that its memory is allocated once.
+#[derive(Default)]
+pub(super) struct BatchBuffer(Vec<u8>);
+
+impl BatchBuffer {
+    /// Empties the buffer.
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+        // Releases the memory of an unusually large batch.
+        self.0.shrink_to(64 * 1024);
+        self.0.resize(BATCH_HEAD, 0);
+    }
+
+    /// Appends a record and returns its offset in the batch.
+    pub(super) fn push(&mut self, record: &[u8]) -> io::Result<usize> {
+        let length = u32::try_from(record.len()).map_err(io::Error::other)?;
+        self.0.extend_from_slice(&length.to_le_bytes());
+        let offset = self.0.len();
+        self.0.extend_from_slice(record);
+        Ok(offset)
+    }
+
+    /// Completes the batch and returns its whole sectors.
+    fn finish(&mut self, salt: u64, sequence: u64) -> io::Result<&[u8]> {
+        let length = u32::try_from(self.0.len() - BATCH_HEAD).map_err(io::Error::other)?;
+        if let Some((head, records)) = self.0.split_first_chunk_mut::<BATCH_HEAD>() {
+            let (checksum, covered) = head.split_at_mut(4);
+            let (length_at, sequence_at) = covered.split_at_mut(4);
+            length_at.copy_from_slice(&length.to_le_bytes());
+            sequence_at.copy_from_slice(&sequence.to_le_bytes());
+            checksum.copy_from_slice(&checksum_of(salt, covered, records).to_le_bytes());
+        }
+        self.0.resize(self.0.len().next_multiple_of(SECTOR), 0);
+        Ok(&self.0)
+    }
+}
+
+fn checksum_of(salt: u64, head: &[u8], records: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(&salt.to_le_bytes());
+    hasher.update(head);
+    hasher.update(records);
+    hasher.finalize()
+}
+
+/// A batch read from a segment.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct SegmentBatch<'a> {
+    pub(super) sequence: u64,
+    /// Offset of its records in the file.
+    start: usize,
+    records: &'a [u8],
+}
+
+impl<'a> SegmentBatch<'a> {
+    /// Reads the batch at offset `start`, if a complete one is there.
+    fn at(bytes: &'a [u8], start: usize, salt: u64) -> Option<Self> {
+        let (head, rest) = bytes.get(start..)?.split_first_chunk::<BATCH_HEAD>()?;
+        let (checksum, covered) = head.split_first_chunk::<4>()?;
+        let (length, sequence) = covered.split_first_chunk::<4>()?;
+        let records = rest.get(..usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
+        let is_whole = !records.is_empty() && u32::from_le_bytes(*checksum) == checksum_of(salt, covered, records);
+        let sequence = u64::from_le_bytes(sequence.try_into().ok()?);
+        is_whole.then_some(Self { sequence, start: start + BATCH_HEAD, records })
+    }
+
+    /// Its records with their offsets in the file; `None` for a record that is longer than the rest of the batch.
+    pub(super) fn records(&self) -> impl Iterator<Item = Option<(usize, &'a [u8])>> {
+        let (mut offset, mut rest) = (self.start, self.records);
+        std::iter::from_fn(move || {
+            if rest.is_empty() {
+                return None;
+            }
+            let next = rest.split_first_chunk::<4>().and_then(|(length, tail)| {
+                let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
+                let (record, tail) = tail.split_at_checked(length)?;
+                let found = (offset + 4, record);
+                (offset, rest) = (offset + 4 + length, tail);
+                Some(found)
+            });
+            if next.is_none() {
+                rest = &[];
+            }
+            Some(next)
+        })
+    }
+
+    /// Offset of the next batch.
+    fn end(&self) -> usize {
+        (self.start + self.records.len()).next_multiple_of(SECTOR)
+    }
+}
+
+/// Content of a segment.
+#[derive(Debug)]
+pub(super) struct ParsedSegment<'a> {
+    pub(super) head: Head,
+    pub(super) batches: Vec<SegmentBatch<'a>>,
+    /// Offset at which the next batch is written.
+    pub(super) end: usize,
+    /// Sequence of the first batch after a gap. The gap held synced batches that are damaged.
+    pub(super) batch_after_gap: Option<u64>,
+}
+
+/// The last batches of a segment, which may not be synced, with their offset.
+#[derive(Debug, Default)]
+pub(super) struct UnsyncedBatches {
+    start: usize,
+    bytes: Vec<u8>,
+}
+
+impl ParsedSegment<'_> {
+    /// The batches after that sequence, cut from the file's `bytes`.
+    pub(super) fn batches_after(&self, sequence: u64, bytes: &[u8]) -> UnsyncedBatches {
+        let first = self.batches.iter().find(|batch| batch.sequence > sequence);
+        let start = first.map_or(self.end, |batch| batch.start - BATCH_HEAD);
+        UnsyncedBatches { start, bytes: bytes.get(start..self.end).unwrap_or_default().to_vec() }
+    }
+}
+
+/// Parses a whole segment.
+pub(super) fn parse(bytes: &[u8]) -> Result<ParsedSegment<'_>, &'static str> {
+    let head = decode_sector(bytes).and_then(|record| codec::decode::<Head>(RecordKind::SegmentHeader, record).ok());
+    let head = head.ok_or("its header is damaged")?;
+    if u64::try_from(bytes.len()).is_ok_and(|length| length < head.length) {
+        return Err("it is shorter than before: it was truncated");
+    }
+    let (mut batches, mut end) = (Vec::new(), SECTOR);
+    while let Some(batch) = SegmentBatch::at(bytes, end, head.salt) {
+        end = batch.end();
+        batches.push(batch);
+    }
+    let beyond = (end..bytes.len()).step_by(SECTOR).find_map(|start| SegmentBatch::at(bytes, start, head.salt));
+    Ok(ParsedSegment { batch_after_gap: beyond.map(|batch| batch.sequence), head, batches, end })
+}
+
+/// The segment that is written to.
+#[derive(Debug)]
+pub(super) struct Segment {
+    pub(super) number: u64,
+    pub(super) file: File,
+    salt: u64,
+    end: usize,
+    length: usize,
+}
+
+impl Segment {
+    /// Continues a parsed segment after its last batch.
+    pub(super) fn reopened(file: File, read: &ParsedSegment<'_>) -> Self {
+        let ParsedSegment { head, end, .. } = read;
+        let length = usize::try_from(head.length).unwrap_or(usize::MAX);
+        Self { number: head.number, file, salt: head.salt, end: *end, length }
+    }
+
+    /// Turns the preallocated `file` into segment `number`, starting with this batch. The file is renamed when
+    /// everything is synced, so a segment with a number is complete.
+    pub(super) fn create(
+        folder: &Path,
+        file: File,
+        number: u64,
+        (buffer, sequence): (&mut BatchBuffer, u64),
+        space: &DiskSpace,
+    ) -> io::Result<(Self, usize)> {
+        let salt = rand::random();
+        let batch = buffer.finish(salt, sequence)?;
+        let length = SEGMENT_BYTES.max(SECTOR + batch.len());
+        let head =
+            encode_sector(&codec::encode(RecordKind::SegmentHeader, &Head { number, salt, length: length as u64 })?)?;
+        space.retry_while_full(|| {
+            if length > SEGMENT_BYTES {
+                allocate(&file, length as u64)?;
+            }
+            file.write_all_at(&head, 0)?;
+            file.write_all_at(batch, SECTOR as u64)?;
+            file.sync_all()
+        })?;
+        space.retry_while_full(|| std::fs::rename(folder.join(UNFINISHED), path(folder, number)))?;
+        space.retry_while_full(|| sync_directory(folder))?;
+        Ok((Self { number, file, salt, end: SECTOR + batch.len(), length }, SECTOR))
+    }
+
+    /// Bytes of records that still fit.
+    pub(super) fn bytes_left(&self) -> usize {
+        self.length.saturating_sub(self.end + BATCH_HEAD)
+    }
+
+    /// Writes batches again that were read but perhaps never synced: after a failed sync the page cache may show data
+    /// that the disk does not have. The bytes are the same, so an interrupted write does no harm.
+    pub(super) fn rewrite_unsynced(&self, unsynced: &UnsyncedBatches) -> io::Result<()> {
+        self.file.write_all_at(&unsynced.bytes, unsynced.start as u64)?;
+        sync_file(&self.file)
+    }
+
+    /// Writes and syncs a batch. Returns its offset.
+    pub(super) fn append(&mut self, buffer: &mut BatchBuffer, sequence: u64, space: &DiskSpace) -> io::Result<usize> {
+        let batch = buffer.finish(self.salt, sequence)?;
+        let start = self.end;
+        space.retry_while_full(|| {
+            self.file.write_all_at(batch, start as u64)?;
+            self.file.sync_data()
+        })?;
+        self.end += batch.len();
+        Ok(start)
+    }
+}
+
+/// Creates the next segment in `folder` with its disk space allocated. An existing unfinished file is reused with the
+/// space it has.
+pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
+    let path = folder.join(UNFINISHED);
+    let file = File::options().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(&path)?;
+    let metadata = file.metadata()?;
+    if metadata.len() > SEGMENT_BYTES as u64 {
+        file.set_len(SEGMENT_BYTES as u64)?;
+    }
+    let missing = (SEGMENT_BYTES as u64).saturating_sub(metadata.blocks() * 512);
+    // Checked first, since a file system may allocate all free space before it reports an error.
+    if missing > 0 && free_space(folder)? < missing + SPARE_BYTES {
+        return Err(Errno::NOSPC.into());
+    }
+    allocate(&file, SEGMENT_BYTES as u64)?;
+    sync_file(&file)?;
+    Ok(file)
+}
+
+/// Path of segment `number`.
+pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
+    folder.join(format!("{number:016x}"))
+}
+
+/// Number of the segment with that file name.
+pub(super) fn number(name: &str) -> Option<u64> {
+    u64::from_str_radix(name, 16).ok().filter(|number| format!("{number:016x}") == name)
+}
+
+/// Sets a file's length and allocates its disk space.
+fn allocate(file: &File, length: u64) -> io::Result<()> {
+    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, length) {
+        // Some file systems cannot allocate: there a commit may find the disk full and wait, and costs more.
+        Err(Errno::OPNOTSUPP) => file.set_len(length),
+        taken => taken.map_err(io::Error::from),
+    }
+}

@@ -1,0 +1,303 @@
+//! Startup of Raft: opens log and snapshots, restores the state, and bootstraps a cluster of one server if the options
+//! say so.
+
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+
+use openraft::{
+    ChangeMembers, Config, RaftLogReader,
+    async_runtime::watch::WatchReceiver as _,
+    errors::{ClientWriteError, Fatal, RaftError},
+};
+
+use tokio::sync::watch;
+
+use super::{
+    Consensus, Options, Raft, RaftStartError,
+    bootstrap::BootstrapVotes,
+    compaction,
+    configuration_change::duplicate_id::{self, PeerMatch},
+    directory::{DirectoryContents, RaftDirectory},
+    failure::FailureReport,
+    inbound, latest_metrics,
+    leader_contact::LeaderContact,
+    log_store::LogStore,
+    network::RaftNetwork,
+    openraft_config,
+    quorum_recovery::{self, RecoveryContext},
+    server_lookup::ServerLookup,
+    snapshot::SnapshotStore,
+    snapshot_transfer::SnapshotReceiver,
+    state_machine::StateMachine,
+    tick_gate,
+    types::{LogId, RaftNode, SnapshotMeta, TypeConfig},
+    wait_until_stopped,
+    wal::{RecoveredLog, Wal},
+};
+use usher_catalog::{Catalog, CatalogState};
+use usher_runtime::tasks;
+
+/// Pause before a new leader tries again to publish its address.
+const ADDRESS_PAUSE: Duration = Duration::from_millis(1);
+
+pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Consensus, RaftStartError> {
+    let failure = FailureReport::new();
+    let opened = OpenedStorage::find(&options, failure.clone()).await?;
+    let OpenedStorage { raft_id, log, snapshots, restored, bootstrap_votes } = opened;
+
+    tracing::info!(
+        target: "agent.server.raft",
+        "starting: server={raft_id} last_index={} snapshot_index={}",
+        log.cache().last().map_or(0, |last| last.index),
+        restored.as_ref().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index),
+    );
+    // Elections stay disabled until it is known that no other running server has this Raft id.
+    let config = Config { enable_elect: false, ..openraft_config::config(&options) };
+    let config = config.validate().map_err(|error| RaftStartError::Stopped(error.to_string()))?;
+    let lease = openraft_config::leader_lease(&config);
+    let (contact, holdoff) = (LeaderContact::default(), openraft_config::election_holdoff(&config));
+    let last = log.cache().last();
+    let addresses = ServerLookup::default();
+    let access_control = watch::Sender::new(false);
+    let machine = StateMachine::new(catalog, snapshots.clone(), restored, access_control.clone());
+    let transport = options.transport.clone();
+    let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone());
+    let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine).await;
+    let raft = raft.map_err(|fatal| stopped(&fatal))?;
+    let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
+    let listed = configured_server(&raft, raft_id).await?;
+    let peer_match = listed.as_ref().map_or(PeerMatch::Same, |listed| own_node.match_with(listed));
+    if let Some(listed) = listed.as_ref().filter(|_| peer_match.has_other_address())
+        && duplicate_id::is_server_at(&transport, raft_id, raft_id, &listed.address).await
+    {
+        let _ = raft.shutdown().await;
+        let _ = log.close().await;
+        let reason = format!(
+            "is a copy of that of {} at {}, which is running: remove it to add this server as a new one",
+            listed.name, listed.address
+        );
+        return Err(RaftStartError::damaged(&options.directory.unwrap_or_default(), reason));
+    }
+    tasks::spawn(report_stop(raft.clone(), failure.clone()));
+    tasks::spawn(track_configuration(raft.clone(), addresses.clone()));
+    tasks::spawn(compaction::run(raft.clone(), log.shared().clone()));
+    tasks::spawn(tick_gate::run(raft.clone(), contact.clone(), holdoff));
+
+    if options.bootstrap && last.is_none() && log.clone().read_vote().await.is_ok_and(|vote| vote.is_none()) {
+        let members = BTreeMap::from([(raft_id, own_node.clone())]);
+        raft.initialize(members).await.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
+    }
+    let other = listed.filter(|_| peer_match.is_other_server());
+    join_elections(&raft, raft_id, own_node, other, log.cache().last()).await?;
+    Ok(Consensus {
+        raft,
+        raft_id,
+        transport,
+        addresses,
+        log,
+        receiver: SnapshotReceiver::new(snapshots.clone()),
+        snapshots,
+        failure,
+        bootstrap_votes,
+        change_lock: Arc::default(),
+        leader_contact: contact,
+        lease,
+        access_control: access_control.subscribe(),
+        inbound: inbound::budget(),
+    })
+}
+
+/// Takes part in elections. A server that is the only voter leads when this returns. With the Raft id of `other` this
+/// server waits until the leader has taken it in.
+async fn join_elections(
+    raft: &Raft,
+    raft_id: u64,
+    own_node: RaftNode,
+    other: Option<RaftNode>,
+    last: Option<LogId>,
+) -> Result<(), RaftStartError> {
+    if is_only_voter(raft, raft_id).await? {
+        become_leader(raft, last).await?;
+        publish_address(raft, raft_id, own_node).await?;
+    } else if let Some(listed) = other {
+        tracing::warn!(
+            target: "agent.server.raft",
+            "the data directory comes from {} at {}, which does not respond: waiting for the leader to add this server",
+            listed.name,
+            listed.address
+        );
+        tasks::spawn(duplicate_id::elect_when_listed(raft.clone(), raft.metrics(), raft_id, own_node));
+        return Ok(());
+    }
+    raft.runtime_config().elect(true);
+    Ok(())
+}
+
+/// State on disk (or in memory) that Raft starts from.
+struct OpenedStorage {
+    raft_id: u64,
+    log: LogStore,
+    snapshots: SnapshotStore,
+    restored: Option<(SnapshotMeta, CatalogState)>,
+    bootstrap_votes: BootstrapVotes,
+}
+
+impl OpenedStorage {
+    /// Opens the stored state, or creates an empty one.
+    async fn find(options: &Options, failure: FailureReport) -> Result<Self, RaftStartError> {
+        #[cfg(feature = "simulation")]
+        if let Some(wal) = super::simulated::disk_of(options.address.ip()) {
+            let (raft_id, log) = wal.open(failure, new_raft_id, compaction::MAX_DISK_LOG_BYTES);
+            let (snapshots, restored) = wal.snapshots();
+            return Ok(Self { raft_id, log, snapshots, restored, bootstrap_votes: wal.bootstrap_votes() });
+        }
+        let Some(path) = options.directory.clone() else {
+            return Ok(Self::in_memory());
+        };
+        let node_id = options.node_id.clone();
+        let opened = usher_runtime::blocking::run(move || Self::in_directory(&path, &node_id, failure)).await;
+        opened.map_err(|error| RaftStartError::Stopped(error.to_string()))?
+    }
+
+    fn in_memory() -> Self {
+        Self {
+            raft_id: new_raft_id(),
+            log: LogStore::in_memory(compaction::MAX_MEMORY_LOG_BYTES),
+            snapshots: SnapshotStore::in_memory(),
+            restored: None,
+            bootstrap_votes: BootstrapVotes::in_memory(),
+        }
+    }
+
+    fn in_directory(path: &Path, node_id: &str, failure: FailureReport) -> Result<Self, RaftStartError> {
+        let (directory, contents) = RaftDirectory::open(path)?;
+        let peers_path = directory.peers_file_path();
+        let peers_file = quorum_recovery::read_peers_file(&peers_path)?;
+        let info_path = directory.peers_info_path();
+        let snapshots_path = directory.snapshots_path();
+        let bootstrap_votes = BootstrapVotes::open(directory.bootstrap_vote_path())?;
+        let log_path = directory.log_path();
+        let mut restored = None;
+        let (mut wal, mut recovered) = match contents {
+            DirectoryContents::Empty => (Wal::create(directory, new_raft_id())?, RecoveredLog::default()),
+            DirectoryContents::ExistingLog => Wal::open(directory, |recovered| {
+                restored = SnapshotStore::load_newest(&snapshots_path)?;
+                check_snapshot_covers(recovered, restored.as_ref().map(|(meta, _)| meta))
+                    .map_err(|reason| RaftStartError::damaged(&log_path, reason))
+            })?,
+        };
+        let raft_id = wal.raft_id();
+        let snapshots = SnapshotStore::in_directory(snapshots_path)?;
+        if let Some(peers_file) = peers_file {
+            let context = RecoveryContext { wal: &mut wal, recovered, restored, snapshots: &snapshots };
+            (recovered, restored) = quorum_recovery::recover(&peers_path, &peers_file, node_id, context)?;
+        }
+        quorum_recovery::write_peers_info(&info_path)?;
+        let log = LogStore::on_disk(wal, recovered, failure, compaction::MAX_DISK_LOG_BYTES)
+            .map_err(|error| RaftStartError::io(&log_path, error))?;
+        Ok(Self { raft_id, log, snapshots, restored, bootstrap_votes })
+    }
+}
+
+/// Checks that the snapshot covers all entries purged from the log.
+fn check_snapshot_covers(recovered: &RecoveredLog, snapshot: Option<&SnapshotMeta>) -> Result<(), String> {
+    let covered = snapshot.and_then(|meta| meta.last_log_id);
+    match recovered.purged {
+        Some(purged) if covered < Some(purged) => {
+            let newest =
+                covered.map_or("there is none".to_owned(), |covered| format!("the newest ends at {}", covered.index));
+            Err(format!(
+                "begins behind entry {}, so a snapshot of the entries before is needed, but {newest}",
+                purged.index
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Draws a random id that is not 0 and fits into a signed 64-bit integer.
+fn new_raft_id() -> u64 {
+    loop {
+        let id = rand::random::<u64>() >> 1;
+        if id != 0 {
+            return id;
+        }
+    }
+}
+
+/// The server that the effective configuration lists under this server's Raft id.
+async fn configured_server(raft: &Raft, raft_id: u64) -> Result<Option<RaftNode>, RaftStartError> {
+    let listed =
+        raft.with_raft_state(move |state| state.membership_state.effective().membership().get_node(&raft_id).cloned());
+    listed.await.map_err(|fatal| stopped(&fatal))
+}
+
+async fn is_only_voter(raft: &Raft, raft_id: u64) -> Result<bool, RaftStartError> {
+    let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<Vec<_>>()).await;
+    Ok(voters.map_err(|fatal| stopped(&fatal))? == [raft_id])
+}
+
+/// Starts an election that only this server can win, and waits until the whole log is applied.
+async fn become_leader(raft: &Raft, last: Option<LogId>) -> Result<(), RaftStartError> {
+    raft.trigger().elect(false).await.map_err(|fatal| stopped(&fatal))?;
+    let mut metrics = raft.metrics();
+    loop {
+        let now = latest_metrics(&mut metrics);
+        now.running_state.map_err(|fatal| stopped(&fatal))?;
+        if now.current_leader == Some(now.id) && now.last_applied >= last {
+            return Ok(());
+        }
+        metrics.changed().await.map_err(|_| RaftStartError::Stopped("it ended while starting".to_owned()))?;
+    }
+}
+
+/// Updates this server's name and address in the configuration if they have changed since the last start.
+async fn publish_address(raft: &Raft, raft_id: u64, own_node: RaftNode) -> Result<(), RaftStartError> {
+    let listed = latest_metrics(&mut raft.metrics()).membership_config.membership().get_node(&raft_id).cloned();
+    if listed.as_ref() == Some(&own_node) {
+        return Ok(());
+    }
+    loop {
+        let change = ChangeMembers::SetNodes(BTreeMap::from([(raft_id, own_node.clone())]));
+        match raft.change_membership(change, true).await {
+            Ok(_) => break,
+            // A new leader has no lease yet and cannot commit a change.
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
+                tokio::time::sleep(ADDRESS_PAUSE).await;
+            }
+            Err(error) => return Err(RaftStartError::Stopped(error.to_string())),
+        }
+    }
+    // The metrics show a new configuration slightly after it takes effect.
+    let mut metrics = raft.metrics();
+    while latest_metrics(&mut metrics).membership_config.membership().get_node(&raft_id) != Some(&own_node) {
+        metrics.changed().await.map_err(|_| RaftStartError::Stopped("it ended while starting".to_owned()))?;
+    }
+    Ok(())
+}
+
+/// Reports the reason openraft stopped, unless it was shut down.
+async fn report_stop(raft: Raft, failure: FailureReport) {
+    match wait_until_stopped(raft).await {
+        Err(Fatal::Stopped) => {}
+        Err(fatal) => failure.report(&fatal.to_string()),
+        Ok(()) => failure.report("it ended unexpectedly"),
+    }
+}
+
+/// Keeps the addresses of the network in step with the effective configuration.
+async fn track_configuration(raft: Raft, addresses: ServerLookup) {
+    let mut servers = raft.server_metrics();
+    // The metrics channel closes when Raft is dropped; this clone would keep it open.
+    drop(raft);
+    loop {
+        let membership = servers.borrow_and_update().membership_config.clone();
+        addresses.set_configured(membership.membership());
+        if servers.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn stopped(fatal: &Fatal<TypeConfig>) -> RaftStartError {
+    RaftStartError::Stopped(fatal.to_string())
+}

@@ -1,0 +1,195 @@
+//! State machine: applies committed entries to the catalog, in log order, each once.
+//!
+//! A batch of entries makes one new version of the catalog, published before any proposer gets its response: a client
+//! that had its write acknowledged can read it. The state is in memory; after a restart it is rebuilt from the newest
+//! snapshot and the log. The effect of a command is the catalog's matter.
+
+use std::{
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Instant,
+};
+
+use futures_util::{Stream, StreamExt};
+use openraft::{
+    EntryPayload, RaftSnapshotBuilder, Snapshot,
+    alias::SnapshotOf,
+    storage::{EntryResponder, RaftStateMachine},
+};
+
+use tokio::sync::watch;
+
+use super::{
+    snapshot::{SnapshotData, SnapshotStore},
+    telemetry::ThreadSaturation,
+    types::{LogId, Proposal, ProposalResponse, SnapshotMeta, StoredMembership, TypeConfig},
+};
+use usher_catalog::{Catalog, CatalogState, ChangeSet, command::CommandOutcome};
+
+/// The state machine with its own copy of the catalog's state.
+pub(super) struct StateMachine {
+    catalog: Arc<Catalog>,
+    state: CatalogState,
+    last_applied: Option<LogId>,
+    membership: StoredMembership,
+    snapshots: SnapshotStore,
+    busy: ThreadSaturation,
+    /// Whether the state has access control, also while readers are kept from it.
+    access_control: watch::Sender<bool>,
+}
+
+impl StateMachine {
+    /// Creates a state machine that publishes to `catalog`, starting from `restored` or from an empty state.
+    pub(super) fn new(
+        catalog: Arc<Catalog>,
+        snapshots: SnapshotStore,
+        restored: Option<(SnapshotMeta, CatalogState)>,
+        access_control: watch::Sender<bool>,
+    ) -> Self {
+        let (meta, state) = restored.unwrap_or_default();
+        let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
+        let busy = ThreadSaturation::of_the_state();
+        let mut machine = Self { catalog, state, last_applied, membership, snapshots, busy, access_control };
+        machine.publish(ChangeSet::default());
+        machine
+    }
+
+    /// Applies one command. A panic in the catalog stops the server, and the partial state is not published.
+    fn apply_command(&mut self, index: u64, proposal: Proposal, changes: &mut ChangeSet) -> io::Result<CommandOutcome> {
+        let begun = Instant::now();
+        let command = proposal.into_command();
+        let is_revision_mark = command.is_revision_mark();
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.state.apply(index, command, changes)))
+            .map_err(|_| io::Error::other(format!("the catalog panicked at the command of entry {index}")))?;
+        if is_revision_mark {
+            self.state.set_applied_index(index);
+            self.catalog.publish_revision(&self.state);
+        }
+        self.busy.record_work(begun);
+        Ok(outcome)
+    }
+
+    /// Publishes the state, also after entries without a command: readers see the applied index.
+    fn publish(&mut self, changes: ChangeSet) {
+        self.state.set_applied_index(self.last_applied.map_or(0, |last| last.index));
+        let has_acl = !self.state.server_secret().is_empty();
+        self.access_control.send_if_modified(|known| std::mem::replace(known, has_acl) != has_acl);
+        self.catalog.publish(self.state.clone(), changes);
+    }
+
+    fn meta(&self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() }
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        Ok((self.last_applied, self.membership.clone()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
+    {
+        let mut changes = ChangeSet::default();
+        let mut answers = Vec::new();
+        while let Some(item) = entries.next().await {
+            let (entry, responder) = item?;
+            #[cfg(feature = "simulation")]
+            super::simulated::applied(&self.snapshots, &entry);
+            let outcome = match entry.payload {
+                EntryPayload::Blank => None,
+                EntryPayload::Normal(proposal) => {
+                    Some(self.apply_command(entry.log_id.index, proposal, &mut changes)?)
+                }
+                EntryPayload::Membership(membership) => {
+                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    None
+                }
+            };
+            self.last_applied = Some(entry.log_id);
+            if let Some(responder) = responder {
+                answers.push((responder, ProposalResponse(outcome)));
+            }
+        }
+        self.publish(changes);
+        for (responder, answer) in answers {
+            responder.send(answer);
+        }
+        Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        match force || self.snapshots.may_have_space() {
+            true => Some(self.get_snapshot_builder().await),
+            false => None,
+        }
+    }
+
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder { meta: self.meta(), state: self.state.clone(), snapshots: self.snapshots.clone() }
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
+        let (expected, snapshots) = (meta.clone(), self.snapshots.clone());
+        let state = blocking(move || {
+            let received = match &data {
+                SnapshotData::Received(path) => Some(path.clone()),
+                SnapshotData::File(_) | SnapshotData::State(_) => None,
+            };
+            let state = data.into_state(&expected)?;
+            let is_kept = snapshots.newest()?.is_some_and(|(newest, _)| newest == expected);
+            match received {
+                _ if is_kept => {}
+                Some(path) => snapshots.save_received(&expected, &path, &state)?,
+                None => drop(snapshots.save(&expected, state.clone())?),
+            }
+            Ok(state)
+        });
+        self.state = state.await?;
+        self.last_applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        #[cfg(feature = "simulation")]
+        if usher_runtime::simulation::Bug::SilentSnapshot.is_reintroduced() {
+            self.publish(ChangeSet::default());
+            return Ok(());
+        }
+        self.publish(ChangeSet::everything());
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotData>>> {
+        let snapshots = self.snapshots.clone();
+        let newest = blocking(move || snapshots.newest()).await?;
+        Ok(newest.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+    }
+}
+
+/// Writes a snapshot of a state while later writes go on.
+pub(super) struct SnapshotBuilder {
+    meta: SnapshotMeta,
+    state: CatalogState,
+    snapshots: SnapshotStore,
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
+        let (meta, state, snapshots) = (self.meta.clone(), self.state.clone(), self.snapshots.clone());
+        let newest = blocking(move || snapshots.save_if_space(&meta, state)).await?;
+        // On a full disk this is the previous snapshot, or an empty one, and openraft goes on as if it had not asked
+        // for one.
+        let (meta, snapshot) = newest.unwrap_or_else(|| (SnapshotMeta::default(), SnapshotData::State(Box::default())));
+        Ok(Snapshot { meta, snapshot })
+    }
+}
+
+/// Runs blocking file operations off the async threads.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    usher_runtime::blocking::run(work).await?
+}

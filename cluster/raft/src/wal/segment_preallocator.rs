@@ -1,0 +1,120 @@
+//! Creates the log's next segment before it is needed, with its full length allocated. So an accepted write always
+//! fits, and no commit waits for a new file.
+//!
+//! ```text
+//!   prepare ─► thread: file `unfinished`, allocated ─► take ─► written, renamed ─► prepare …
+//!                 └─ disk full: reported to `disk_space`, retried
+//! ```
+
+use std::{fs::File, io, path::PathBuf, sync::Arc};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use crate::{
+    disk_space::{DiskSpace, RETRY},
+    segment,
+};
+use usher_runtime::datadir::is_disk_full;
+
+/// Handle to the thread. Dropping it stops the thread.
+#[derive(Debug)]
+pub(super) struct SegmentPreallocator(Arc<PreallocatorInner>);
+
+#[derive(Debug)]
+struct PreallocatorInner {
+    folder: PathBuf,
+    space: DiskSpace,
+    next: Mutex<NextSegment>,
+    changed: Condvar,
+}
+
+#[derive(Debug)]
+enum NextSegment {
+    /// The thread is to create it.
+    Wanted,
+    Ready(File),
+    /// It cannot be created, for another reason than a full disk.
+    Failed(io::Error),
+    /// It was taken, but is not renamed yet.
+    Taken,
+    Ended,
+}
+
+impl SegmentPreallocator {
+    /// Starts the thread, which creates the next segment of the log in `folder`.
+    pub(super) fn start(folder: PathBuf, space: DiskSpace) -> io::Result<Self> {
+        let shared = Arc::new(PreallocatorInner {
+            folder,
+            space,
+            next: Mutex::new(NextSegment::Wanted),
+            changed: Condvar::new(),
+        });
+        let for_thread = shared.clone();
+        std::thread::Builder::new().name("raft-room".to_owned()).spawn(move || for_thread.run())?;
+        Ok(Self(shared))
+    }
+
+    /// Takes the next segment; waits while the disk is full.
+    pub(super) fn take(&self) -> io::Result<File> {
+        let mut next = self.0.next.lock();
+        loop {
+            match std::mem::replace(&mut *next, NextSegment::Taken) {
+                NextSegment::Ready(file) => return Ok(file),
+                NextSegment::Failed(error) => return Err(error),
+                other => *next = other,
+            }
+            if self.0.space.is_given_up() {
+                return Err(rustix::io::Errno::NOSPC.into());
+            }
+            self.0.changed.wait_for(&mut next, RETRY);
+        }
+    }
+
+    /// Starts to create the next segment. The one taken last must be renamed already.
+    pub(super) fn prepare(&self) {
+        *self.0.next.lock() = NextSegment::Wanted;
+        self.0.changed.notify_all();
+    }
+}
+
+impl Drop for SegmentPreallocator {
+    fn drop(&mut self) {
+        *self.0.next.lock() = NextSegment::Ended;
+        self.0.changed.notify_all();
+    }
+}
+
+impl PreallocatorInner {
+    fn run(&self) {
+        let mut next = self.next.lock();
+        loop {
+            match *next {
+                NextSegment::Ended => return,
+                NextSegment::Wanted => {}
+                _ => {
+                    self.changed.wait(&mut next);
+                    continue;
+                }
+            }
+            let created = MutexGuard::unlocked(&mut next, || segment::preallocate(&self.folder));
+            if matches!(*next, NextSegment::Ended) {
+                return;
+            }
+            match created {
+                Ok(file) => {
+                    *next = NextSegment::Ready(file);
+                    self.space.set_next_segment_error(None);
+                    self.changed.notify_all();
+                }
+                Err(error) if is_disk_full(&error) => {
+                    self.space.set_next_segment_error(Some(&error));
+                    self.changed.wait_for(&mut next, RETRY);
+                }
+                Err(error) => {
+                    *next = NextSegment::Failed(error);
+                    self.changed.notify_all();
+                }
+            }
+        }
+    }
+}

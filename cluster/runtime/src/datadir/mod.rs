@@ -1,0 +1,480 @@
+//! The data directory: its lock, the node id, and atomic replacement of files.
+//!
+//! ```text
+//!   <data_dir>/lock       held by the one agent that uses the directory (flock; freed by the system when it dies)
+//!   <data_dir>/node-id    the node's UUID
+//!   <data_dir>/raft       Raft log and snapshots (see `usher_raft`)
+//!   <data_dir>/services   registrations of this agent (see `usher_cluster::local`)
+//!   <data_dir>/checks
+//! ```
+//!
+//! `space_monitor` measures the free space on its disk. Opening changes no existing file: any problem is an error that
+//! names the file. The content of other modules' files is not interpreted here.
+
+mod space_monitor;
+
+use std::{
+    ffi::OsString,
+    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    io::{self, Read, Seek, Write},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    path::{Path, PathBuf},
+};
+
+use rustix::{
+    fs::{CWD, RenameFlags, renameat_with},
+    io::Errno,
+};
+use uuid::Uuid;
+
+/// Files may hold tokens, so only the owner can read them.
+pub const FILE_MODE: u32 = 0o600;
+const DIRECTORY_MODE: u32 = 0o700;
+/// Permission bits of everybody but the owner.
+const OTHERS: u32 = 0o077;
+/// Files of a batch that are written before the first is synced, so that they share the cost. This many are open at
+/// once.
+const MAX_UNSYNCED_FILES: usize = 64;
+/// A UUID with a line end is much shorter. Longer files are not read whole.
+const MAX_NODE_ID_BYTES: u64 = 256;
+const TEMPORARY_SUFFIX: &str = ".tmp";
+
+/// The data directory, or a file in it, cannot be used. Nothing was overwritten.
+#[derive(Debug, thiserror::Error)]
+#[error("data directory {path}: {reason}")]
+pub struct DataDirError {
+    /// The directory or file.
+    pub path: PathBuf,
+    /// The reason.
+    pub reason: String,
+}
+
+/// An open data directory. The lock is held until this is dropped.
+#[derive(Debug)]
+pub struct DataDir {
+    path: PathBuf,
+    _lock: File,
+    _space: Option<space_monitor::SpaceMonitor>,
+}
+
+impl DataDir {
+    /// Creates the directory if it is missing, and locks it.
+    pub fn open(path: &Path) -> Result<Self, DataDirError> {
+        create_directory(path).map_err(|source| data_dir_error(path, reason_of_directory(path, &source)))?;
+        let lock = lock(path)?;
+        // Renames by a process that crashed are visible here, but perhaps not on disk yet.
+        sync_directory(path).map_err(|source| data_dir_error(path, source.to_string()))?;
+        Ok(Self { path: path.to_owned(), _lock: lock, _space: space_monitor::SpaceMonitor::start(path) })
+    }
+
+    /// The node's UUID: the configured one, else the stored one, else `new_id`, which is then stored.
+    ///
+    /// As in Consul a configured id is not stored, so that removing it from the configuration brings the stored one
+    /// back.
+    pub fn node_id(&self, configured: Option<&str>, new_id: Uuid) -> Result<String, DataDirError> {
+        if let Some(configured) = configured {
+            return Ok(configured.to_ascii_lowercase());
+        }
+        let path = self.path.join("node-id");
+        if let Some(stored) = read_node_id(&path)? {
+            return Ok(stored);
+        }
+        let id = new_id.hyphenated().to_string();
+        write_atomically(&path, id.as_bytes()).map_err(|source| data_dir_error(&path, source.to_string()))?;
+        Ok(id)
+    }
+}
+
+/// Creates a directory and its missing parents, accessible by the owner only, and syncs their names to disk. An
+/// existing directory stays unchanged.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> =
+        path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists()).collect();
+    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)?;
+    for created in missing.into_iter().rev() {
+        match sync_directory(directory_of(created)) {
+            // Permission to create entries in a directory does not imply permission to open it.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
+/// [`create_directory`], and also removes other users' access to an existing directory and the files in it.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    create_directory(path)?;
+    restrict_to_owner(path);
+    Ok(())
+}
+
+/// Removes other users' access to a directory and the files in it. A failure is logged.
+pub fn restrict_to_owner(directory: &Path) {
+    let result = restrict_file(directory).and_then(|()| {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_file() {
+                restrict_file(&entry.path())?;
+            }
+        }
+        Ok(())
+    });
+    if let Err(error) = result {
+        tracing::warn!(
+            target: "agent", path = %directory.display(), %error,
+            "Other users of this host may be able to read the data directory"
+        );
+    }
+}
+
+fn restrict_file(path: &Path) -> io::Result<()> {
+    let mut permissions = match fs::metadata(path) {
+        Ok(metadata) => metadata.permissions(),
+        // Files may vanish meanwhile.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(error),
+    };
+    if permissions.mode() & OTHERS == 0 {
+        return Ok(());
+    }
+    permissions.set_mode(permissions.mode() & !OTHERS);
+    fs::set_permissions(path, permissions)
+}
+
+/// Creates or truncates a file that only the owner can read.
+pub fn create_file(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
+}
+
+/// Replaces a file atomically: after a crash either the old or the new content is there, whole. Writes a temporary
+/// file, syncs it, renames it, and syncs the directory.
+pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    for staged in StagedFile::write(vec![(path.to_owned(), bytes)])? {
+        staged.publish()?;
+    }
+    sync_directory(directory_of(path))
+}
+
+/// New content of a file, in a temporary file beside it or already in place. Dropping it before it is committed
+/// restores the old state.
+#[derive(Debug)]
+pub struct StagedFile {
+    temporary: PathBuf,
+    path: PathBuf,
+    placement: StagedPlacement,
+}
+
+/// Location of the new content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StagedPlacement {
+    Beside,
+    /// In place, with the old content in the temporary file.
+    Exchanged,
+    /// In place, where no file was before.
+    New,
+    /// In place for good.
+    Kept,
+}
+
+impl StagedFile {
+    /// Writes each file's content beside it, and syncs it. The sync uses the descriptor that wrote the bytes: the
+    /// system may report a write-back error to no other.
+    pub fn write(files: Vec<(PathBuf, impl AsRef<[u8]>)>) -> io::Result<Vec<Self>> {
+        let mut all = Vec::with_capacity(files.len());
+        for batch in files.chunks(MAX_UNSYNCED_FILES) {
+            let written = batch.iter().map(|(path, bytes)| Self::begin(path, bytes.as_ref()));
+            for (staged, file) in written.collect::<io::Result<Vec<_>>>()? {
+                sync_file(&file)?;
+                all.push(staged);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Writes `bytes` beside `path` without a sync.
+    pub fn write_unsynced(path: &Path, bytes: &[u8]) -> io::Result<Self> {
+        Self::begin(path, bytes).map(|(staged, _)| staged)
+    }
+
+    /// Writes `bytes` beside `path`, and has the system start to write them to disk.
+    fn begin(path: &Path, bytes: &[u8]) -> io::Result<(Self, File)> {
+        let staged = Self { temporary: temporary_of(path), path: path.to_owned(), placement: StagedPlacement::Beside };
+        let mut file = create_file(&staged.temporary)?;
+        file.write_all(bytes)?;
+        // Advice only: where the system ignores it the following sync does the work.
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        Ok((staged, file))
+    }
+
+    /// Moves the new content into place for good. The caller has to sync the directory.
+    pub fn publish(mut self) -> io::Result<()> {
+        fs::rename(&self.temporary, &self.path)?;
+        self.placement = StagedPlacement::Kept;
+        Ok(())
+    }
+
+    /// Moves the new content into place. [`StagedFile::commit`] makes that final; dropping undoes it.
+    pub fn publish_uncommitted(&mut self) -> io::Result<()> {
+        self.placement = match renameat_with(CWD, &self.temporary, CWD, &self.path, RenameFlags::EXCHANGE) {
+            Ok(()) => StagedPlacement::Exchanged,
+            Err(Errno::NOENT) => {
+                fs::rename(&self.temporary, &self.path)?;
+                StagedPlacement::New
+            }
+            // Some file systems cannot exchange files. The change is final there.
+            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
+                fs::rename(&self.temporary, &self.path)?;
+                StagedPlacement::Kept
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(())
+    }
+
+    /// Makes the new content final.
+    pub fn commit(mut self) {
+        if self.placement == StagedPlacement::Exchanged {
+            // If this fails the file is removed at the next start.
+            let _ = fs::remove_file(&self.temporary);
+        }
+        self.placement = StagedPlacement::Kept;
+    }
+}
+
+impl Drop for StagedFile {
+    fn drop(&mut self) {
+        // If this fails a temporary file is removed at the next start.
+        let _ = match self.placement {
+            StagedPlacement::Beside => fs::remove_file(&self.temporary),
+            StagedPlacement::Exchanged => fs::rename(&self.temporary, &self.path),
+            StagedPlacement::New => fs::remove_file(&self.path),
+            StagedPlacement::Kept => Ok(()),
+        };
+    }
+}
+
+/// Syncs renames and removals in a directory to disk.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    sync_file(&File::open(path)?)
+}
+
+/// Syncs a file to disk.
+pub fn sync_file(file: &File) -> io::Result<()> {
+    #[cfg(feature = "simulation")]
+    crate::simulation::synced_files::record(file);
+    file.sync_all()
+}
+
+/// Whether a file is the leftover of a [`StagedFile`] after a crash.
+pub fn is_temporary(path: &Path) -> bool {
+    path.as_os_str().to_string_lossy().ends_with(TEMPORARY_SUFFIX)
+}
+
+/// Bytes that this process can still write to the file system of `folder`.
+pub fn free_space(folder: &Path) -> io::Result<u64> {
+    let status = rustix::fs::statvfs(folder)?;
+    // Some blocks are reserved for root.
+    let blocks = if rustix::process::geteuid().is_root() { status.f_bfree } else { status.f_bavail };
+    Ok(blocks.saturating_mul(status.f_frsize))
+}
+
+/// Whether an error means that the disk is full, or the user's quota.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// The error for a directory or file that prevents the start.
+pub fn data_dir_error(path: &Path, reason: impl Into<String>) -> DataDirError {
+    DataDirError { path: path.to_owned(), reason: reason.into() }
+}
+
+fn temporary_of(path: &Path) -> PathBuf {
+    let mut name = OsString::from(path);
+    name.push(TEMPORARY_SUFFIX);
+    PathBuf::from(name)
+}
+
+fn directory_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
+}
+
+fn reason_of_directory(path: &Path, source: &io::Error) -> String {
+    if path.exists() && !path.is_dir() {
+        return "not a directory".to_owned();
+    }
+    format!("cannot be created: {source}")
+}
+
+fn lock(directory: &Path) -> Result<File, DataDirError> {
+    let path = directory.join("lock");
+    let mut file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(FILE_MODE)
+        .open(&path)
+        .map_err(|source| data_dir_error(directory, format!("cannot open its lock file: {source}")))?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => return Err(data_dir_error(directory, in_use(&mut file))),
+        Err(TryLockError::Error(source)) => {
+            return Err(data_dir_error(directory, format!("cannot be locked: {source}")));
+        }
+    }
+    // The process id, for the error message of a second agent. A failure to write it does not matter.
+    let _ = file.set_len(0).and_then(|()| file.write_all(std::process::id().to_string().as_bytes()));
+    Ok(file)
+}
+
+fn in_use(lock: &mut File) -> String {
+    let mut holder = String::new();
+    let known = lock.rewind().and_then(|()| lock.take(20).read_to_string(&mut holder));
+    match (known, holder.trim().parse::<u32>()) {
+        (Ok(_), Ok(process)) => format!("in use by another agent (process {process})"),
+        _ => "in use by another agent".to_owned(),
+    }
+}
+
+fn read_node_id(path: &Path) -> Result<Option<String>, DataDirError> {
+    let file = match File::open(path) {
+        Ok(file) => file,
+        Err(source) if source.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(source) => return Err(data_dir_error(path, source.to_string())),
+    };
+    let mut text = String::new();
+    file.take(MAX_NODE_ID_BYTES)
+        .read_to_string(&mut text)
+        .map_err(|source| data_dir_error(path, source.to_string()))?;
+    let id = Uuid::try_parse(text.trim()).map_err(|_| data_dir_error(path, "does not hold a UUID"))?;
+    Ok(Some(id.hyphenated().to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::simulation::synced_files;
+
+    const FRESH: Uuid = Uuid::from_u128(0x1111_2222_3333_4444_5555_6666_7777_8888);
+    const OTHER: Uuid = Uuid::from_u128(0x9999_2222_3333_4444_5555_6666_7777_8888);
+
+    fn reason(error: DataDirError) -> String {
+        error.to_string()
+    }
+
+    #[test]
+    fn node_id_is_made_once_and_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = DataDir::open(directory.path()).unwrap().node_id(None, FRESH).unwrap();
+        let second = DataDir::open(directory.path()).unwrap().node_id(None, OTHER).unwrap();
+        assert_eq!(first, FRESH.to_string());
+        assert_eq!(second, first);
+    }
+
+    #[test]
+    fn configured_node_id_wins_and_leaves_the_kept_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = DataDir::open(directory.path()).unwrap();
+        let kept = data.node_id(None, FRESH).unwrap();
+        assert_eq!(
+            data.node_id(Some("ABCDEF01-2222-3333-4444-555566667777"), OTHER).unwrap(),
+            "abcdef01-2222-3333-4444-555566667777"
+        );
+        assert_eq!(data.node_id(None, OTHER).unwrap(), kept);
+    }
+
+    #[test]
+    fn corrupt_node_id_is_refused_and_left_as_it_is() {
+        let long = "1".repeat(100_000);
+        for bytes in [&b""[..], b"garbage", b"11112222-3333", b"\xff\xfe", long.as_bytes()] {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("node-id");
+            fs::write(&path, bytes).unwrap();
+            let error = DataDir::open(directory.path()).unwrap().node_id(None, FRESH).unwrap_err();
+            assert!(reason(error).contains("node-id"));
+            assert_eq!(fs::read(&path).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn second_agent_is_refused_until_the_first_is_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = DataDir::open(directory.path()).unwrap();
+        let text = reason(DataDir::open(directory.path()).unwrap_err());
+        assert!(text.contains(directory.path().to_str().unwrap()), "{text}");
+        assert!(text.contains(&format!("process {}", std::process::id())), "{text}");
+        drop(first);
+        DataDir::open(directory.path()).unwrap();
+    }
+
+    #[test]
+    fn the_error_for_an_unusable_directory_names_its_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
+        fs::write(&file, "mine").unwrap();
+        // Root can write almost anywhere, so `/proc` stands for an unwritable directory.
+        let cases = [
+            (file.clone(), "not a directory"),
+            (file.join("below"), "cannot be created"),
+            (PathBuf::from("/proc/usher"), "cannot be created"),
+            (PathBuf::from("/proc"), "lock file"),
+        ];
+        for (path, expected) in cases {
+            let text = reason(DataDir::open(&path).unwrap_err());
+            assert!(text.contains(path.to_str().unwrap()) && text.contains(expected), "{text}");
+        }
+        assert_eq!(fs::read_to_string(&file).unwrap(), "mine");
+    }
+
+    #[test]
+    fn names_of_new_directories_are_on_the_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a/b");
+        synced_files::take();
+        create_directory(&path).unwrap();
+        assert_eq!(synced_files::take(), [directory.path(), &directory.path().join("a")]);
+        create_directory(&path).unwrap();
+        assert_eq!(synced_files::take(), Vec::<PathBuf>::new());
+    }
+
+    #[test]
+    fn access_of_other_users_is_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (folder, file) = (directory.path().join("raft"), directory.path().join("raft/log.mark"));
+        fs::create_dir(&folder).unwrap();
+        fs::write(&file, "secret").unwrap();
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+        create_private_directory(&folder).unwrap();
+        assert_eq!((mode(&folder), mode(&file)), (0o700, 0o600));
+    }
+
+    /// Uses more files than are open at once. Each is synced under its temporary name.
+    #[test]
+    fn every_file_of_a_batch_is_synced_before_it_has_its_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let files: Vec<_> =
+            (0..MAX_UNSYNCED_FILES + 3).map(|number| (directory.path().join(number.to_string()), "x")).collect();
+        let expected: Vec<_> = files.iter().map(|(path, _)| temporary_of(path)).collect();
+        synced_files::take();
+        let staged = StagedFile::write(files).unwrap();
+        assert_eq!(synced_files::take(), expected);
+        drop(staged);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_file_is_replaced_whole_and_nothing_stays_beside_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x");
+        write_atomically(&path, b"first").unwrap();
+        write_atomically(&path, b"2").unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"2");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+        assert!(write_atomically(&directory.path().join("no/x"), b"").is_err());
+    }
+}

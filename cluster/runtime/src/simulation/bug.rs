@@ -1,0 +1,84 @@
+//! Bugs that a simulation reintroduces on purpose, to test that it finds them. The code that mends a bug asks
+//! [`Bug::is_reintroduced`], in builds for tests only.
+
+use std::cell::Cell;
+
+thread_local! {
+    static REINTRODUCED: Cell<Option<Bug>> = const { Cell::new(None) };
+}
+
+/// Declares the bugs, and their list.
+macro_rules! bugs {
+    ($($(#[$doc:meta])+ $name:ident,)+) => {
+        /// A bug that Usher could have, or once had.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Bug {
+            $($(#[$doc])+ $name,)+
+        }
+
+        const ALL: &[Bug] = &[$(Bug::$name),+];
+    };
+}
+
+bugs! {
+    /// Appends and votes are acknowledged before they are synced.
+    AcknowledgeBeforeSync,
+    /// Votes are not persisted: a restarted server votes again in the same term.
+    ForgetVote,
+    /// Installing a snapshot changes the catalog without waking watchers.
+    SilentSnapshot,
+    /// A node name stays with the first agent that had it.
+    NamesAreKept,
+    /// After a recovery by `peers.json` the whole log counts as committed.
+    RecoveryCommitsAll,
+    /// A copy of a server takes over its Raft id.
+    CopiesAreTaken,
+    /// Agents call any server in the pool, also of other clusters.
+    AnyCluster,
+    /// A server passes off its own catalog as another datacenter's.
+    OwnForOthers,
+    /// Servers are reached at their configured addresses, even if another server has them.
+    ConfiguredAddresses,
+    /// Commands that rest on something read are applied although it has changed.
+    UnconditionalWrites,
+    /// The time in which the leader's machine stood still counts for sessions and leases.
+    SuspendedTimers,
+    /// Tokens of the configuration that were deleted are created again by the next leader.
+    DeletedTokensReturn,
+    /// A server without access control serves the data of a cluster that has it.
+    OpenServers,
+    /// Whoever says in gossip that a host has left is believed.
+    UnsignedLeaves,
+    /// A client agent stays with a server that is cut off from the datacenter whose data it relays.
+    SilentRelays,
+    /// Tokens that a restored catalog brings back stay until the next change in the primary datacenter.
+    RestoredTokensStay,
+    /// A server whose disk hangs passes for current.
+    HiddenLag,
+    /// A client agent keeps the log indexes of a cluster that is gone.
+    FormerIndexes,
+    /// An instance is removed for its expired lease although it has registered again.
+    UnconditionalExpiry,
+}
+
+impl Bug {
+    /// The bug with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        ALL.iter().copied().find(|bug| format!("{bug:?}") == name)
+    }
+
+    /// Gives the simulation on this thread this bug.
+    pub fn reintroduce(self) {
+        REINTRODUCED.set(Some(self));
+    }
+
+    /// The bug of the simulation on this thread, if it has one.
+    pub fn reintroduced() -> Option<Self> {
+        REINTRODUCED.get()
+    }
+
+    /// Whether the simulation on this thread has this bug.
+    pub fn is_reintroduced(self) -> bool {
+        REINTRODUCED.get() == Some(self)
+    }
+}

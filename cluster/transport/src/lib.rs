@@ -1,0 +1,19 @@
+//! Connections to the server port, for Raft and for RPCs alike. The messages on them are not interpreted here.
+//!
+//! ```text
+//!   pool ─► link: requests with ids ─► frame ─► handshake ─► connection: TCP, with or without TLS
+//! ```
+//!
+//! - [`AgentTransport`] opens and accepts connections, and determines what a caller may do.
+//! - [`handshake`]: the first bytes. [`frame`]: everything after them.
+//! - [`link`]: the client side of one connection. [`pool`]: the links to several servers.
+
+mod connection;
+pub mod frame;
+pub mod handshake;
+pub mod link;
+pub mod pool;
+
+pub use self::connection::{
+    AcceptedConnection, AgentStream, AgentTransport, CallerPrivilege, CertificateHolder, unacceptable_certificate,
+};
