@@ -51,7 +51,7 @@ mod timing;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, future::BoxFuture};
 use ipnet::IpNet;
 use rand::{SeedableRng, rngs::StdRng, seq::SliceRandom};
 use tokio::{
@@ -279,32 +279,40 @@ impl Gossip {
 
     /// Joins the pool of the member at `address` by push/pull over TCP. When this returns, the members of that pool are
     /// known here.
-    pub async fn join(&self, address: SocketAddr) -> Result<(), JoinError> {
-        let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
-        let (sender, request) = oneshot::channel();
-        self.command(DriverCommand::BuildJoinRequest(sender)).await;
-        let request = request.await.map_err(|_| stopped())?;
-        let reply = match self.send_join(address, &request).await {
-            Ok(reply) => reply,
-            Err(ExchangeError::ConnectionRefused) => {
-                return Err(JoinError::Unreachable { address, reason: ExchangeError::ConnectionRefused.to_string() });
+    pub fn join(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
+        Box::pin(async move {
+            let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
+            let (sender, request) = oneshot::channel();
+            self.command(DriverCommand::BuildJoinRequest(sender)).await;
+            let request = request.await.map_err(|_| stopped())?;
+            let reply = match self.send_join(address, &request).await {
+                Ok(reply) => reply,
+                Err(ExchangeError::ConnectionRefused) => {
+                    return Err(JoinError::Unreachable {
+                        address,
+                        reason: ExchangeError::ConnectionRefused.to_string(),
+                    });
+                }
+                Err(_)
+                    if self.shared.transport.is_allowed(address.ip())
+                        && consul_detection::is_consul_agent_at(address).await =>
+                {
+                    let reason = "it is an agent of Consul, which cannot be a member of a cluster of Usher".to_owned();
+                    return Err(JoinError::Refused { address, reason });
+                }
+                Err(ExchangeError::Refused(reason)) => return Err(JoinError::Refused { address, reason }),
+                Err(error) => return Err(JoinError::Unreachable { address, reason: error.to_string() }),
+            };
+            if !matches!(reply, ExchangeReply::PushPull(_)) {
+                return Err(JoinError::Refused {
+                    address,
+                    reason: "the response does not match the request".to_owned(),
+                });
             }
-            Err(_)
-                if self.shared.transport.is_allowed(address.ip())
-                    && consul_detection::is_consul_agent_at(address).await =>
-            {
-                let reason = "it is an agent of Consul, which cannot be a member of a cluster of Usher".to_owned();
-                return Err(JoinError::Refused { address, reason });
-            }
-            Err(ExchangeError::Refused(reason)) => return Err(JoinError::Refused { address, reason }),
-            Err(error) => return Err(JoinError::Unreachable { address, reason: error.to_string() }),
-        };
-        if !matches!(reply, ExchangeReply::PushPull(_)) {
-            return Err(JoinError::Refused { address, reason: "the response does not match the request".to_owned() });
-        }
-        let (sender, done) = oneshot::channel();
-        self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
-        done.await.map_err(|_| stopped())
+            let (sender, done) = oneshot::channel();
+            self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
+            done.await.map_err(|_| stopped())
+        })
     }
 
     /// Sends the request that joins a pool. If the member refuses it, the configured key is tried: the keys may have
@@ -388,30 +396,32 @@ impl Gossip {
 
     /// Applies a key operation at every living member, this one included, and reports the results. A server signs it in
     /// a cluster with access control.
-    pub async fn apply_keyring_operation(
-        &self,
+    pub fn apply_keyring_operation<'a>(
+        &'a self,
         operation: KeyringOperation,
-        signer: Option<&ServerSigner>,
-    ) -> KeyringReport {
-        let members = self.members();
-        let alive: Vec<Member> = members.iter().filter(|it| it.status == MemberStatus::Alive).cloned().collect();
-        let replies = futures_util::stream::iter(alive).map(|member| {
-            let operation = operation.clone();
-            async move {
-                let signature = signer.and_then(|signer| signer.sign_key_operation(&member.name, &operation));
-                let reply = self.apply_keyring_operation_at(&member, operation, signature).await;
-                (member.name.clone(), reply)
+        signer: Option<&'a ServerSigner>,
+    ) -> BoxFuture<'a, KeyringReport> {
+        Box::pin(async move {
+            let members = self.members();
+            let alive: Vec<Member> = members.iter().filter(|it| it.status == MemberStatus::Alive).cloned().collect();
+            let replies = futures_util::stream::iter(alive).map(|member| {
+                let operation = operation.clone();
+                async move {
+                    let signature = signer.and_then(|signer| signer.sign_key_operation(&member.name, &operation));
+                    let reply = self.apply_keyring_operation_at(&member, operation, signature).await;
+                    (member.name.clone(), reply)
+                }
+            });
+            let mut replies = replies.buffer_unordered(MAX_KEYRING_REQUESTS);
+            let mut report = KeyringReport::default();
+            while let Some((name, reply)) = replies.next().await {
+                report.count(&name, reply);
             }
-        });
-        let mut replies = replies.buffer_unordered(MAX_KEYRING_REQUESTS);
-        let mut report = KeyringReport::default();
-        while let Some((name, reply)) = replies.next().await {
-            report.count(&name, reply);
-        }
-        drop(replies);
-        let failed = members.iter().filter(|it| it.status == MemberStatus::Failed);
-        report.messages.extend(failed.map(|it| (it.name.clone(), MISSED_OPERATION.to_owned())));
-        report
+            drop(replies);
+            let failed = members.iter().filter(|it| it.status == MemberStatus::Failed);
+            report.messages.extend(failed.map(|it| (it.name.clone(), MISSED_OPERATION.to_owned())));
+            report
+        })
     }
 
     async fn apply_keyring_operation_at(
@@ -434,17 +444,19 @@ impl Gossip {
     }
 
     /// Asks a member how it is secured.
-    pub async fn describe_security(&self, member: &Member) -> Result<Vec<u8>, String> {
-        if *member.name == *self.name {
-            return Ok(self.shared.security.describe());
-        }
-        let address = SocketAddr::new(member.address, member.port);
-        let request = ExchangeRequest::DescribeSecurity;
-        match self.shared.transport.exchange(address, &request, KEYRING_TIMEOUT).await {
-            Ok(ExchangeReply::Security(settings)) => Ok(settings),
-            Ok(_) => Err("the reply belongs to another request".to_owned()),
-            Err(error) => Err(error.to_string()),
-        }
+    pub fn describe_security<'a>(&'a self, member: &'a Member) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            if *member.name == *self.name {
+                return Ok(self.shared.security.describe());
+            }
+            let address = SocketAddr::new(member.address, member.port);
+            let request = ExchangeRequest::DescribeSecurity;
+            match self.shared.transport.exchange(address, &request, KEYRING_TIMEOUT).await {
+                Ok(ExchangeReply::Security(settings)) => Ok(settings),
+                Ok(_) => Err("the reply belongs to another request".to_owned()),
+                Err(error) => Err(error.to_string()),
+            }
+        })
     }
 
     async fn command(&self, command: DriverCommand) {

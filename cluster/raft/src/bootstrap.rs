@@ -11,6 +11,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::BoxFuture;
 use openraft::errors::{InitializeError, RaftError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -120,37 +121,47 @@ impl Consensus {
     }
 
     /// Votes to bootstrap a cluster with exactly these servers, this one included. Repeating the same vote succeeds.
-    pub async fn vote_for_bootstrap(&self, initial_servers: &[ServerIdentity]) -> Result<(), BootstrapError> {
-        let ids: BTreeSet<u64> = initial_servers.iter().map(|server| server.raft_id).collect();
-        if !ids.contains(&self.raft_id) {
-            return Err(BootstrapError::NotIncluded(self.raft_id));
-        }
-        if !self.is_pristine() {
-            return Err(BootstrapError::NotPristine);
-        }
-        self.bootstrap_votes.cast(ids).await
+    pub fn vote_for_bootstrap<'a>(
+        &'a self,
+        initial_servers: &'a [ServerIdentity],
+    ) -> BoxFuture<'a, Result<(), BootstrapError>> {
+        Box::pin(async move {
+            let ids: BTreeSet<u64> = initial_servers.iter().map(|server| server.raft_id).collect();
+            if !ids.contains(&self.raft_id) {
+                return Err(BootstrapError::NotIncluded(self.raft_id));
+            }
+            if !self.is_pristine() {
+                return Err(BootstrapError::NotPristine);
+            }
+            self.bootstrap_votes.cast(ids).await
+        })
     }
 
     /// Bootstraps a cluster with exactly these servers as voters and starts an election. One initial server calls this
     /// after all have voted; the others receive the configuration by the log. A repeated call changes nothing.
-    pub async fn bootstrap_cluster(&self, initial_servers: &[ServerIdentity]) -> Result<(), BootstrapError> {
-        let members: BTreeMap<u64, RaftNode> =
-            initial_servers.iter().map(|server| (server.raft_id, RaftNode::from(server))).collect();
-        let ids: BTreeSet<u64> = members.keys().copied().collect();
-        match self.vote_for_bootstrap(initial_servers).await {
-            Ok(()) => {}
-            Err(BootstrapError::NotPristine) if self.voter_ids() == ids => return Ok(()),
-            Err(error) => return Err(error),
-        }
-        match self.raft.initialize(members).await {
-            // `initialize` starts the election.
-            Ok(()) => Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(_))) => {
-                Err(BootstrapError::NotIncluded(self.raft_id))
+    pub fn bootstrap_cluster<'a>(
+        &'a self,
+        initial_servers: &'a [ServerIdentity],
+    ) -> BoxFuture<'a, Result<(), BootstrapError>> {
+        Box::pin(async move {
+            let members: BTreeMap<u64, RaftNode> =
+                initial_servers.iter().map(|server| (server.raft_id, RaftNode::from(server))).collect();
+            let ids: BTreeSet<u64> = members.keys().copied().collect();
+            match self.vote_for_bootstrap(initial_servers).await {
+                Ok(()) => {}
+                Err(BootstrapError::NotPristine) if self.voter_ids() == ids => return Ok(()),
+                Err(error) => return Err(error),
             }
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(BootstrapError::NotPristine),
-            Err(RaftError::Fatal(fatal)) => Err(BootstrapError::Stopped(fatal.to_string())),
-        }
+            match self.raft.initialize(members).await {
+                // `initialize` starts the election.
+                Ok(()) => Ok(()),
+                Err(RaftError::APIError(InitializeError::NotInMembers(_))) => {
+                    Err(BootstrapError::NotIncluded(self.raft_id))
+                }
+                Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(BootstrapError::NotPristine),
+                Err(RaftError::Fatal(fatal)) => Err(BootstrapError::Stopped(fatal.to_string())),
+            }
+        })
     }
 
     fn voter_ids(&self) -> BTreeSet<u64> {

@@ -63,7 +63,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use openraft::{ServerState, async_runtime::watch::WatchReceiver as _, errors::Fatal};
 use tokio::sync::watch;
 
@@ -259,8 +259,8 @@ impl Consensus {
     ///
     /// If this server is the only voter, it is the leader when this returns, and its catalog has every acknowledged
     /// write.
-    pub async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Self, RaftStartError> {
-        start::start(options, catalog).await
+    pub fn start(options: Options, catalog: Arc<Catalog>) -> BoxFuture<'static, Result<Self, RaftStartError>> {
+        Box::pin(async move { start::start(options, catalog).await })
     }
 
     /// Replaces the list of servers that gossip knows to be alive, with their addresses.
@@ -340,25 +340,29 @@ impl Consensus {
     }
 
     /// Takes a snapshot now. [`Options::trailing_logs`] entries before it stay in the log.
-    pub async fn snapshot(&self) -> Result<(), ProposeError> {
-        match take_snapshot(&self.raft).await {
-            Some(()) => Ok(()),
-            None => Err(ProposeError::Stopped(self.failure.reason().unwrap_or_default())),
-        }
+    pub fn snapshot(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            match take_snapshot(&self.raft).await {
+                Some(()) => Ok(()),
+                None => Err(ProposeError::Stopped(self.failure.reason().unwrap_or_default())),
+            }
+        })
     }
 
     /// Stops Raft. Every acknowledged write is on disk when this returns.
-    pub async fn shutdown(&self) {
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(target: "agent.server.raft", "Raft did not stop cleanly: {error}");
-        }
-        let snapshots = self.snapshots.clone();
-        if let Err(error) = usher_runtime::blocking::run(move || snapshots.close()).await {
-            tracing::warn!(target: "agent.server.raft", "the snapshots were not closed cleanly: {error}");
-        }
-        if let Err(error) = self.log.close().await {
-            tracing::warn!(target: "agent.server.raft", "the log was not closed cleanly: {error}");
-        }
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Err(error) = self.raft.shutdown().await {
+                tracing::warn!(target: "agent.server.raft", "Raft did not stop cleanly: {error}");
+            }
+            let snapshots = self.snapshots.clone();
+            if let Err(error) = usher_runtime::blocking::run(move || snapshots.close()).await {
+                tracing::warn!(target: "agent.server.raft", "the snapshots were not closed cleanly: {error}");
+            }
+            if let Err(error) = self.log.close().await {
+                tracing::warn!(target: "agent.server.raft", "the log was not closed cleanly: {error}");
+            }
+        })
     }
 
     /// Reason Raft has stopped.

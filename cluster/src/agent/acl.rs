@@ -156,19 +156,25 @@ impl Agent {
     }
 
     /// Replaces one of the agent's own tokens.
-    pub async fn set_agent_token(&self, kind: AgentTokenKind, secret: Secret) -> Result<(), TokenNotPersisted> {
-        let Inner { acl_resolver, options, .. } = &*self.inner;
-        acl_resolver.update_agent_tokens(|tokens| kind.of(tokens).clone_from(&secret));
-        self.inner.local.request_full_sync();
-        let Some(path) = options.acl.tokens_dir.as_ref().filter(|_| options.acl.token_persistence) else {
-            return Ok(());
-        };
-        let path = path.join(TOKENS);
-        let result = {
-            let path = path.clone();
-            usher_runtime::blocking::run(move || persist_token(&path, kind, secret)).await.and_then(|result| result)
-        };
-        result.map_err(|source| TokenNotPersisted { path, source })
+    pub fn set_agent_token(
+        &self,
+        kind: AgentTokenKind,
+        secret: Secret,
+    ) -> BoxFuture<'_, Result<(), TokenNotPersisted>> {
+        Box::pin(async move {
+            let Inner { acl_resolver, options, .. } = &*self.inner;
+            acl_resolver.update_agent_tokens(|tokens| kind.of(tokens).clone_from(&secret));
+            self.inner.local.request_full_sync();
+            let Some(path) = options.acl.tokens_dir.as_ref().filter(|_| options.acl.token_persistence) else {
+                return Ok(());
+            };
+            let path = path.join(TOKENS);
+            let result = {
+                let path = path.clone();
+                usher_runtime::blocking::run(move || persist_token(&path, kind, secret)).await.and_then(|result| result)
+            };
+            result.map_err(|source| TokenNotPersisted { path, source })
+        })
     }
 }
 
@@ -234,18 +240,23 @@ impl Datacenter {
 
     /// Creates the first token. To allow another one, an operator writes the reset index from the refusal into the file
     /// `acl-bootstrap-reset`.
-    pub async fn bootstrap_acl(&self, token: AclToken) -> Result<AppliedCommand, ProposeError> {
-        let path = self.inner.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
-        let reset = path.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
-        let reset = reset.and_then(|text| text.trim().parse().ok());
-        let change = AclChange::Bootstrap { token: Box::new(token), reset };
-        let applied = self.change_acl(change).await?;
-        if let (Some(path), Ok(_), Some(_)) = (path, &applied.outcome, reset)
-            && let Err(error) = std::fs::remove_file(&path)
-        {
-            tracing::warn!(target: "agent.server", path = %path.display(), %error, "Cannot remove the outdated file");
-        }
-        Ok(applied)
+    pub fn bootstrap_acl(&self, token: AclToken) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+        Box::pin(async move {
+            let path = self.inner.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
+            let reset = path.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
+            let reset = reset.and_then(|text| text.trim().parse().ok());
+            let change = AclChange::Bootstrap { token: Box::new(token), reset };
+            let applied = self.change_acl(change).await?;
+            if let (Some(path), Ok(_), Some(_)) = (path, &applied.outcome, reset)
+                && let Err(error) = std::fs::remove_file(&path)
+            {
+                tracing::warn!(
+                    target: "agent.server", path = %path.display(), %error,
+                    "Cannot remove the outdated file"
+                );
+            }
+            Ok(applied)
+        })
     }
 }
 

@@ -67,11 +67,13 @@ impl Agent {
     }
 
     /// Names of all known datacenters: the agent's own first, then by distance.
-    pub async fn datacenters(&self) -> Vec<String> {
-        if !self.inner.router.are_discovered() {
-            self.inner.router.discover().await;
-        }
-        self.inner.router.datacenters()
+    pub fn datacenters(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            if !self.inner.router.are_discovered() {
+                self.inner.router.discover().await;
+            }
+            self.inner.router.datacenters()
+        })
     }
 }
 
@@ -82,16 +84,26 @@ impl Datacenter {
     }
 
     /// Forwards a request of the HTTP API to another datacenter.
-    pub async fn forward_to_datacenter(&self, name: &str, request: ApiRequest) -> Result<ApiResponse, RouteError> {
-        self.agent().forward_to_datacenter(name, request).await
+    pub fn forward_to_datacenter<'a>(
+        &'a self,
+        name: &'a str,
+        request: ApiRequest,
+    ) -> BoxFuture<'a, Result<ApiResponse, RouteError>> {
+        Box::pin(async move { self.agent().forward_to_datacenter(name, request).await })
     }
 
     /// The current state of a service in another datacenter.
-    pub async fn remote_service(&self, datacenter: &str, service: &str) -> Result<PinnedState, RouteError> {
-        let catalog = self.inner.router.catalog(datacenter).ok_or(RouteError::Unknown)?;
-        let state = catalog.fetch_current(SubscriptionKey::service(service)).await;
-        let text = || format!("datacenter {datacenter:?} does not return the service");
-        state.map_err(|_| RouteError::Unreachable(text()))
+    pub fn remote_service<'a>(
+        &'a self,
+        datacenter: &'a str,
+        service: &'a str,
+    ) -> BoxFuture<'a, Result<PinnedState, RouteError>> {
+        Box::pin(async move {
+            let catalog = self.inner.router.catalog(datacenter).ok_or(RouteError::Unknown)?;
+            let state = catalog.fetch_current(SubscriptionKey::service(service)).await;
+            let text = || format!("datacenter {datacenter:?} does not return the service");
+            state.map_err(|_| RouteError::Unreachable(text()))
+        })
     }
 
     /// Its name.
@@ -170,8 +182,8 @@ impl Datacenter {
     }
 
     /// Sends a user event to every agent of the datacenter.
-    pub async fn fire(&self, event: NewEvent) -> Result<UserEvent, EventError> {
-        self.inner.events.fire(event, self.authorizer.secret()).await
+    pub fn fire(&self, event: NewEvent) -> BoxFuture<'_, Result<UserEvent, EventError>> {
+        Box::pin(async move { self.inner.events.fire(event, self.authorizer.secret()).await })
     }
 
     /// Takes a snapshot of the whole catalog as an archive. With `stale` any server's state will do.

@@ -382,11 +382,13 @@ impl Agent {
 
     /// Has a server respond to a signed DNS update (RFC 2136). `None` on a server, and if the servers' version does not
     /// do that.
-    pub async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ProposeError> {
-        match &self.inner.role {
-            AgentRole::Server(_) => Ok(None),
-            AgentRole::Client(client) => client.forward_dns_update(message).await,
-        }
+    pub fn forward_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Result<Option<Vec<u8>>, ProposeError>> {
+        Box::pin(async move {
+            match &self.inner.role {
+                AgentRole::Server(_) => Ok(None),
+                AgentRole::Client(client) => client.forward_dns_update(message).await,
+            }
+        })
     }
 
     /// Members of this datacenter's gossip pool, ordered by name.
@@ -414,18 +416,20 @@ impl Agent {
     }
 
     /// Coordinates of the servers in the pool between datacenters, by datacenter. Servers only.
-    pub async fn coordinates_wan(&self) -> BTreeMap<String, Vec<CoordinateEntry>> {
-        let Some(wan) = &self.inner.wan else { return BTreeMap::new() };
-        let coordinates = wan.coordinates().await;
-        let mut datacenters: BTreeMap<String, Vec<CoordinateEntry>> = BTreeMap::new();
-        let own = format!("{}.{}", self.inner.options.node_name, self.inner.options.datacenter);
-        for (name, coordinate) in std::iter::once((own, coordinates.own)).chain(coordinates.others) {
-            let Some((node, datacenter)) = name.rsplit_once('.') else { continue };
-            let entry = CoordinateEntry { node: node.to_owned(), segment: String::new(), coordinate };
-            datacenters.entry(datacenter.to_owned()).or_default().push(entry);
-        }
-        datacenters.values_mut().for_each(|servers| servers.sort_by(|a, b| a.node.cmp(&b.node)));
-        datacenters
+    pub fn coordinates_wan(&self) -> BoxFuture<'_, BTreeMap<String, Vec<CoordinateEntry>>> {
+        Box::pin(async move {
+            let Some(wan) = &self.inner.wan else { return BTreeMap::new() };
+            let coordinates = wan.coordinates().await;
+            let mut datacenters: BTreeMap<String, Vec<CoordinateEntry>> = BTreeMap::new();
+            let own = format!("{}.{}", self.inner.options.node_name, self.inner.options.datacenter);
+            for (name, coordinate) in std::iter::once((own, coordinates.own)).chain(coordinates.others) {
+                let Some((node, datacenter)) = name.rsplit_once('.') else { continue };
+                let entry = CoordinateEntry { node: node.to_owned(), segment: String::new(), coordinate };
+                datacenters.entry(datacenter.to_owned()).or_default().push(entry);
+            }
+            datacenters.values_mut().for_each(|servers| servers.sort_by(|a, b| a.node.cmp(&b.node)));
+            datacenters
+        })
     }
 
     /// Joins the agents at `addresses` (`host` or `host:port`). Returns how many were reached, or why none was.
@@ -448,20 +452,22 @@ impl Agent {
 
     /// Marks a failed member as left, in both pools or in that between datacenters alone; `prune` removes it at once.
     /// The error's text is Consul's (`agent: No node found with name 'x'`).
-    pub async fn force_leave(&self, name: &str, prune: bool, wan_only: bool) -> Result<(), String> {
-        let result = match wan_only {
-            true => Err(no_such_node(name)),
-            false => self.inner.lan.force_leave(name, prune, self.inner.events.signer()).await,
-        };
-        if let Some(wan) = &self.inner.wan {
-            // In the WAN pool names end in the datacenter. For another datacenter's server `name` is the full one
-            // already.
-            let wan_name = format!("{name}.{}", self.inner.options.datacenter);
-            let local = wan.force_leave(&wan_name, prune, None).await;
-            let remote = wan.force_leave(name, prune, None).await;
-            return result.or(local).or(remote).map_err(|_| no_such_node(name));
-        }
-        result
+    pub fn force_leave<'a>(&'a self, name: &'a str, prune: bool, wan_only: bool) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let result = match wan_only {
+                true => Err(no_such_node(name)),
+                false => self.inner.lan.force_leave(name, prune, self.inner.events.signer()).await,
+            };
+            if let Some(wan) = &self.inner.wan {
+                // In the WAN pool names end in the datacenter. For another datacenter's server `name` is the full one
+                // already.
+                let wan_name = format!("{name}.{}", self.inner.options.datacenter);
+                let local = wan.force_leave(&wan_name, prune, None).await;
+                let remote = wan.force_leave(name, prune, None).await;
+                return result.or(local).or(remote).map_err(|_| no_such_node(name));
+            }
+            result
+        })
     }
 
     /// Performs a key operation in each gossip pool of this agent, the LAN pool first.

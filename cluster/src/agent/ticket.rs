@@ -6,6 +6,7 @@ use base64::{
     Engine as _,
     prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD},
 };
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use usher_catalog::acl::Secret;
@@ -63,35 +64,42 @@ impl JoinTicket {
 
     /// Exchanges the ticket for what the host `node` needs to join. `token` is the secret that its token gets, and
     /// `ca_file` the file with the ticket's authorities.
-    pub async fn redeem(&self, node: &str, token: &Secret, ca_file: &Path) -> Result<JoinReply, TicketError> {
-        let authorities =
-            CertificateAuthorities { file: Some(ca_file.to_owned()), ..CertificateAuthorities::default() };
-        let options = TlsOptions {
-            authorities,
-            verify_outgoing: true,
-            verify_server_hostname: true,
-            domain: self.domain.clone(),
-            ..TlsOptions::default()
-        };
-        let tls = TlsConfigurator::default();
-        tls.replace(TlsConfig::read(&options)?);
-        let transport = AgentTransport::new(tls, &self.datacenter);
-        let request = JoinRequest { node: node.to_owned(), ticket: self.ticket.clone(), token: token.clone() };
-        let until = Instant::now() + DEADLINE;
-        let mut reason = "it names none".to_owned();
-        loop {
-            for server in &self.servers {
-                match certificate_rpc::join(&transport, *server, &request).await {
-                    Ok(Ok(reply)) => return Ok(reply),
-                    Ok(Err(refusal)) => return Err(TicketError::Refused(refusal)),
-                    Err(error) => reason = format!("{server}: {error}"),
+    pub fn redeem<'a>(
+        &'a self,
+        node: &'a str,
+        token: &'a Secret,
+        ca_file: &'a Path,
+    ) -> BoxFuture<'a, Result<JoinReply, TicketError>> {
+        Box::pin(async move {
+            let authorities =
+                CertificateAuthorities { file: Some(ca_file.to_owned()), ..CertificateAuthorities::default() };
+            let options = TlsOptions {
+                authorities,
+                verify_outgoing: true,
+                verify_server_hostname: true,
+                domain: self.domain.clone(),
+                ..TlsOptions::default()
+            };
+            let tls = TlsConfigurator::default();
+            tls.replace(TlsConfig::read(&options)?);
+            let transport = AgentTransport::new(tls, &self.datacenter);
+            let request = JoinRequest { node: node.to_owned(), ticket: self.ticket.clone(), token: token.clone() };
+            let until = Instant::now() + DEADLINE;
+            let mut reason = "it names none".to_owned();
+            loop {
+                for server in &self.servers {
+                    match certificate_rpc::join(&transport, *server, &request).await {
+                        Ok(Ok(reply)) => return Ok(reply),
+                        Ok(Err(refusal)) => return Err(TicketError::Refused(refusal)),
+                        Err(error) => reason = format!("{server}: {error}"),
+                    }
                 }
+                if self.servers.is_empty() || Instant::now() >= until {
+                    return Err(TicketError::Unreachable(reason));
+                }
+                sleep(PAUSE).await;
             }
-            if self.servers.is_empty() || Instant::now() >= until {
-                return Err(TicketError::Unreachable(reason));
-            }
-            sleep(PAUSE).await;
-        }
+        })
     }
 }
 

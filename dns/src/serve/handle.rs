@@ -6,6 +6,8 @@ use std::{
     time::SystemTime,
 };
 
+use futures_util::future::BoxFuture;
+
 use super::{
     async_lookup, remote_datacenter::DatacenterSearch, secondaries::SecondaryStatus, server_state::DnsServerState,
     single_request::answer_request,
@@ -28,39 +30,49 @@ pub struct DnsHandle {
 impl DnsHandle {
     /// Runs a query for `name` and the type named `kind`, as from a client on this host, and explains the answer.
     /// Lookups are done as for any query.
-    pub async fn explain(&self, name: &str, qtype: &str, transport: DnsTransport) -> Result<Explanation, ExplainError> {
-        let query = ExplainQuery::new(name, qtype)?;
-        let client = DnsClient { address: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), ..DnsClient::by(transport) };
-        let (mut reply, mut search) = (Vec::new(), DatacenterSearch::new(&self.state, &client));
-        if let Some(lookup) = self.ask(&query, &client, &mut reply) {
-            let choice = match &lookup {
-                AsyncLookup::AskDatacenter(choice) => Some(choice.clone()),
-                _ => None,
-            };
-            reply = match self.state.lookups.clone().try_acquire_owned() {
-                Ok(_permit) => async_lookup::run(&self.state, &query.packet, lookup, &client).await,
-                Err(_) => {
-                    async_lookup::failure_reply(&self.state, &query.packet, LookupFailure::TOO_MANY_LOOKUPS, &client)
+    pub fn explain<'a>(
+        &'a self,
+        name: &'a str,
+        qtype: &'a str,
+        transport: DnsTransport,
+    ) -> BoxFuture<'a, Result<Explanation, ExplainError>> {
+        Box::pin(async move {
+            let query = ExplainQuery::new(name, qtype)?;
+            let client = DnsClient { address: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), ..DnsClient::by(transport) };
+            let (mut reply, mut search) = (Vec::new(), DatacenterSearch::new(&self.state, &client));
+            if let Some(lookup) = self.ask(&query, &client, &mut reply) {
+                let choice = match &lookup {
+                    AsyncLookup::AskDatacenter(choice) => Some(choice.clone()),
+                    _ => None,
+                };
+                reply = match self.state.lookups.clone().try_acquire_owned() {
+                    Ok(_permit) => async_lookup::run(&self.state, &query.packet, lookup, &client).await,
+                    Err(_) => async_lookup::failure_reply(
+                        &self.state,
+                        &query.packet,
+                        LookupFailure::TOO_MANY_LOOKUPS,
+                        &client,
+                    ),
+                };
+                if let Some(choice) = choice {
+                    search.switch_to(choice);
+                    let (external_names, mut responder) = (ExternalNames::default(), Responder::new(0));
+                    // Only moves the search to the datacenter that answers. Its response is known already.
+                    let _answer = search.answer(&query.packet, &client, &external_names, &mut responder);
                 }
-            };
-            if let Some(choice) = choice {
-                search.switch_to(choice);
-                let (external_names, mut responder) = (ExternalNames::default(), Responder::new(0));
-                // Only moves the search to the datacenter that answers. Its response is known already.
-                let _answer = search.answer(&query.packet, &client, &external_names, &mut responder);
             }
-        }
-        let result = search.with_context(&query.packet, None, |context| query.explain(context, &reply));
-        let mut explanation = result.unwrap_or_else(|_| {
-            let snapshot = self.state.snapshot(Some(&client));
-            query.explain(&self.state.context(&snapshot, None), &reply)
-        });
-        if let Some(datacenter) = search.datacenter() {
-            explanation
-                .steps
-                .insert(0, format!("datacenter {datacenter:?} answers, from the data that this agent has of it"));
-        }
-        Ok(explanation)
+            let result = search.with_context(&query.packet, None, |context| query.explain(context, &reply));
+            let mut explanation = result.unwrap_or_else(|_| {
+                let snapshot = self.state.snapshot(Some(&client));
+                query.explain(&self.state.context(&snapshot, None), &reply)
+            });
+            if let Some(datacenter) = search.datacenter() {
+                explanation
+                    .steps
+                    .insert(0, format!("datacenter {datacenter:?} answers, from the data that this agent has of it"));
+            }
+            Ok(explanation)
+        })
     }
 
     /// Query statistics of the last hour; `None` if `history` is off.
@@ -77,9 +89,11 @@ impl DnsHandle {
 
     /// Responds to a dynamic update that a client agent passes on; `None` if it is none. The client's address is not
     /// known here, so the update has to be signed.
-    pub async fn answer_update(&self, packet: &[u8]) -> Option<Vec<u8>> {
-        read_u16(packet, 2).filter(|flags| (flags & flag::OPCODE) >> 11 == UPDATE)?;
-        answer_request(&self.state, packet, &DnsClient::by(DnsTransport::Udp)).await
+    pub fn answer_update<'a>(&'a self, packet: &'a [u8]) -> BoxFuture<'a, Option<Vec<u8>>> {
+        Box::pin(async move {
+            read_u16(packet, 2).filter(|flags| (flags & flag::OPCODE) >> 11 == UPDATE)?;
+            answer_request(&self.state, packet, &DnsClient::by(DnsTransport::Udp)).await
+        })
     }
 
     /// The service that `name` refers to, if it is one in this datacenter.

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use tokio::{sync::watch, time::sleep};
 use usher_catalog::{Topic, TopicWatch};
 
@@ -54,8 +55,11 @@ impl DnsHandle {
     }
 
     /// The instances that a client on this host gets for `query`.
-    pub async fn find_instances(&self, query: &InstanceQuery) -> Result<InstanceList, LookupFailure> {
-        find_instances(&self.state, query).await.1
+    pub fn find_instances<'a>(
+        &'a self,
+        query: &'a InstanceQuery,
+    ) -> BoxFuture<'a, Result<InstanceList, LookupFailure>> {
+        Box::pin(async move { find_instances(&self.state, query).await.1 })
     }
 
     /// Follows the instances of `query`.

@@ -17,6 +17,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::super::{Consensus, MetricsReceiver, Raft, RaftPeer, latest_metrics, types::RaftNode, wire};
@@ -115,20 +116,25 @@ pub(in super::super) async fn elect_when_listed(
 
 impl Consensus {
     /// Whether the server listed as `peer` responds.
-    pub async fn is_reachable(&self, peer: &RaftPeer) -> bool {
-        peer.raft_id == self.raft_id || is_server_at(&self.transport, self.raft_id, peer.raft_id, &peer.address).await
+    pub fn is_reachable<'a>(&'a self, peer: &'a RaftPeer) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            peer.raft_id == self.raft_id
+                || is_server_at(&self.transport, self.raft_id, peer.raft_id, &peer.address).await
+        })
     }
 
     /// Tells a server that another one has its Raft id. It stops with an error that says how to go on.
-    pub async fn report_duplicate_id(&self, duplicate: &ServerIdentity, listed: &RaftPeer) {
-        let Ok(address) = duplicate.address.parse::<SocketAddr>() else { return };
-        let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.raft_id, target: duplicate.raft_id };
-        let text = format!("{} at {}", listed.node_name, listed.address);
-        let mut report =
-            RpcLink::open(&self.transport, address, handshake, LINK_CONFIG).request(wire::DUPLICATE_ID, text);
-        if tokio::time::timeout(PATIENCE, report.answer()).await.is_err() {
-            tracing::debug!(target: "agent.server.raft", "{} at {address} was not told", duplicate.name);
-        }
+    pub fn report_duplicate_id<'a>(&'a self, duplicate: &'a ServerIdentity, listed: &'a RaftPeer) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Ok(address) = duplicate.address.parse::<SocketAddr>() else { return };
+            let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.raft_id, target: duplicate.raft_id };
+            let text = format!("{} at {}", listed.node_name, listed.address);
+            let mut report =
+                RpcLink::open(&self.transport, address, handshake, LINK_CONFIG).request(wire::DUPLICATE_ID, text);
+            if tokio::time::timeout(PATIENCE, report.answer()).await.is_err() {
+                tracing::debug!(target: "agent.server.raft", "{} at {address} was not told", duplicate.name);
+            }
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Instant as _,
     errors::{ChangeMembershipError, ClientWriteError, ForwardToLeader, RaftError},
@@ -67,70 +68,91 @@ type ConfigurationChange = ChangeMembers<u64, RaftNode>;
 
 impl Consensus {
     /// Adds a server as a learner. Updates its name and address if it is in the configuration already.
-    pub async fn add_learner(&self, server: &ServerIdentity) -> Result<(), ConfigurationChangeError> {
-        let _turn = self.change_lock.lock().await;
-        let nodes = BTreeMap::from([(server.raft_id, RaftNode::from(server))]);
-        match self.membership().get_node(&server.raft_id) {
-            None => self.change_configuration(ConfigurationChange::AddNodes(nodes), true).await,
-            Some(known) if *known != RaftNode::from(server) => {
-                self.change_configuration(ConfigurationChange::SetNodes(nodes), true).await
+    pub fn add_learner<'a>(
+        &'a self,
+        server: &'a ServerIdentity,
+    ) -> BoxFuture<'a, Result<(), ConfigurationChangeError>> {
+        Box::pin(async move {
+            let _turn = self.change_lock.lock().await;
+            let nodes = BTreeMap::from([(server.raft_id, RaftNode::from(server))]);
+            match self.membership().get_node(&server.raft_id) {
+                None => self.change_configuration(ConfigurationChange::AddNodes(nodes), true).await,
+                Some(known) if *known != RaftNode::from(server) => {
+                    self.change_configuration(ConfigurationChange::SetNodes(nodes), true).await
+                }
+                Some(_) => Ok(()),
             }
-            Some(_) => Ok(()),
-        }
+        })
     }
 
     /// Updates a server's name and address in the configuration.
-    pub async fn update_server(&self, server: &ServerIdentity) -> Result<(), ConfigurationChangeError> {
-        let _turn = self.change_lock.lock().await;
-        let new = RaftNode::from(server);
-        match self.membership().get_node(&server.raft_id) {
-            None => Err(ConfigurationChangeError::NotFound(server.raft_id)),
-            Some(known) if *known == new => Ok(()),
-            Some(_) => {
-                self.change_configuration(ConfigurationChange::SetNodes(BTreeMap::from([(server.raft_id, new)])), true)
+    pub fn update_server<'a>(
+        &'a self,
+        server: &'a ServerIdentity,
+    ) -> BoxFuture<'a, Result<(), ConfigurationChangeError>> {
+        Box::pin(async move {
+            let _turn = self.change_lock.lock().await;
+            let new = RaftNode::from(server);
+            match self.membership().get_node(&server.raft_id) {
+                None => Err(ConfigurationChangeError::NotFound(server.raft_id)),
+                Some(known) if *known == new => Ok(()),
+                Some(_) => {
+                    self.change_configuration(
+                        ConfigurationChange::SetNodes(BTreeMap::from([(server.raft_id, new)])),
+                        true,
+                    )
                     .await
+                }
             }
-        }
+        })
     }
 
     /// Makes a learner a voter.
-    pub async fn promote(&self, raft_id: u64) -> Result<(), ConfigurationChangeError> {
-        let _turn = self.change_lock.lock().await;
-        let membership = self.membership();
-        if membership.get_node(&raft_id).is_none() {
-            return Err(ConfigurationChangeError::NotFound(raft_id));
-        }
-        if membership.voter_ids().any(|id| id == raft_id) {
-            return self.leave_joint_configuration().await;
-        }
-        self.leave_joint_configuration().await?;
-        self.change_configuration(ConfigurationChange::AddVoterIds(BTreeSet::from([raft_id])), true).await
+    pub fn promote(&self, raft_id: u64) -> BoxFuture<'_, Result<(), ConfigurationChangeError>> {
+        Box::pin(async move {
+            let _turn = self.change_lock.lock().await;
+            let membership = self.membership();
+            if membership.get_node(&raft_id).is_none() {
+                return Err(ConfigurationChangeError::NotFound(raft_id));
+            }
+            if membership.voter_ids().any(|id| id == raft_id) {
+                return self.leave_joint_configuration().await;
+            }
+            self.leave_joint_configuration().await?;
+            self.change_configuration(ConfigurationChange::AddVoterIds(BTreeSet::from([raft_id])), true).await
+        })
     }
 
     /// Removes a server, unless the remaining voters would have no quorum.
-    pub async fn remove_server(&self, raft_id: u64) -> Result<(), ConfigurationChangeError> {
-        let _turn = self.change_lock.lock().await;
-        self.leave_joint_configuration().await?;
-        let metrics = latest_metrics(&mut self.raft.metrics());
-        let membership = metrics.membership_config.membership();
-        if membership.get_node(&raft_id).is_none() {
-            return Err(ConfigurationChangeError::NotFound(raft_id));
-        }
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        if !voters.contains(&raft_id) {
-            return self.change_configuration(ConfigurationChange::RemoveNodes(BTreeSet::from([raft_id])), true).await;
-        }
-        self.ensure_quorum_without(&voters, raft_id).await?;
-        self.change_configuration(ConfigurationChange::RemoveVoters(BTreeSet::from([raft_id])), false).await
+    pub fn remove_server(&self, raft_id: u64) -> BoxFuture<'_, Result<(), ConfigurationChangeError>> {
+        Box::pin(async move {
+            let _turn = self.change_lock.lock().await;
+            self.leave_joint_configuration().await?;
+            let metrics = latest_metrics(&mut self.raft.metrics());
+            let membership = metrics.membership_config.membership();
+            if membership.get_node(&raft_id).is_none() {
+                return Err(ConfigurationChangeError::NotFound(raft_id));
+            }
+            let voters: BTreeSet<u64> = membership.voter_ids().collect();
+            if !voters.contains(&raft_id) {
+                return self
+                    .change_configuration(ConfigurationChange::RemoveNodes(BTreeSet::from([raft_id])), true)
+                    .await;
+            }
+            self.ensure_quorum_without(&voters, raft_id).await?;
+            self.change_configuration(ConfigurationChange::RemoveVoters(BTreeSet::from([raft_id])), false).await
+        })
     }
 
     /// Completes a change left in a joint configuration by an earlier leader or by a recovery.
-    pub async fn finish_change(&self) -> Result<(), ConfigurationChangeError> {
-        if self.membership().get_joint_config().len() < 2 {
-            return Ok(());
-        }
-        let _turn = self.change_lock.lock().await;
-        self.leave_joint_configuration().await
+    pub fn finish_change(&self) -> BoxFuture<'_, Result<(), ConfigurationChangeError>> {
+        Box::pin(async move {
+            if self.membership().get_joint_config().len() < 2 {
+                return Ok(());
+            }
+            let _turn = self.change_lock.lock().await;
+            self.leave_joint_configuration().await
+        })
     }
 
     /// As [`Self::finish_change`], for callers that hold the lock.

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, future::BoxFuture};
 use http::{Request, Response, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::{
@@ -91,29 +91,31 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves clients, and requests forwarded by other agents, until `shutdown`. Then ends blocking queries with their
 /// current result, finishes all other requests, and returns.
-pub async fn serve(listeners: Vec<HttpListener>, api: Arc<ApiState>, shutdown: CancellationToken) {
-    api.agent.set_api_handler(Arc::new(ForwardedRequestHandler::new(&api, &shutdown)));
-    let server = Arc::new(HttpServer {
-        api,
-        cache_misses: CacheMissTracker::default(),
-        shutdown: shutdown.clone(),
-        clients: Arc::default(),
-    });
-    let accepting = Tasks::default();
-    let connections = Tasks::default();
-    for listener in listeners {
-        accepting.spawn(accept(Arc::clone(&server), listener, connections.clone()));
-    }
-    accepting.spawn(run_metrics_upkeep(Arc::clone(&server)));
-    accepting.spawn(send_metrics(Arc::clone(&server)));
-    accepting.spawn(collect_events(Arc::clone(&server)));
-    shutdown.cancelled().await;
-    accepting.close();
-    accepting.wait().await;
-    connections.close();
-    if tokio::time::timeout(GRACE, connections.wait()).await.is_err() {
-        tracing::warn!(connections = connections.left(), "connections were not closed in time");
-    }
+pub fn serve(listeners: Vec<HttpListener>, api: Arc<ApiState>, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        api.agent.set_api_handler(Arc::new(ForwardedRequestHandler::new(&api, &shutdown)));
+        let server = Arc::new(HttpServer {
+            api,
+            cache_misses: CacheMissTracker::default(),
+            shutdown: shutdown.clone(),
+            clients: Arc::default(),
+        });
+        let accepting = Tasks::default();
+        let connections = Tasks::default();
+        for listener in listeners {
+            accepting.spawn(accept(Arc::clone(&server), listener, connections.clone()));
+        }
+        accepting.spawn(run_metrics_upkeep(Arc::clone(&server)));
+        accepting.spawn(send_metrics(Arc::clone(&server)));
+        accepting.spawn(collect_events(Arc::clone(&server)));
+        shutdown.cancelled().await;
+        accepting.close();
+        accepting.wait().await;
+        connections.close();
+        if tokio::time::timeout(GRACE, connections.wait()).await.is_err() {
+            tracing::warn!(connections = connections.left(), "connections were not closed in time");
+        }
+    })
 }
 
 /// State shared by all connections.
