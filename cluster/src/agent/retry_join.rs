@@ -1,12 +1,15 @@
-//! Retry-join: repeats joining until an agent is reached.
+//! Retry-join: repeats joining until an agent is reached, and again whenever this agent has lost its servers.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::auto_join::JoinTargets;
-use usher_gossip::Gossip;
+use usher_gossip::{
+    Gossip,
+    membership::{MemberList, MemberStatus},
+};
 use usher_runtime::backoff::Backoff;
 
 /// Pauses after the first failed attempts, as long as they are shorter than the interval.
@@ -27,8 +30,23 @@ pub(super) struct RetryJoinTask {
 
 impl RetryJoinTask {
     /// Runs until an agent is reached, or until `stop`. Fails after `max` attempts.
-    pub(super) async fn run(self, stop: CancellationToken) -> Result<(), String> {
+    pub(super) async fn run(&self, stop: CancellationToken) -> Result<(), String> {
         stop.run_until_cancelled(self.until_joined()).await.unwrap_or(Ok(()))
+    }
+
+    /// Joins again, at each interval, while none of the servers in `members` is alive, the agent `own` aside. They may have
+    /// new addresses and not know this agent, so that neither side would find the other. Runs until the future is dropped.
+    pub(super) async fn rejoin_lost_servers(&self, own: &str, mut members: watch::Receiver<Arc<MemberList>>) {
+        while members.wait_for(|members| has_lost_servers(members, own)).await.is_ok() {
+            // All agents lose their servers at the same time: spread the load.
+            tokio::time::sleep(self.interval.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+            if !has_lost_servers(&members.borrow(), own) {
+                continue;
+            }
+            if let Err(error) = self.join_targets.join(&self.gossip, self.port).await {
+                tracing::debug!(target: "agent", error = %error.trim_end(), "No server is alive or can be joined");
+            }
+        }
     }
 
     async fn until_joined(&self) -> Result<(), String> {
@@ -89,5 +107,13 @@ impl RetryJoinTask {
         }
         tokio::time::sleep_until(until).await;
         None
+    }
+}
+
+/// Whether no server other than `own` is alive. The only server of a cluster has lost none.
+fn has_lost_servers(members: &MemberList, own: &str) -> bool {
+    match members.servers() {
+        [only] if only.name == own => false,
+        servers => servers.iter().all(|server| server.name == own || server.status != MemberStatus::Alive),
     }
 }

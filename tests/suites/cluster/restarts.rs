@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use usher_tests::{
     binary,
-    cluster::{ClusterHost, TestCluster},
+    cluster::{ClusterHost, HostRole, TestCluster},
     dns,
     poll::{SetOnDrop, eventually},
 };
@@ -127,4 +127,23 @@ fn a_lost_quorum_is_recovered_by_a_file() {
     host.wait_for_answer("web.service.consul A", &["10.9.9.9"]);
     eventually("a write", || host.try_register_external("after"));
     assert!(!host.data_dir().join("raft/peers.json").exists(), "the file is used once");
+}
+
+/// The server has a new address and knows no other member, and the client agent knows only its old address.
+#[test]
+fn a_client_agent_joins_again_when_its_servers_have_moved() {
+    let mut cluster = TestCluster::loopback().with(json!({"retry_interval": "1s"})).servers(1).clients(1);
+    cluster.wait_until_formed();
+    cluster["c1"].register("web", 80);
+    cluster["s1"].kill();
+    let former = cluster["s1"].data_dir();
+    std::fs::remove_dir_all(former.join("serf")).unwrap();
+    let settings = json!({"node_name": "s1", "data_dir": former, "retry_join": null});
+    cluster.add("moved", HostRole::Server { bootstrap_expect: 1 }, settings);
+    eventually("the client agent reaches the server", || cluster["c1"].try_put("/v1/kv/after", &json!(1)));
+    let address = cluster.address("c1").to_string();
+    eventually("its service is healthy there", || match cluster["moved"].answers("web.service.consul A")? {
+        answers if answers.iter().any(|answer| answer.ends_with(&address)) => Ok(()),
+        answers => Err(format!("{answers:?}")),
+    });
 }

@@ -85,7 +85,7 @@ settings! {
     bootstrap: bool { flags: &["bootstrap"],
         help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
-        help: "Agents to join. Attempts continue until one is reached." }
+        help: "Agents to join. Attempts continue until one is reached, and resume while no server is alive." }
     retry_interval: DurationNs { default: "30s", flags: &["retry-interval"], debug: "RetryJoinIntervalLAN",
         help: "Time between attempts to join. The first attempts follow each other faster." }
     retry_max: i64 { default: "0", flags: &["retry-max"], debug: "RetryJoinMaxAttemptsLAN",

@@ -50,9 +50,9 @@ impl Inner {
         let (size, random) = (move || lan.members().len(), || rand::random::<f64>());
         self.tasks.spawn(local::run_anti_entropy(self.local.clone(), size, random, self.leaving.clone()));
         self.tasks.spawn(local::run_check_sync(self.local.clone(), self.leaving.clone()));
-        let compare = compare_on_new_servers(members, self.local.clone());
+        let compare = compare_on_new_servers(members.clone(), self.local.clone());
         self.tasks.spawn_until(&self.stop, compare);
-        self.retry_joins();
+        self.retry_joins(members);
     }
 
     fn start_server_tasks(
@@ -129,44 +129,50 @@ impl Inner {
         }
     }
 
-    /// Starts the retry-join tasks. One that uses up its attempts ends the agent.
-    fn retry_joins(self: Arc<Self>) {
+    /// Starts the retry-join tasks.
+    fn retry_joins(self: Arc<Self>, members: watch::Receiver<Arc<MemberList>>) {
         let options = &self.options;
-        let mut retries = Vec::new();
         let join_targets = self.join_targets();
         if !join_targets.is_empty() {
-            retries.push(RetryJoinTask {
+            let retry = RetryJoinTask {
                 gossip: self.lan.clone(),
                 port: options.serf_lan_port,
                 join_targets,
                 interval: options.retry_interval,
                 max: options.retry_max,
                 pool: "LAN",
+            };
+            let inner = self.clone();
+            self.tasks.spawn(async move {
+                inner.join_or_fail(&retry).await;
+                let rejoin = retry.rejoin_lost_servers(&inner.options.node_name, members);
+                inner.leaving.run_until_cancelled(rejoin).await;
             });
         }
         if let (Some(wan), Some(port)) = (&self.wan, options.serf_wan_port)
             && let join_targets = self.join_targets_wan()
             && !join_targets.is_empty()
         {
-            retries.push(RetryJoinTask {
+            let retry = RetryJoinTask {
                 gossip: wan.clone(),
                 port,
                 join_targets,
                 interval: options.retry_interval_wan,
                 max: options.retry_max_wan,
                 pool: "WAN",
-            });
+            };
+            let inner = self.clone();
+            self.tasks.spawn(async move { inner.join_or_fail(&retry).await });
         }
-        for retry in retries {
-            let (failure, stop) = (self.failure.clone(), self.stop.clone());
-            self.tasks.spawn(async move {
-                if let Err(reason) = retry.run(stop).await {
-                    failure.send_if_modified(|first| {
-                        let is_first = first.is_none();
-                        first.get_or_insert(reason);
-                        is_first
-                    });
-                }
+    }
+
+    /// Joins a pool. Ends the agent if that uses up its attempts.
+    async fn join_or_fail(&self, retry: &RetryJoinTask) {
+        if let Err(reason) = retry.run(self.stop.clone()).await {
+            self.failure.send_if_modified(|first| {
+                let is_first = first.is_none();
+                first.get_or_insert(reason);
+                is_first
             });
         }
     }
