@@ -66,6 +66,10 @@ impl Consensus {
         };
         let (raft, contact, log, failure) =
             (self.raft.clone(), self.leader_contact.clone(), self.log.clone(), self.failure.clone());
+        #[cfg(feature = "simulation")]
+        if usher_runtime::simulation::Bug::HiddenLag.is_reintroduced() {
+            contact.renew();
+        }
         contact.note_commit_index(request.leader_commit.map_or(0, |committed| committed.index));
         async move {
             if let Some(reason) = committed_conflict(log, &request).await {

@@ -51,6 +51,8 @@ struct BoardState {
     delivered: RefCell<BTreeSet<Host>>,
     /// Number of successful renewals; `None` once they have ended.
     renewals: Cell<Option<u32>>,
+    /// Whether the gossip key is being replaced.
+    is_rotating: Cell<bool>,
     /// Agents that ended by themselves, with the reason.
     ended: RefCell<Vec<(Host, String)>>,
 }
@@ -70,6 +72,10 @@ pub(super) enum HostCommand {
     Write,
     /// Its agent registers a leased instance, and again just before the lease ends.
     RegisterLate,
+    /// Its agent registers a service, and replaces it.
+    Replace,
+    /// Its agent replaces the gossip key of all members.
+    RotateKey,
 }
 
 thread_local! {
@@ -283,6 +289,14 @@ impl SimulationBoard {
 
     pub(super) fn has_delivered(&self, host: Host) -> bool {
         self.0.delivered.borrow().contains(&host)
+    }
+
+    pub(super) fn is_rotating(&self) -> bool {
+        self.0.is_rotating.get()
+    }
+
+    pub(super) fn set_rotating(&self, is_rotating: bool) {
+        self.0.is_rotating.set(is_rotating);
     }
 
     pub(super) fn count_renewal(&self) {

@@ -7,13 +7,17 @@ use usher_tls::{
     CertificateAuthorities, Options as TlsOptions, TlsConfig, TlsConfigurator, certificate::CertificateFiles,
 };
 
-use crate::agent::{Options, acl};
+use super::board::SimulationBoard;
+use crate::agent::{Agent, Options, acl};
 use usher_catalog::authz::{AclSettings, AgentTokens};
+use usher_gossip::KeyringOperation;
 
 /// Secret of the token with all permissions. Clusters without access control ignore it.
 pub(crate) const MANAGEMENT: &str = "a5c1f0b4-93d2-4e07-8f6a-1b7d20c3e9f8";
 /// Key that encrypts gossip.
 pub(super) const GOSSIP_KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
+/// Key that replaces it.
+pub(super) const NEXT_GOSSIP_KEY: &str = "EBESExQVFhcYGRobHB0eHw==";
 
 /// Certificates for the agents of a cluster, signed by an authority of its own.
 pub(super) struct AgentCertificates {
@@ -40,6 +44,17 @@ pub(super) fn access_control() -> acl::Options {
         initial_management: Some(MANAGEMENT.into()),
         ..acl::Options::default()
     }
+}
+
+/// Replaces the gossip key of all members that are alive, through a server.
+pub(super) async fn rotate_key(shared: SimulationBoard, server: Agent) {
+    let (old, new) = (GOSSIP_KEY.to_owned(), NEXT_GOSSIP_KEY.to_owned());
+    for operation in [KeyringOperation::Install(new.clone()), KeyringOperation::Use(new), KeyringOperation::Remove(old)]
+    {
+        let reports = server.keyring(operation).await;
+        shared.note(format_args!("a key operation has the result {:?}", reports[0].report.messages));
+    }
+    shared.set_rotating(false);
 }
 
 impl AgentCertificates {

@@ -120,9 +120,13 @@ pub(super) fn folder(host: Host) -> PathBuf {
     PathBuf::from(format!("./{host}"))
 }
 
-/// Node name of a host.
+/// Node name of a host. The first client agents are called like the ways to register without an agent.
 pub(super) fn name(host: Host) -> String {
-    format!("node-{host}")
+    match host {
+        3 => "dns".to_owned(),
+        4 => "eureka".to_owned(),
+        _ => format!("node-{host}"),
+    }
 }
 
 /// Name of the service that a node's agent registers.
@@ -233,13 +237,10 @@ impl ClusterSimulation {
         self.apply_network();
         self.shared.set_quiet(true);
         self.until_well(RECOVERY, "recovering")?;
-        self.check_death_is_noticed()?;
+        self.run_drills()?;
         if self.setup.software == Software::Gossip {
             return Ok(());
         }
-        self.check_suspension_ends_nothing()?;
-        self.check_lag_is_silence()?;
-        self.check_expiry_spares_registrations()?;
         for host in 0..self.hosts() {
             self.shared.send_command(host, HostCommand::Probe);
         }

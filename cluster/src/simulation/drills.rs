@@ -5,12 +5,14 @@ use std::time::Duration;
 use super::{
     Software,
     board::HostCommand,
+    closed_cluster::NEXT_GOSSIP_KEY,
     cluster::{ClusterSimulation, RECOVERY, Violated, name},
     faults::{Fault, Host, PlannedFault, RestartFlags},
     invariants::{closed, completeness, convergence},
-    observer, renewals,
+    observer, operators, renewals, replacement,
 };
 use usher_raft::simulated::DiskHealth;
+use usher_runtime::simulation::Bug;
 
 /// Deadline for all hosts to notice a dead one.
 const NOTICING: Duration = Duration::from_secs(20);
@@ -25,9 +27,29 @@ const WRITES_DURING_HANG: usize = 6;
 /// Deadline for a new cluster to form, and for client agents to register there.
 const STARTING_ANEW: Duration = Duration::from_secs(30);
 
+/// A drill, and the bugs that it brings out.
+type Drill = (fn(&mut ClusterSimulation) -> Result<(), Violated>, &'static [Bug]);
+
+/// Gossip alone can do the first one.
+const DRILLS: [Drill; 6] = [
+    (ClusterSimulation::check_death_is_noticed, &[Bug::NamesAreKept, Bug::UnsignedLeaves, Bug::VirtualNodesAreHosts]),
+    (ClusterSimulation::check_suspension_ends_nothing, &[Bug::SuspendedTimers]),
+    (ClusterSimulation::check_lag_is_silence, &[Bug::HiddenLag]),
+    (ClusterSimulation::check_expiry_spares_registrations, &[Bug::UnconditionalExpiry]),
+    (ClusterSimulation::check_replacement_is_atomic, &[Bug::TornReplacement]),
+    (ClusterSimulation::check_configured_key_counts, &[Bug::ConfiguredKeyIsIgnored]),
+];
+
 impl ClusterSimulation {
+    /// Runs all drills, or those that bring out the reintroduced bug.
+    pub(super) fn run_drills(&mut self) -> Result<(), Violated> {
+        let possible = if self.setup.software == Software::Gossip { &DRILLS[..1] } else { &DRILLS[..] };
+        let mut wanted = possible.iter().filter(|(_, bugs)| Bug::reintroduced().is_none_or(|bug| bugs.contains(&bug)));
+        wanted.try_for_each(|(drill, _)| drill(self))
+    }
+
     /// Reinstalls a host, crashes it while all else is healthy, waits until all others notice, and restarts it.
-    pub(super) fn check_death_is_noticed(&mut self) -> Result<(), Violated> {
+    fn check_death_is_noticed(&mut self) -> Result<(), Violated> {
         // The last host is a client, if there is one. In a cluster of one host no other could notice.
         let host = self.hosts() - 1;
         if host == 0 {
@@ -71,7 +93,7 @@ impl ClusterSimulation {
     }
 
     /// Suspends the leader's machine for longer than sessions and leases last. Those that are renewed must not end.
-    pub(super) fn check_suspension_ends_nothing(&mut self) -> Result<(), Violated> {
+    fn check_suspension_ends_nothing(&mut self) -> Result<(), Violated> {
         self.shared.send_command(self.hosts() - 1, HostCommand::Renew);
         self.until_renewed()?;
         let Some(leader) = self.leader() else { return Ok(()) };
@@ -88,7 +110,7 @@ impl ClusterSimulation {
     }
 
     /// Has an instance register again as its lease ends, while all disks are slow.
-    pub(super) fn check_expiry_spares_registrations(&mut self) -> Result<(), Violated> {
+    fn check_expiry_spares_registrations(&mut self) -> Result<(), Violated> {
         let Some(leader) = self.leader() else { return Ok(()) };
         self.disks.iter().for_each(|disk| disk.set_sync_time(Duration::from_millis(100), Duration::from_millis(150)));
         self.shared.send_command(leader, HostCommand::RegisterLate);
@@ -98,7 +120,7 @@ impl ClusterSimulation {
     }
 
     /// Lets the disk of each follower hang in turn. It has to say so, and client agents have to get all writes.
-    pub(super) fn check_lag_is_silence(&mut self) -> Result<(), Violated> {
+    fn check_lag_is_silence(&mut self) -> Result<(), Violated> {
         for follower in 0..self.setup.servers {
             let Some(leader) = self.leader().filter(|leader| *leader != follower) else { continue };
             self.disks[follower].set_health(DiskHealth::Hanging);
@@ -122,11 +144,45 @@ impl ClusterSimulation {
         Ok(())
     }
 
+    /// Has an agent replace a registration, and restarts it with each state of its files that a crash could have left.
+    fn check_replacement_is_atomic(&mut self) -> Result<(), Violated> {
+        let host = self.hosts() - 1;
+        self.shared.send_command(host, HostCommand::Replace);
+        let images = self.wait_for("a registration is replaced", |_| replacement::take_crash_images())?;
+        for image in images {
+            self.crash(host);
+            std::fs::remove_dir_all(self.folder(host)).unwrap();
+            operators::copy_folder(image.path(), &self.folder(host)).unwrap();
+            self.restart(host);
+            let agent = self.wait_for("an agent starts", |simulation| simulation.shared.agents().remove(&host))?;
+            if let Err(reason) = replacement::check(&agent) {
+                self.shared.violate(format_args!("replacement: after a crash {reason}"));
+            }
+        }
+        self.until_well(RECOVERY, "after crashes within a registration")
+    }
+
+    /// Replaces the gossip key while a host is down. The host has to get in with the new key in its settings.
+    fn check_configured_key_counts(&mut self) -> Result<(), Violated> {
+        let host = self.hosts() - 1;
+        if !self.setup.is_closed {
+            return Ok(());
+        }
+        self.crash(host);
+        self.shared.set_rotating(true);
+        self.shared.send_command(0, HostCommand::RotateKey);
+        self.wait_for("the gossip key is replaced", |simulation| (!simulation.shared.is_rotating()).then_some(()))?;
+        self.options[host].borrow_mut().encrypt = Some(NEXT_GOSSIP_KEY.to_owned());
+        self.restart(host);
+        self.until_well(STARTING_ANEW, "returning with a new gossip key")
+    }
+
     /// Erases the disks of all servers. Client agents have to register at the new cluster, whose log is shorter. This ends
     /// the history that the other invariants speak of.
     pub(super) fn check_new_cluster_is_followed(&mut self) -> Result<(), Violated> {
+        let is_wanted = Bug::reintroduced().is_none_or(|bug| bug == Bug::FormerIndexes);
         // New servers join the cluster of a stranger, and a closed cluster would have other keys.
-        if self.setup.software == Software::Gossip || self.setup.stranger || self.setup.is_closed {
+        if self.setup.software == Software::Gossip || self.setup.stranger || self.setup.is_closed || !is_wanted {
             return Ok(());
         }
         let servers = self.setup.servers;
@@ -149,14 +205,21 @@ impl ClusterSimulation {
 
     /// Waits for the next renewal that succeeds.
     fn until_renewed(&mut self) -> Result<(), Violated> {
-        let (renewals, until) = (self.shared.renewals(), self.sim.elapsed() + RECOVERY);
-        while self.shared.renewals() == renewals {
+        let before = self.shared.renewals();
+        self.wait_for("something is renewed", |simulation| (simulation.shared.renewals() != before).then_some(()))
+    }
+
+    /// Runs until `look` finds what it waits for.
+    fn wait_for<T>(&mut self, event: &str, look: impl Fn(&Self) -> Option<T>) -> Result<T, Violated> {
+        let until = self.sim.elapsed() + RECOVERY;
+        loop {
+            if let Some(found) = look(self) {
+                return Ok(found);
+            }
             if self.sim.elapsed() >= until {
-                self.shared.violate("liveness: nothing can be renewed in a cluster that is well");
-                return Err(Violated);
+                self.shared.violate(format_args!("liveness: never in a cluster that is well: {event}"));
             }
             self.step()?;
         }
-        Ok(())
     }
 }

@@ -91,19 +91,24 @@ impl Fault {
             Bug::RecoveryCommitsAll => matches!(self, Self::Recover),
             Bug::CopiesAreTaken => matches!(self, Self::Clone(..)),
             Bug::ConfiguredAddresses => matches!(self, Self::Exchange),
-            Bug::AnyCluster | Bug::OwnForOthers | Bug::UnconditionalWrites | Bug::DeletedTokensReturn => true,
             Bug::OpenServers | Bug::UnsignedLeaves => ends,
-            // Drills bring these out, whatever came before.
-            Bug::SilentRelays
-            | Bug::RestoredTokensStay
-            | Bug::HiddenLag
-            | Bug::FormerIndexes
-            | Bug::UnconditionalExpiry => {
-                matches!(self, Self::Loss(_))
-            }
-            Bug::SuspendedTimers => matches!(self, Self::ClockJump(..)),
+            Bug::FormerIndexes => matches!(self, Self::Loss(_)),
+            _ => true,
         }
     }
+}
+
+/// Whether a drill brings out the bug, whatever came before.
+pub(super) fn needs_no_storm(bug: Bug) -> bool {
+    matches!(
+        bug,
+        Bug::SilentRelays
+            | Bug::HiddenLag
+            | Bug::UnconditionalExpiry
+            | Bug::SuspendedTimers
+            | Bug::ConfiguredKeyIsIgnored
+            | Bug::TornReplacement
+    )
 }
 
 /// A fault that lasts for the whole plan: for this bug, entries must be in flight when all servers stop.

@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ClusterSetup, anonymous,
     board::{HostCommand, SimulationBoard},
-    closed_cluster::MANAGEMENT,
+    closed_cluster::{self, MANAGEMENT},
     cluster::{address, both_addresses, folder, name, own_service},
     faults::Host,
-    key_holder, renewals, workload,
+    key_holder, renewals, replacement, workload,
 };
 use crate::{
     agent::{Agent, Options},
@@ -118,6 +118,10 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, is_clo
             }
             Some(HostCommand::RegisterLate) => {
                 tokio::task::spawn_local(renewals::register_late(shared.clone(), agent.clone()));
+            }
+            Some(HostCommand::Replace) => drop(tokio::task::spawn_local(replacement::run(agent.clone()))),
+            Some(HostCommand::RotateKey) => {
+                tokio::task::spawn_local(closed_cluster::rotate_key(shared.clone(), agent.clone()));
             }
             None => {}
         }

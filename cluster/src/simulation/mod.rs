@@ -14,7 +14,8 @@
 //!   `usher_tests::linearizability` judges their results.
 //! - `log`: log output. `invariants`: the conditions checked. `observer`: events reported by the code under test.
 //!   `drills`: single faults in a healthy cluster. `shared_names`, `renewals`: changes that rest on what was read, as DNS
-//!   updates and Eureka's clients make them, and what lasts only while it is renewed.
+//!   updates and Eureka's clients make them, and what lasts only while it is renewed. `replacement`: crashes within
+//!   a registration.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
 //! - `datacenters`: simulation of several datacenters. `credentials`: tokens and policies of their primary one. `runs`: the
@@ -39,6 +40,7 @@ mod log;
 mod observer;
 mod operators;
 mod renewals;
+mod replacement;
 mod runs;
 mod shared_names;
 mod time;
@@ -74,7 +76,7 @@ fn strip_conditions(command: Command, with: Bug) -> Command {
 
 /// The time of faults: none if a drill brings out the reintroduced bug by itself.
 fn storm_time(usual: Duration) -> Duration {
-    let has_drill = [Bug::SilentRelays, Bug::HiddenLag, Bug::UnconditionalExpiry].into_iter().any(Bug::is_reintroduced);
+    let has_drill = Bug::reintroduced().is_some_and(faults::needs_no_storm);
     if has_drill { Duration::ZERO } else { usual }
 }
 
@@ -132,7 +134,7 @@ impl ClusterSetup {
             intensity: FaultIntensity::Heavy,
             snapshot_threshold: 40,
             stranger: bug == Bug::AnyCluster,
-            is_closed: matches!(bug, Bug::OpenServers | Bug::UnsignedLeaves),
+            is_closed: matches!(bug, Bug::OpenServers | Bug::UnsignedLeaves | Bug::ConfiguredKeyIsIgnored),
             ..Self::of(seed)
         }
     }

@@ -118,7 +118,7 @@ impl ClusterSimulation {
     }
 
     /// Data directory of a host's agent.
-    fn folder(&self, host: Host) -> PathBuf {
+    pub(super) fn folder(&self, host: Host) -> PathBuf {
         self.options[host].borrow().data_dir.clone().unwrap()
     }
 
@@ -228,7 +228,7 @@ impl ClusterSimulation {
     }
 }
 
-fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;

@@ -118,13 +118,17 @@ fn all_pass(test: &str, (first, seeds): (u64, u64)) {
     let first = number("USHER_SIM_FIRST").unwrap_or(first);
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let seeds = number("USHER_SIM_SEEDS").unwrap_or(seeds);
-    let finished = run_many((first, seeds), workers, |seed| run_test(test, seed, None, None), |_| false);
-    let failed: Vec<_> = finished.iter().filter(|(_, output)| !output.status.success()).collect();
-    for (seed, output) in &failed {
-        let again = replay_test(test, &format!("USHER_SIM_SEED={seed}"));
-        println!("seed {seed}:\n{}\nreplay it with\n  {again}\n", text(output));
-    }
-    let seeds: Vec<_> = failed.iter().map(|(seed, _)| seed).collect();
+    let run = |seed| {
+        let output = run_test(test, seed, None, None);
+        // At once, since thousands of seeds take long.
+        if !output.status.success() {
+            let again = replay_test(test, &format!("USHER_SIM_SEED={seed}"));
+            println!("seed {seed}:\n{}\nreplay it with\n  {again}\n", text(&output));
+        }
+        output
+    };
+    let finished = run_many((first, seeds), workers, run, |_| false);
+    let seeds: Vec<_> = finished.iter().filter(|(_, output)| !output.status.success()).map(|(seed, _)| seed).collect();
     assert!(seeds.is_empty(), "of {} seeds these fail: {seeds:?}", finished.len());
 }
 
@@ -255,6 +259,26 @@ fn indexes_of_a_former_cluster_are_found() {
 #[test]
 fn an_expiry_that_takes_a_new_registration_is_found() {
     finds(Bug::UnconditionalExpiry, "expiry: ");
+}
+
+#[test]
+fn a_secret_that_goes_with_one_of_its_tokens_is_found() {
+    finds_by(ONE_OF_DATACENTERS, Bug::SecretOfOneToken, &["access control: "]);
+}
+
+#[test]
+fn a_host_that_takes_the_place_of_a_virtual_node_is_found() {
+    finds(Bug::VirtualNodesAreHosts, "lost updates: ");
+}
+
+#[test]
+fn a_host_that_is_left_out_with_the_new_key_is_found() {
+    finds(Bug::ConfiguredKeyIsIgnored, "returning with a new gossip key takes more");
+}
+
+#[test]
+fn a_registration_that_a_crash_tears_is_found() {
+    finds(Bug::TornReplacement, "replacement: ");
 }
 
 /// Replays `USHER_SIM_SEED`.

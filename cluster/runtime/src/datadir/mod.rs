@@ -261,7 +261,13 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
 /// Syncs a file to disk.
 pub fn sync_file(file: &File) -> io::Result<()> {
     #[cfg(feature = "simulation")]
-    crate::simulation::synced_files::record(file);
+    {
+        crate::simulation::synced_files::record(file);
+        // The real disk outlasts every simulated crash.
+        if crate::simulation::is_running() {
+            return Ok(());
+        }
+    }
     file.sync_all()
 }
 

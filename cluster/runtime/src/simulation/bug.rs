@@ -59,6 +59,14 @@ bugs! {
     FormerIndexes,
     /// An instance is removed for its expired lease although it has registered again.
     UnconditionalExpiry,
+    /// Removing a token removes its secret, although another token has it, too.
+    SecretOfOneToken,
+    /// Instances of DNS updates and of Eureka are on nodes with names that hosts may have.
+    VirtualNodesAreHosts,
+    /// A host that missed a change of the gossip keys does not try the new key in its settings.
+    ConfiguredKeyIsIgnored,
+    /// The files of a registration that replaces another one are written without a journal.
+    TornReplacement,
 }
 
 impl Bug {

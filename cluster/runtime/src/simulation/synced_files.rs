@@ -1,9 +1,10 @@
-//! Records the files that a thread syncs, so that tests can check their order.
+//! Shows tests the files that a thread syncs: their order, and what is on disk at each of these moments.
 
 use std::{cell::RefCell, fs::File, os::fd::AsRawFd, path::PathBuf};
 
 thread_local! {
     static PATHS: RefCell<Option<Vec<PathBuf>>> = const { RefCell::new(None) };
+    static OBSERVER: RefCell<Option<Box<dyn Fn()>>> = const { RefCell::new(None) };
 }
 
 pub(crate) fn record(file: &File) {
@@ -12,9 +13,15 @@ pub(crate) fn record(file: &File) {
             paths.extend(std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())));
         }
     });
+    OBSERVER.with_borrow(|observer| observer.iter().for_each(|observer| observer()));
 }
 
 /// Files that this thread has synced since the last call. The first call starts the recording.
 pub fn take() -> Vec<PathBuf> {
     PATHS.replace(Some(Vec::new())).unwrap_or_default()
+}
+
+/// Has `observer` called before each sync of this thread; `None` ends that.
+pub fn set_observer(observer: Option<Box<dyn Fn()>>) {
+    OBSERVER.set(observer);
 }

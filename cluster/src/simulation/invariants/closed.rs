@@ -25,7 +25,7 @@ pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
             }
         }
         let keys = agent.local_datacenter().gossip_keys();
-        if keys != 1 {
+        if keys != 1 && !shared.is_rotating() {
             violations.push(format!("closed: host {host} has {keys} gossip keys"));
         }
     }
