@@ -108,12 +108,17 @@ pub(super) fn put_text(buf: &mut impl BufMut, text: &str) {
     buf.put_slice(text.as_bytes().get(..usize::from(length)).unwrap_or_default());
 }
 
-pub(super) fn get_text(buf: &mut impl Buf, max: usize, field: &'static str) -> Result<String, WireError> {
+pub(super) fn get_text(buf: &mut &[u8], max: usize, field: &'static str) -> Result<String, WireError> {
+    take_text(buf, max, field).map(str::to_owned)
+}
+
+/// Reads a text of at most `max` bytes without copying it.
+pub(super) fn take_text<'a>(buf: &mut &'a [u8], max: usize, field: &'static str) -> Result<&'a str, WireError> {
     let length = usize::from(buf.try_get_u16()?);
     if length > max {
         return Err(WireError::TooLong(field));
     }
-    String::from_utf8(get_bytes(buf, length)?).map_err(|_| WireError::NotUtf8)
+    str::from_utf8(buf.split_off(..length).ok_or(WireError::Short)?).map_err(|_| WireError::NotUtf8)
 }
 
 pub(super) fn get_bytes(buf: &mut impl Buf, length: usize) -> Result<Vec<u8>, WireError> {

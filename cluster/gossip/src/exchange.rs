@@ -447,7 +447,7 @@ mod tests {
             leave_intent: LeaveIntent::Staying,
             name: format!("n{last}"),
             node_id: String::new(),
-            tags: Arc::new([("role".to_owned(), "node".to_owned())].into()),
+            tags: [("role", "node")].into_iter().collect(),
         })
     }
 

@@ -106,7 +106,7 @@ fn fingerprints(record: &MemberRecord) -> impl Iterator<Item = u64> {
 impl MemberRecord {
     /// Adds the signature of a server that confirms that the member leaves.
     pub(super) fn confirm_leave(&mut self, signature: ServerSignature) {
-        Arc::make_mut(&mut self.tags).insert(SIGNATURE_TAG.to_owned(), STANDARD.encode(signature));
+        self.tags = self.tags.with(SIGNATURE_TAG, &STANDARD.encode(signature));
     }
 }
 

@@ -3,17 +3,18 @@
 //! A member writes its own record. Others may only mark it as left or pruned (`force-leave`). Of two records for one
 //! address the later one wins on every member, whatever the order of their arrival.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
 use bytes::{Buf, BufMut};
 
-use super::codec::{WireError, get_address, get_text, put_address, put_text};
+use super::{
+    codec::{WireError, get_address, get_text, put_address, put_text},
+    membership::MemberTags,
+};
 
 /// Longest member name; longer ones are refused. Consul allows none of this length.
 const MAX_NAME_BYTES: usize = 512;
 const MAX_ID_BYTES: usize = 128;
-const MAX_TAGS: usize = 128;
-const MAX_TAG_BYTES: usize = 1024;
 /// Largest encoded record; other members refuse larger ones.
 pub(super) const MAX_RECORD_BYTES: usize = 8 * 1024;
 
@@ -46,7 +47,7 @@ pub(super) struct MemberRecord {
     /// Node UUID.
     pub(super) node_id: String,
     /// Advertised tags, shared with the published member.
-    pub(super) tags: Arc<BTreeMap<String, String>>,
+    pub(super) tags: MemberTags,
 }
 
 impl MemberRecord {
@@ -63,11 +64,7 @@ impl MemberRecord {
         buf.put_u8(self.leave_intent as u8);
         put_text(&mut buf, &self.name);
         put_text(&mut buf, &self.node_id);
-        buf.put_u16(u16::try_from(self.tags.len()).unwrap_or(u16::MAX));
-        for (key, value) in self.tags.iter().take(usize::from(u16::MAX)) {
-            put_text(&mut buf, key);
-            put_text(&mut buf, value);
-        }
+        self.tags.encode(&mut buf);
         buf
     }
 
@@ -87,15 +84,8 @@ impl MemberRecord {
         };
         let name = get_text(buf, MAX_NAME_BYTES, "a member's name")?;
         let id = get_text(buf, MAX_ID_BYTES, "a member's id")?;
-        let count = usize::from(buf.try_get_u16()?);
-        if count > MAX_TAGS {
-            return Err(WireError::TooLong("the list of a member's tags"));
-        }
-        let mut tags = BTreeMap::new();
-        for _ in 0..count {
-            tags.insert(get_text(buf, MAX_TAG_BYTES, "a tag")?, get_text(buf, MAX_TAG_BYTES, "a tag")?);
-        }
-        Ok(Self { address, started, version, leave_intent, name, node_id: id, tags: Arc::new(tags) })
+        let tags = MemberTags::decode(buf)?;
+        Ok(Self { address, started, version, leave_intent, name, node_id: id, tags })
     }
 }
 
@@ -113,7 +103,7 @@ mod tests {
             leave_intent: LeaveIntent::Leaving,
             name: "n1".to_owned(),
             node_id: "some-id".to_owned(),
-            tags: Arc::new([("role".to_owned(), "consul".to_owned()), ("segment".to_owned(), String::new())].into()),
+            tags: [("role", "consul"), ("segment", "")].into_iter().collect(),
         }
     }
 
@@ -138,11 +128,11 @@ mod tests {
         assert_eq!(long(|it| it.name = "x".repeat(513)), Err(WireError::TooLong("a member's name")));
         assert_eq!(long(|it| it.node_id = "x".repeat(129)), Err(WireError::TooLong("a member's id")));
         assert_eq!(
-            long(|it| it.tags = Arc::new((0..200).map(|n| (n.to_string(), String::new())).collect())),
+            long(|it| it.tags = (0..200).map(|n| (n.to_string(), String::new())).collect()),
             Err(WireError::TooLong("the list of a member's tags"))
         );
         assert_eq!(
-            long(|it| it.tags = Arc::new((0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect())),
+            long(|it| it.tags = (0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect()),
             Err(WireError::TooLong("a member's record"))
         );
     }

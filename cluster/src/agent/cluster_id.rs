@@ -211,7 +211,7 @@ const GAUGE: &str = "usher.members.other_clusters";
 
 /// The cluster id in a server's tags.
 fn cluster_of(member: &Member) -> Option<&str> {
-    member.tags.get(CLUSTER_TAG).map(String::as_str).filter(|id| member.is_server() && !id.is_empty())
+    member.tags.get(CLUSTER_TAG).filter(|id| member.is_server() && !id.is_empty())
 }
 
 fn is_alive(member: &Member) -> bool {

@@ -15,7 +15,7 @@ fn member(name: &str, cluster: &str, status: MemberStatus) -> Member {
         name: name.to_owned(),
         address: "10.0.0.1".parse().unwrap(),
         port: 8301,
-        tags: Arc::new(tags),
+        tags: (&tags).into(),
         status,
     })
 }

@@ -338,7 +338,7 @@ mod tests {
             name: format!("{name}.{datacenter}"),
             address: [10, 0, 0, 1].into(),
             port: 8302,
-            tags: Arc::new(tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            tags: tags.into_iter().collect(),
             status,
         })
     }

@@ -20,7 +20,7 @@ fn member(name: &str, status: MemberStatus, server: bool) -> Member {
         name: name.to_owned(),
         address: "10.0.0.1".parse().unwrap(),
         port: 8301,
-        tags: Arc::new(tags),
+        tags: (&tags).into(),
         status,
     })
 }
@@ -122,7 +122,7 @@ fn nodes_registered_by_hand_are_not_changed() {
 /// The same host reinstalled: same name, other node id.
 fn reinstalled(name: &str, status: MemberStatus) -> Member {
     let mut reinstalled = (*member(name, status, false)).clone();
-    Arc::make_mut(&mut reinstalled.tags).insert("id".to_owned(), format!("new-id-{name}"));
+    reinstalled.tags = reinstalled.tags.with("id", &format!("new-id-{name}"));
     reinstalled.into()
 }
 
@@ -220,7 +220,7 @@ fn with_access_control_gossip_alone_does_not_replace_a_node() {
     fixture.reconcile(&member("n2", MemberStatus::Alive, false)).unwrap();
     let stranger = |status| {
         let mut info = MemberInfo::clone(&member("n2", status, false));
-        Arc::make_mut(&mut info.tags).insert("id".to_owned(), "id-of-another".to_owned());
+        info.tags = info.tags.with("id", "id-of-another");
         Member::from(info)
     };
     for status in [MemberStatus::Alive, MemberStatus::Failed, MemberStatus::Left] {

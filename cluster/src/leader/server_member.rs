@@ -37,7 +37,7 @@ impl ServerMember {
     /// The server of a member, if its tags include a port.
     pub(crate) fn of(member: &Member) -> Option<Self> {
         let address = member.server_address()?;
-        let tag = |key: &str| member.tags.get(key).map_or("", String::as_str);
+        let tag = |key: &str| member.tags.get(key).unwrap_or_default();
         Some(Self {
             name: member.name.clone(),
             node_id: tag("id").to_owned(),
@@ -93,9 +93,7 @@ mod tests {
             name: "n1".to_owned(),
             address: "10.0.0.1".parse().unwrap(),
             port: 8301,
-            tags: std::sync::Arc::new(
-                tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
-            ),
+            tags: tags.iter().copied().collect(),
             status: MemberStatus::Alive,
         })
     }

@@ -45,7 +45,10 @@ use super::{
     timers::{TimerQueue, TimerTask},
     timing::{self, GossipTuning, PoolTiming, foca_config},
 };
-use crate::{event::SignedEvent, membership::MemberList};
+use crate::{
+    event::SignedEvent,
+    membership::{MemberList, MemberTags},
+};
 use usher_catalog::coordinate::CoordinateEstimator;
 
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
@@ -137,7 +140,7 @@ impl GossipCore {
                 leave_intent: LeaveIntent::Staying,
                 name: settings.name.clone(),
                 node_id: settings.node_id.clone(),
-                tags: Arc::new(settings.tags.clone()),
+                tags: (&settings.tags).into(),
             },
             now,
         );
@@ -266,10 +269,11 @@ impl GossipCore {
     /// Replaces the advertised tags.
     pub(super) fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
         self.table.lock().set_now(now);
-        if *self.table.lock().own().tags == tags {
+        let tags = MemberTags::from(&tags);
+        if self.table.lock().own().tags == tags {
             return;
         }
-        self.table.lock().change_own(|own| own.tags = Arc::new(tags));
+        self.table.lock().change_own(|own| own.tags = tags);
         self.broadcast_own_record();
         self.flush_effects(now);
     }

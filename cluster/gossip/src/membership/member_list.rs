@@ -69,7 +69,7 @@ mod tests {
     /// Every third port is a server's.
     fn member(name: u16, port: u16) -> Member {
         let role = if port.is_multiple_of(3) { "consul" } else { "node" };
-        let tags = BTreeMap::from([("role".to_owned(), role.to_owned())]).into();
+        let tags = [("role", role)].into_iter().collect();
         let (address, status) = ([10, 0, 0, 1].into(), MemberStatus::Alive);
         Member::from(MemberInfo { name: format!("n{name}"), address, port, tags, status })
     }

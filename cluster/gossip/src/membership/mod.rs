@@ -1,10 +1,11 @@
 //! Members of a pool as other crates see them: name, address, tags and status.
 
 mod member_list;
+mod tags;
 
-use std::{collections::BTreeMap, net::SocketAddr, ops::Deref, sync::Arc};
+use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
-pub use self::member_list::MemberList;
+pub use self::{member_list::MemberList, tags::MemberTags};
 
 /// Version of Consul whose API agents implement. Clients read it where Consul reports its own version, and choose their
 /// requests by it.
@@ -72,7 +73,7 @@ pub struct MemberInfo {
     /// Gossip port.
     pub port: u16,
     /// Advertised tags: `role`, `dc`, `id`, `vsn`, `build`, `port`, …
-    pub tags: Arc<BTreeMap<String, String>>,
+    pub tags: MemberTags,
     /// Status in the pool.
     pub status: MemberStatus,
 }
@@ -80,7 +81,7 @@ pub struct MemberInfo {
 impl MemberInfo {
     /// The node's UUID, from its tags.
     pub fn id(&self) -> &str {
-        self.tags.get("id").map_or("", String::as_str)
+        self.tags.get("id").unwrap_or_default()
     }
 
     /// Whether it is a server, and not a client agent.

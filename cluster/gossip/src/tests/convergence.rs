@@ -1,6 +1,6 @@
 //! Simulated pools: properties that must hold whatever the network does. A failure prints its seed.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use super::{
     for_each_seed,
@@ -114,7 +114,7 @@ fn a_restarted_process_replaces_the_old_one() {
             let is_shown = |pool: &SimulatedPool| {
                 (0..10).all(|at| {
                     let member = pool.members(at).iter().find(|it| it.name == "n5").unwrap();
-                    member.status == MemberStatus::Alive && member.tags.get("life") == Some(&life)
+                    member.status == MemberStatus::Alive && member.tags.get("life") == Some(&*life)
                 })
             };
             pool.within(3 * SECOND, "the new life is shown", is_shown);
@@ -303,17 +303,10 @@ fn members_that_never_announced_signatures_leave_without_one() {
         pool.kill(1);
         pool.until("failed", |pool| pool.all_see("n1", Some(MemberStatus::Failed)));
         for (version, (started, node_id)) in (9..).zip([(start, "id of n1"), (start, "other"), (start + 1, "other")]) {
-            let (name, node_id, tags) = (name(1), node_id.to_owned(), BTreeMap::new());
+            let (name, node_id) = (name(1), node_id.to_owned());
             let (address, leave_intent) = (address(1), LeaveIntent::Left);
-            let record = MemberRecord {
-                address,
-                started,
-                version,
-                leave_intent,
-                name,
-                node_id,
-                tags: std::sync::Arc::new(tags),
-            };
+            let record =
+                MemberRecord { address, started, version, leave_intent, name, node_id, tags: Default::default() };
             pool.with_core(0, |core, _| core.broadcast_record(record.into()));
             pool.run_for(10 * SECOND);
             assert!(pool.all_see("n1", Some(MemberStatus::Failed)));
@@ -376,7 +369,7 @@ fn tags_reach_everybody_although_packets_are_lost() {
             let mut tags: std::collections::BTreeMap<_, _> = [("key".to_owned(), value.to_owned())].into();
             tags.extend((0..size / 500).map(|n| (format!("filler{n}"), "x".repeat(480))));
             pool.with_core(0, |core, now| core.set_tags(now, tags.clone()));
-            let everybody = |pool: &SimulatedPool| (0..10).all(|at| *pool.members(at)[0].tags == tags);
+            let everybody = |pool: &SimulatedPool| (0..10).all(|at| pool.members(at)[0].tags == (&tags).into());
             // A large record travels by push/pull alone.
             let time = pool.until("everybody has the tags", everybody);
             assert!(value == "large" || time < 5 * SECOND, "{time:?}");

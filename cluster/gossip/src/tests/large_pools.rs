@@ -36,7 +36,7 @@ fn start_all(pool: &mut SimulatedPool, members: usize) -> Duration {
     for number in 1..members {
         pool.join(number, if number < 3 { 0 } else { number % 3 });
     }
-    until_all_count(pool, members, members, |it| it.status == MemberStatus::Alive && it.tags["life"] == life)
+    until_all_count(pool, members, members, |it| it.status == MemberStatus::Alive && it.tags.get("life") == Some(&life))
 }
 
 /// Ends the last hosts that are alive.
@@ -138,7 +138,7 @@ fn state_of(numbers: std::ops::Range<usize>, started: u64, state: foca::State) -
         leave_intent: LeaveIntent::Staying,
         name: name(number),
         node_id: format!("id of {number}"),
-        tags: Arc::new((0..10).map(|tag| (format!("tag{tag}"), format!("value of tag {tag}"))).collect()),
+        tags: (0..10).map(|tag| (format!("tag{tag}"), format!("value of tag {tag}"))).collect(),
     };
     let records = numbers.clone().filter(|_| state == foca::State::Alive).map(record).map(Arc::new).collect();
     ExchangeReply::PushPull(PushPullState {

@@ -125,7 +125,7 @@ async fn members_meet_and_part() {
     }
     let members = one.gossip.members();
     assert_eq!(members.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["n1", "n2", "n3"]);
-    assert_eq!(*members[1].tags, [("role".to_owned(), "node".to_owned())].into());
+    assert_eq!(members[1].tags, [("role", "node")].into_iter().collect());
     assert_eq!((members[1].address, members[1].port), (two.address.ip(), two.address.port()));
 
     three.gossip.leave(None).await;
@@ -151,7 +151,7 @@ async fn tags_reach_everybody() {
     one.gossip.join(two.address).await.unwrap();
     let tags: BTreeMap<_, _> = [("role".to_owned(), "consul".to_owned())].into();
     one.gossip.set_tags(tags.clone());
-    two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && *it.tags == tags)).await;
+    two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && it.tags == (&tags).into())).await;
 }
 
 #[tokio::test]

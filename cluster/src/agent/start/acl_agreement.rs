@@ -107,7 +107,7 @@ mod tests {
             let (id, port) = (*id, "8300".to_owned());
             let tags =
                 [("role", "consul".to_owned()), ("port", port), ("id", format!("ID{id}")), ("acls", (*acls).into())];
-            let tags = Arc::new(tags.map(|(key, value)| (key.to_owned(), value)).into());
+            let tags = tags.into_iter().collect();
             Member::from(MemberInfo {
                 name: format!("s{id}"),
                 address: [10, 0, 0, 1].into(),

@@ -205,7 +205,7 @@ async fn compare_on_new_servers(mut lan: watch::Receiver<Arc<MemberList>>, local
             .iter()
             .filter(|member| member.status == membership::MemberStatus::Alive)
             .map(|member| {
-                let cluster = member.tags.get(CLUSTER_TAG).cloned();
+                let cluster = member.tags.get(CLUSTER_TAG).map(str::to_owned);
                 (member.name.clone(), SocketAddr::new(member.address, member.port), cluster)
             })
             .collect();

@@ -53,7 +53,7 @@ pub(super) async fn members(cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// The node name of a member: in the WAN pool, member names end in `.DATACENTER`.
 fn member_node(member: &Member) -> &str {
-    let suffix = member.tags.get("dc").map(String::as_str).unwrap_or_default();
+    let suffix = member.tags.get("dc").unwrap_or_default();
     member.name.strip_suffix(suffix).and_then(|name| name.strip_suffix('.')).unwrap_or(&member.name)
 }
 
@@ -139,7 +139,7 @@ fn unknown_service(id: &str) -> ApiError {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, net::Ipv4Addr};
+    use std::net::Ipv4Addr;
 
     use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
 
@@ -152,7 +152,7 @@ mod tests {
                 name: name.to_owned(),
                 address: Ipv4Addr::LOCALHOST.into(),
                 port: 1,
-                tags: BTreeMap::from([("dc".to_owned(), "dc1".to_owned())]).into(),
+                tags: [("dc", "dc1")].into_iter().collect(),
                 status: MemberStatus::Alive,
             })
         };

@@ -51,7 +51,7 @@ impl From<Member> for MemberView {
             name: member.name.clone(),
             addr: member.address.to_string(),
             port: member.port,
-            tags: BTreeMap::clone(&member.tags),
+            tags: member.tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
             status: member.status as u8,
             protocol_min: 1,
             protocol_max: 5,
@@ -173,7 +173,7 @@ impl Default for EmptyDefinitionView {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, net::Ipv4Addr};
+    use std::net::Ipv4Addr;
 
     use usher_catalog::model::Service;
     use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
@@ -186,7 +186,7 @@ mod tests {
             name: "n1".into(),
             address: Ipv4Addr::LOCALHOST.into(),
             port: 8301,
-            tags: BTreeMap::from([("role".to_owned(), "consul".to_owned())]).into(),
+            tags: [("role", "consul")].into_iter().collect(),
             status: MemberStatus::Failed,
         });
         assert_eq!(
