@@ -74,6 +74,19 @@ impl TimerQueue {
         self.heap.pop().map(|Reverse(entry)| entry.task)
     }
 
+    /// Takes the indirect probe, before it is due.
+    pub(super) fn take_indirect_probe(&mut self) -> Option<TimerTask> {
+        let mut taken = None;
+        self.heap.retain(|Reverse(TimerEntry { task, .. })| {
+            let is_indirect = matches!(task, TimerTask::Foca(foca::Timer::SendIndirectProbe { .. }));
+            if is_indirect {
+                taken = Some(task.clone());
+            }
+            !is_indirect
+        });
+        taken
+    }
+
     /// Postpones all tasks by `delay`, as if the time in between had not passed.
     pub(super) fn postpone(&mut self, delay: Duration) {
         let entry = std::mem::take(&mut self.heap).into_vec();

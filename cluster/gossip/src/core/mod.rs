@@ -114,6 +114,8 @@ pub(super) struct GossipCore {
     /// Whether [`TimerTask::RefreshMembers`] is scheduled.
     refresh_scheduled: bool,
     pulls: PullSchedule,
+    /// The next gossip round with its earliest time. It is scheduled only when there is something to send.
+    next_round: Option<(foca::Timer<MemberIdentity>, Instant)>,
     /// Members suspected by this one, with their incarnation at that time.
     suspects: Vec<(MemberIdentity, foca::Incarnation)>,
     codec: DatagramCodec,
@@ -178,6 +180,7 @@ impl GossipCore {
             next_refresh: now,
             refresh_scheduled: false,
             pulls: PullSchedule::default(),
+            next_round: None,
             suspects: Vec::new(),
             codec,
             coordinates: CoordinateEstimator::default(),
@@ -207,7 +210,6 @@ impl GossipCore {
     }
 
     /// Number of updates and broadcasts that wait for transmission.
-    #[cfg(test)]
     pub(super) fn backlog(&self) -> usize {
         self.foca.updates_backlog() + self.foca.custom_broadcast_backlog()
     }
@@ -261,6 +263,12 @@ impl GossipCore {
         self.table.lock().set_now(now);
         let result = self.pass_to_foca(now, payload);
         self.log_foca_error(result);
+        // foca insists on this timer, which does nothing after an ack: no need to wake up for it.
+        if self.effects.acknowledged
+            && let Some(task) = self.timers.take_indirect_probe()
+        {
+            self.run_task(now, task);
+        }
         self.evict_unknown_members();
         self.process_new_events(now);
         self.flush_effects(now);
@@ -455,7 +463,10 @@ impl GossipCore {
                 ProbeRandomMember(_) | SendIndirectProbe { .. } | ChangeSuspectToDown { .. } => {
                     self.awareness.scale_timeout(after)
                 }
-                PeriodicGossip(_) => self.gossip_pause(now, after),
+                PeriodicGossip(_) => {
+                    self.next_round = Some((timer, now + self.gossip_pause(now, after)));
+                    continue;
+                }
                 _ => after,
             };
             if let ChangeSuspectToDown { member_id, .. } = &timer {
@@ -465,6 +476,11 @@ impl GossipCore {
                 self.suspicion_timers.insert(member_id.address, timer.clone());
             }
             self.timers.schedule(now + after, TimerTask::Foca(timer));
+        }
+        if self.backlog() > 0
+            && let Some((timer, earliest)) = self.next_round.take()
+        {
+            self.timers.schedule(earliest.max(now), TimerTask::Foca(timer));
         }
         for (to, payload) in self.effects.sends.drain(..) {
             self.outputs.push(CoreOutput::Datagram { to: to.address, payload });

@@ -536,6 +536,16 @@ fn the_pool_between_datacenters_takes_its_time() {
 }
 
 #[test]
+fn a_member_at_rest_wakes_up_only_to_probe() {
+    let mut pool = SimulatedPool::with_members(1, 5);
+    pool.run_for(Duration::from_secs(30));
+    let before = pool.timer_calls;
+    pool.run_for(Duration::from_secs(60));
+    let each_second = (pool.timer_calls - before) as f64 / 5.0 / 60.0;
+    assert!((2.0..2.5).contains(&each_second), "{each_second} timers a second");
+}
+
+#[test]
 fn a_member_at_rest_costs_the_same_in_a_larger_pool() {
     let costs = [8, 24].map(|hosts| {
         let mut pool = SimulatedPool::with_members(1, hosts);

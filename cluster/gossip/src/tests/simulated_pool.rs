@@ -52,6 +52,8 @@ pub(super) struct SimulatedPool {
     pub(super) sent: (u64, u64),
     /// Bytes of requests and replies over TCP.
     pub(super) asked: u64,
+    /// Number of times that a member was woken by a timer.
+    pub(super) timer_calls: u64,
     /// Whether `seen` is kept; a large pool has no room for it.
     pub(super) records_statuses: bool,
     /// Member lists published while `seen` is not kept.
@@ -121,6 +123,7 @@ impl SimulatedPool {
             },
             sent: (0, 0),
             asked: 0,
+            timer_calls: 0,
             records_statuses: true,
             publications: 0,
             seen: Vec::new(),
@@ -331,6 +334,7 @@ impl SimulatedPool {
             let Reverse(scheduled) = self.events.pop().unwrap();
             self.handle_event(scheduled.event);
         } else if let Some((_, address)) = timer {
+            self.timer_calls += 1;
             self.hosts.get_mut(&address).unwrap().core.on_timer(self.now);
             self.process_outputs(address);
         }
