@@ -19,7 +19,6 @@ use crate::{
     record::MemberRecord,
     table::MemberConflict,
     timers::TimerTask,
-    timing,
 };
 
 /// Outcome of a request.
@@ -112,16 +111,16 @@ impl GossipCore {
         self.flush_effects(now);
     }
 
-    /// Handles a refused connection: the host is up and the process is not. A suspect at this address gets only two
-    /// more probe intervals to refute.
+    /// Handles a refused connection: the host is up and the process is not. A suspect at this address has only two probe
+    /// intervals to refute, from the refusal of the probe that made it one.
     pub(crate) fn on_connection_refused(&mut self, now: Instant, address: SocketAddr) {
-        let timer = self.suspicion_timers.remove(&address);
-        if let Some(timer) = timer {
-            let grace = self
-                .awareness
-                .scale_timeout(2 * timing::foca_config(self.settings.pool, self.settings.tuning, 1, 0).probe_period);
-            self.timers.schedule(now + grace, TimerTask::Foca(timer));
-        }
+        let Some(timer) = self.suspicion_timers.remove(&address) else {
+            self.last_refusal = Some((address, now));
+            return;
+        };
+        let interval = self.awareness.scale_timeout(self.foca_config().probe_period);
+        let first = self.last_refusal.take().filter(|(of, at)| *of == address && now < *at + interval);
+        self.timers.schedule(first.map_or(now, |(_, at)| at) + 2 * interval, TimerTask::Foca(timer));
     }
 
     /// Sends a digest of the local state to `to`. A push/pull follows only if the states differ, which is rare.

@@ -123,6 +123,8 @@ pub(super) struct GossipCore {
     coordinates: CoordinateEstimator<SocketAddr>,
     /// foca's timers of these suspicions, as long as they may be shortened.
     suspicion_timers: BTreeMap<SocketAddr, foca::Timer<MemberIdentity>>,
+    /// The member that last refused a connection without being a suspect, and when.
+    last_refusal: Option<(SocketAddr, Instant)>,
     /// Number of attempts to reconnect to failed members.
     reconnect_attempts: u64,
     leave: Option<LeaveProgress>,
@@ -185,6 +187,7 @@ impl GossipCore {
             codec,
             coordinates: CoordinateEstimator::default(),
             suspicion_timers: BTreeMap::new(),
+            last_refusal: None,
             reconnect_attempts: 0,
             leave: None,
             just_postponed: false,
