@@ -15,11 +15,15 @@ use crate::{
     broadcast_handler::MAX_INFLIGHT_RECORDS,
     core::CoreOutput,
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
+    fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
     record::MemberRecord,
     table::MemberConflict,
     timers::TimerTask,
 };
+
+/// Up to this many members of a state are looked up one by one.
+const FEW_MEMBERS: usize = 32;
 
 /// Outcome of a request.
 #[derive(Clone, Debug, PartialEq)]
@@ -269,7 +273,7 @@ impl GossipCore {
         {
             self.advance_start(started);
         }
-        for (member, _) in members {
+        for member in self.unknown_liveness(members) {
             let spread = spread && self.repeats_news(now);
             let result = self.foca.apply_many(std::iter::once(member), spread, &mut self.effects);
             self.log_foca_error(result);
@@ -279,6 +283,17 @@ impl GossipCore {
         }
         self.evict_unknown_members();
         self.flush_effects(now);
+    }
+
+    /// The members of another one's state that foca does not know as they are. foca searches its whole list for each
+    /// member that it is given.
+    fn unknown_liveness(&self, members: Vec<(foca::Member<MemberIdentity>, u32)>) -> Vec<foca::Member<MemberIdentity>> {
+        let members = members.into_iter().map(|(member, _)| member);
+        if members.len() <= FEW_MEMBERS {
+            return members.collect();
+        }
+        let known: HashSet<Fingerprint> = self.foca.iter_membership_state().map(fingerprint::of_liveness).collect();
+        members.filter(|it| it.state() != State::Alive || !known.contains(&fingerprint::of_liveness(it))).collect()
     }
 
     /// Drops the members without a record, which may be made up; real ones are seen again. Also drops those that have been
