@@ -15,7 +15,7 @@ mod syslog;
 
 use std::{
     cell::LazyCell,
-    io::{self, Write},
+    io::{self, BufWriter, Write},
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -324,24 +324,35 @@ impl LogSink {
 /// The writer thread. Ends when the hub is dropped.
 fn write_all(commands: &std_mpsc::Receiver<WriterCommand>, mut sinks: Vec<LogSink>) {
     let mut buffered: Option<Vec<String>> = Some(Vec::new());
+    // Lines that wait in the queue are written together.
+    let mut out = BufWriter::new(io::stdout());
     // A failure of standard output cannot be reported anywhere, so it is ignored.
-    let print = |line: &str| {
-        let mut out = io::stdout().lock();
-        let _closed = out.write_all(line.as_bytes()).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush());
+    let print = |out: &mut BufWriter<_>, line: &str| drop(out.write_all([line, "\n"].concat().as_bytes()));
+    let next = |out: &mut BufWriter<_>| {
+        commands.try_recv().or_else(|_| {
+            let _closed = out.flush();
+            commands.recv()
+        })
     };
-    while let Ok(command) = commands.recv() {
+    while let Ok(command) = next(&mut out) {
         match command {
-            WriterCommand::Print(line) => print(&line),
-            WriterCommand::ReleaseStdout => buffered.take().into_iter().flatten().for_each(|line| print(&line)),
+            WriterCommand::Print(line) => print(&mut out, &line),
+            WriterCommand::ReleaseStdout => {
+                buffered.take().into_iter().flatten().for_each(|line| print(&mut out, &line))
+            }
             WriterCommand::Flush(done) => {
+                let _closed = out.flush();
                 let _nobody_waits = done.send(());
             }
             WriterCommand::Line(rank, line) => {
-                sinks.iter_mut().filter_map(|sink| sink.write_line(rank, &line)).for_each(|report| print(&report));
+                sinks
+                    .iter_mut()
+                    .filter_map(|sink| sink.write_line(rank, &line))
+                    .for_each(|report| print(&mut out, &report));
                 match &mut buffered {
                     Some(buffered) if buffered.len() < WRITER_QUEUE => buffered.push(line),
                     Some(_) => {}
-                    None => print(&line),
+                    None => print(&mut out, &line),
                 }
             }
         }
