@@ -35,8 +35,8 @@ use usher_transport::{
 const MAX_EXCHANGES: usize = 16 * 1024;
 /// Open calls on one connection.
 const CALLS: usize = 4096;
-/// Open calls on all connections.
-const CALLS_IN_ALL: usize = 16 * 1024;
+/// Open calls on all connections. Every client agent always has one, which waits for the applied index.
+const CALLS_IN_ALL: usize = 32 * 1024;
 /// Subscriptions on all connections.
 const SUBSCRIPTIONS_IN_ALL: usize = 128 * 1024;
 /// Memory for large requests on all connections, in KiB.

@@ -34,8 +34,8 @@ use usher_transport::{
     handshake::{self, Handshake, RpcType},
 };
 
-/// Open connections in all.
-const CONNECTIONS: usize = 4096;
+/// Open connections in all: one server may have those of all members of the largest pool.
+const CONNECTIONS: usize = 20 * 1024;
 /// Open connections of one address.
 const CONNECTIONS_OF_ADDRESS: usize = 1024;
 /// Deadline for a caller's handshake, and for a refused caller to read the reason.
@@ -50,7 +50,7 @@ struct ServerPort {
     handler: Arc<dyn RpcHandler>,
     consensus: Consensus,
     capacity: SharedLimits,
-    counts: Arc<Mutex<HashMap<IpAddr, usize>>>,
+    counts: Arc<Mutex<ConnectionCounts>>,
 }
 
 /// Serves the port until `stop`. `consensus` handles connections for Raft and its snapshots. Returns the registry of
@@ -222,9 +222,16 @@ impl ServerPort {
     }
 }
 
+/// Numbers of open connections.
+#[derive(Default)]
+struct ConnectionCounts {
+    total: usize,
+    by_address: HashMap<IpAddr, usize>,
+}
+
 /// Counts a connection until it is dropped.
 struct CountedConnection {
-    counts: Arc<Mutex<HashMap<IpAddr, usize>>>,
+    counts: Arc<Mutex<ConnectionCounts>>,
     address: IpAddr,
     /// Open connections, this one included.
     total: usize,
@@ -233,20 +240,18 @@ struct CountedConnection {
 }
 
 impl CountedConnection {
-    fn new(counts: &Arc<Mutex<HashMap<IpAddr, usize>>>, address: IpAddr) -> Self {
-        let mut by_address = counts.lock();
-        let count = by_address.entry(address).or_default();
-        *count += 1;
-        let of_address = *count;
-        let total = by_address.values().sum();
-        drop(by_address);
-        Self { counts: counts.clone(), address, total, of_address }
+    fn new(counts: &Arc<Mutex<ConnectionCounts>>, address: IpAddr) -> Self {
+        let ConnectionCounts { total, by_address } = &mut *counts.lock();
+        let of_address = by_address.entry(address).or_default();
+        (*total, *of_address) = (*total + 1, *of_address + 1);
+        Self { counts: counts.clone(), address, total: *total, of_address: *of_address }
     }
 }
 
 impl Drop for CountedConnection {
     fn drop(&mut self) {
-        let mut by_address = self.counts.lock();
+        let ConnectionCounts { total, by_address } = &mut *self.counts.lock();
+        *total -= 1;
         if let Some(count) = by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
