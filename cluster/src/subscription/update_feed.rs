@@ -25,6 +25,10 @@ const REST_FOR_EACH: Duration = Duration::from_micros(20);
 /// Longest such pause.
 const MAX_REST: Duration = Duration::from_millis(500);
 
+/// Shortest time that a request for the applied index is held, for each one that waits. So a server responds to 64 a
+/// second at most, until it has so many client agents that [`PROGRESS_HOLD`] limits the time.
+const HOLD_FOR_EACH: Duration = Duration::from_micros(15_625);
+
 /// Interval at which leader contact is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A server without leader contact for this long counts as cut off. An election takes half the time.
@@ -57,6 +61,9 @@ pub(crate) struct UpdateFeed {
     cut_off: watch::Receiver<bool>,
     /// Whether this server knows a leader.
     has_leader: watch::Receiver<bool>,
+    /// Has a further reference for each request that waits for progress, and for each clone.
+    progress_waiters: Arc<()>,
+    started: Instant,
 }
 
 impl UpdateFeed {
@@ -83,19 +90,33 @@ impl UpdateFeed {
                 leader_sender.send_if_modified(|known| set(known, is_known));
             }
         });
-        Self { catalog, cut_off, has_leader }
+        Self { catalog, cut_off, has_leader, progress_waiters: Arc::default(), started: Instant::now() }
     }
 
     /// Waits until an entry after `index` is applied or there is no leader, for [`PROGRESS_HOLD`] at most.
     pub(crate) async fn wait_for_progress(&self, index: u64) {
         let mut has_leader = self.has_leader.clone();
+        let waiting = u32::try_from(Arc::strong_count(&self.progress_waiters) - 1).unwrap_or(u32::MAX);
+        let (_counted, earliest) = (self.progress_waiters.clone(), self.end_of_hold(HOLD_FOR_EACH * waiting));
+        let progress = async {
+            self.catalog.wait_for_index(index.saturating_add(1)).await;
+            tokio::time::sleep_until(earliest).await;
+        };
         let news = async {
             tokio::select! {
-                () = self.catalog.wait_for_index(index.saturating_add(1)) => {}
+                () = progress => {}
                 _stopping = has_leader.wait_for(|has_leader| !has_leader) => {}
             }
         };
         let _timeout = tokio::time::timeout(PROGRESS_HOLD, news).await;
+    }
+
+    /// Long holds end at whole seconds, so that one wake-up serves many.
+    fn end_of_hold(&self, hold: Duration) -> Instant {
+        match hold.as_secs() {
+            0 => Instant::now() + hold,
+            _ => self.started + Duration::from_secs((self.started.elapsed() + hold).as_secs()),
+        }
     }
 
     /// The current state of `key`, and an update whenever it changes. Ends when this server loses its leader or
@@ -175,5 +196,30 @@ impl CatalogUpdates {
             u32::try_from(update.content.item_count()).map_or(MAX_REST, |size| REST_FOR_EACH.saturating_mul(size));
         self.next_at = Some(Instant::now() + pause.min(MAX_REST));
         update
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use usher_catalog::ChangeSet;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_agent_hears_of_progress_at_once_and_a_thousand_in_turn() {
+        let (catalog, stop) = (Arc::new(Catalog::default()), CancellationToken::new());
+        let leadership = || Leadership { is_known: true, ..Leadership::default() };
+        let feed = UpdateFeed::start(catalog.clone(), leadership, &Tasks::default(), &stop);
+        let mut state = CatalogState::default();
+        state.set_applied_index(1);
+        catalog.publish(state, ChangeSet::default());
+        let start = Instant::now();
+        let wait = async |_| {
+            feed.wait_for_progress(0).await;
+            start.elapsed().as_secs()
+        };
+        let seconds = join_all((0..1000).map(wait)).await;
+        assert_eq!((seconds.first(), seconds.last()), (Some(&0), Some(&15)));
     }
 }
