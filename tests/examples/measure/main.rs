@@ -21,6 +21,7 @@ mod health;
 mod keys;
 mod many;
 mod page;
+mod stand_ins;
 
 use std::{
     net::UdpSocket,

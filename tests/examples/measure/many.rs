@@ -3,7 +3,8 @@
 //!     cargo run --release -p usher-tests --example measure -- many target/release/usher [OTHER-BINARY ...]
 //!
 //! All agents run on this machine, each on a loopback address of its own, with three servers. `MEASURE=60,600` selects the
-//! numbers of clients. Bytes are those of the loopback interface, so nothing else should use it meanwhile.
+//! numbers of clients, and `MEASURE=rest-5000` the servers alone, with that many stand-ins for clients at rest. Bytes are
+//! those of the loopback interface, so nothing else should use it meanwhile.
 
 use std::{
     path::Path,
@@ -17,19 +18,23 @@ use usher_tests::cluster::{ClusterHost, HostRole, TestCluster};
 use crate::{
     cluster::plain,
     figures::{self, Figure, Measure, figure},
-    median,
+    median, stand_ins,
 };
 
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "many";
 
-const PARTS: [(&str, Measure); 6] = [
+const PARTS: [(&str, Measure); 10] = [
     ("60", measure::<60>),
     ("100", measure::<100>),
     ("180", measure::<180>),
     ("300", measure::<300>),
     ("600", measure::<600>),
     ("1000", measure::<1000>),
+    ("rest-100", servers_at_rest::<100>),
+    ("rest-1000", servers_at_rest::<1000>),
+    ("rest-5000", servers_at_rest::<5000>),
+    ("rest-10000", servers_at_rest::<10000>),
 ];
 
 const SERVERS: usize = 3;
@@ -51,12 +56,12 @@ fn measure<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
     let (hosts, mut result) = (cluster.hosts_mut(), Vec::new());
     let name = |event: &str| format!("{CLIENTS} clients, {event}");
 
-    let before = Usage::of(hosts);
-    let before = Usage { at: start_at_once(hosts), ..before };
+    let before = ResourceUsage::of(hosts);
+    let before = ResourceUsage { at: start_at_once(hosts), ..before };
     result.extend(until_known(hosts, &before, &name("all start"))?);
 
     std::thread::sleep(SETTLING);
-    let before = Usage::of(hosts);
+    let before = ResourceUsage::of(hosts);
     std::thread::sleep(RESTING);
     result.extend(before.figures(hosts, &name("a second at rest"), before.at.elapsed().as_secs_f64()));
     let (servers, clients) = hosts.split_at(SERVERS);
@@ -67,14 +72,52 @@ fn measure<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
 
     for (event, dead) in [("one dies", 1), ("a third dies", CLIENTS / 3)] {
         hosts.iter_mut().rev().take(dead).filter(|host| host.is_running()).for_each(ClusterHost::kill);
-        result.extend(until_known(hosts, &Usage::of(hosts), &name(event))?);
+        result.extend(until_known(hosts, &ResourceUsage::of(hosts), &name(event))?);
     }
 
     hosts.iter_mut().filter(|host| host.is_running()).for_each(ClusterHost::kill);
-    let before = Usage::of(hosts);
-    let before = Usage { at: start_at_once(hosts), ..before };
+    let before = ResourceUsage::of(hosts);
+    let before = ResourceUsage { at: start_at_once(hosts), ..before };
     result.extend(until_known(hosts, &before, &name("all restart"))?);
     Ok(result)
+}
+
+/// Measures the servers of that many client agents at rest.
+fn servers_at_rest<const CLIENTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
+    let cluster = plain(TestCluster::loopback(), binary).servers(SERVERS);
+    cluster.wait_until_formed();
+    let (servers, numbers) = (cluster.hosts(), Vec::from_iter(0..CLIENTS));
+    for numbers in numbers.chunks(64) {
+        let node = |number| json!({"Node": stand_ins::node_name(number), "Address": stand_ins::address(number)});
+        let set = |number: &u32| json!({"Node": {"Verb": "set", "Node": node(*number)}});
+        servers[0].put("/v1/txn", &numbers.iter().map(set).collect());
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let mut clients = tokio::task::JoinSet::new();
+    for (number, server) in (0..CLIENTS).zip(servers.iter().cycle()) {
+        clients.spawn_on(stand_ins::run(number, CLIENTS, (server.address, 8300).into()), runtime.handle());
+        // No faster than the servers accept them.
+        std::thread::sleep(Duration::from_micros(500));
+    }
+    std::thread::sleep(SETTLING);
+    let (before, times) = (ResourceUsage::of(servers), Vec::from_iter(servers.iter().map(ClusterHost::processor_time)));
+    std::thread::sleep(RESTING);
+    let seconds = before.at.elapsed().as_secs_f64();
+    let busiest = servers.iter().zip(times).map(|(server, time)| server.processor_time() - time).max();
+    let kib = (ResourceUsage::of(servers).bytes - before.bytes) / 1024.0 / SERVERS as f64;
+    if let Some(failed) = clients.try_join_next() {
+        failed??;
+    }
+    let name = |figure: &str| format!("{CLIENTS} clients at rest: {figure}");
+    Ok(vec![
+        figure(
+            name("processor a second, busiest server"),
+            "ms",
+            busiest.unwrap_or_default().as_secs_f64() * 1e3 / seconds,
+        ),
+        figure(name("sent and received by a server a second"), "KiB", kib / seconds),
+        figure(name("memory of a server without pages of files"), "MiB", private_memory(&servers[0])),
+    ])
 }
 
 /// Starts the hosts that do not run, and returns the time from which on they do. Each one is frozen until all exist: this
@@ -91,7 +134,7 @@ fn start_at_once(hosts: &mut [ClusterHost]) -> Instant {
 }
 
 /// Waits until every running agent knows which agents run, and returns the time and the cost since `before`.
-fn until_known(hosts: &[ClusterHost], before: &Usage, name: &str) -> Result<Vec<Figure>> {
+fn until_known(hosts: &[ClusterHost], before: &ResourceUsage, name: &str) -> Result<Vec<Figure>> {
     let running = || hosts.iter().filter(|host| host.is_running());
     let expected = Some(running().count());
     for host in running() {
@@ -118,7 +161,7 @@ fn alive(host: &ClusterHost) -> Option<usize> {
 }
 
 /// Resources used until one point in time.
-struct Usage {
+struct ResourceUsage {
     at: Instant,
     /// Processor time of the running servers, and of the running clients.
     servers: Duration,
@@ -126,7 +169,7 @@ struct Usage {
     bytes: f64,
 }
 
-impl Usage {
+impl ResourceUsage {
     fn of(hosts: &[ClusterHost]) -> Self {
         let total = |is_server: bool| {
             let running = hosts.iter().filter(|host| host.is_running() && host.is_server() == is_server);
