@@ -175,7 +175,7 @@ impl Forward {
     }
 
     /// Counts a new connection. `None` if a limit refuses it.
-    pub(crate) fn admit(self: &Arc<Self>, client: Option<SocketAddr>) -> Option<Admission> {
+    pub(crate) fn admit(self: &Arc<Self>, client: Option<SocketAddr>) -> Option<ConnectionPermit> {
         self.clients.lock().count(client.map(|client| client.ip()));
         let slot = SharedSlot::take(&self.shared).inspect_err(|reason| self.refuse(reason)).ok()?;
         let connection = Arc::new(Connection { client, ..Connection::default() });
@@ -183,13 +183,13 @@ impl Forward {
             self.refuse("it has the maximum number of connections");
             return None;
         };
-        Some(Admission { forward: self.clone(), connection, id, _slot: slot })
+        Some(ConnectionPermit { forward: self.clone(), connection, id, _slot: slot })
     }
 
     /// The best instance that has not been tried. The error is the reason why there is none.
     pub(crate) async fn next_instance<'f>(
         &'f self,
-        attempts: &mut Attempts,
+        attempts: &mut InstanceSearch,
         connection: &'f Connection,
     ) -> Result<InstanceUsage<'f>, String> {
         loop {
@@ -279,14 +279,14 @@ impl Forward {
 }
 
 /// A connection that counts against the limits until this is dropped.
-pub(crate) struct Admission {
+pub(crate) struct ConnectionPermit {
     pub(crate) forward: Arc<Forward>,
     pub(crate) connection: Arc<Connection>,
     id: u64,
     _slot: SharedSlot,
 }
 
-impl Admission {
+impl ConnectionPermit {
     /// Serves the connection in a task of its own, which the forward aborts to close it.
     pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(self, serve: impl FnOnce(Self) -> F) {
         let (forward, id) = (self.forward.clone(), self.id);
@@ -294,20 +294,20 @@ impl Admission {
     }
 }
 
-impl Drop for Admission {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.forward.connections.remove(self.id);
     }
 }
 
 /// The search for an instance for one connection.
-pub(crate) struct Attempts {
+pub(crate) struct InstanceSearch {
     started: Instant,
     tried: Vec<Arc<Instance>>,
     last_error: Option<String>,
 }
 
-impl Attempts {
+impl InstanceSearch {
     pub(crate) fn new() -> Self {
         Self { started: Instant::now(), tried: Vec::new(), last_error: None }
     }
@@ -334,7 +334,7 @@ impl InstanceUsage<'_> {
     }
 
     /// Records that the instance cannot be reached. Returns an error if no other one can be reached either.
-    pub(crate) fn record_error(self, error: &io::Error, attempts: &mut Attempts) -> Result<(), String> {
+    pub(crate) fn record_error(self, error: &io::Error, attempts: &mut InstanceSearch) -> Result<(), String> {
         if is_own_error(error) {
             return Err(format!("this host cannot connect: {error}"));
         }

@@ -23,7 +23,7 @@ pub enum ProxyVersion {
 
 /// The transport protocol of a client, with its number in version 2.
 #[derive(Clone, Copy)]
-pub(crate) enum Transport {
+pub(crate) enum ClientTransport {
     Stream = 1,
     Datagram = 2,
 }
@@ -38,7 +38,7 @@ impl ProxyVersion {
     }
 
     /// The header for the address of a client and the one that it connected to; `None` for a client without addresses.
-    pub(crate) fn header(self, transport: Transport, addresses: Option<[SocketAddr; 2]>) -> Vec<u8> {
+    pub(crate) fn header(self, transport: ClientTransport, addresses: Option<[SocketAddr; 2]>) -> Vec<u8> {
         match (self, addresses.map(in_one_family)) {
             (Self::V1, None) => b"PROXY UNKNOWN\r\n".to_vec(),
             (Self::V1, Some([from, to])) => {
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn headers_have_both_addresses_in_one_family() {
         let header = |version: ProxyVersion, addresses: Option<[&str; 2]>| {
-            version.header(Transport::Stream, addresses.map(|both| both.map(|it| it.parse().unwrap())))
+            version.header(ClientTransport::Stream, addresses.map(|both| both.map(|it| it.parse().unwrap())))
         };
         for (addresses, expected) in [
             (Some(["10.0.0.1:5", "[::ffff:10.0.0.2]:80"]), "PROXY TCP4 10.0.0.1 10.0.0.2 5 80\r\n"),

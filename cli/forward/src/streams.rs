@@ -7,8 +7,8 @@ use tracing::debug;
 use crate::{
     connections::Connection,
     connector::connect,
-    forward::{Admission, Attempts, Forward, InstanceUsage},
-    proxy_protocol::Transport,
+    forward::{ConnectionPermit, Forward, InstanceSearch, InstanceUsage},
+    proxy_protocol::ClientTransport,
     relay::{ClientListener, RelaySocket, relay},
 };
 
@@ -35,16 +35,16 @@ pub(crate) async fn accept(forward: Arc<Forward>, listener: ClientListener) {
 }
 
 #[expect(clippy::manual_async_fn, reason = "an async fn has its arguments twice, in the memory of each connection")]
-fn serve(admission: Admission, mut client: RelaySocket) -> impl Future<Output = ()> {
+fn serve(admission: ConnectionPermit, mut client: RelaySocket) -> impl Future<Output = ()> {
     async move {
-        let Admission { forward, connection, .. } = &admission;
+        let ConnectionPermit { forward, connection, .. } = &admission;
         // Boxed, because it is larger than everything that an open connection needs.
         let (usage, mut instance) = match Box::pin(connect_to_best(forward, connection)).await {
             Ok(connected) => connected,
             Err(reason) => return forward.refuse(&reason),
         };
         let header = forward.proxy_protocol().map_or_else(Vec::new, |version| {
-            version.header(Transport::Stream, connection.client.zip(client.local_address()).map(Into::into))
+            version.header(ClientTransport::Stream, connection.client.zip(client.local_address()).map(Into::into))
         });
         if let Err(error) = relay(&mut client, &mut instance, header, &connection.traffic, &connection.keepalive).await
         {
@@ -58,7 +58,7 @@ async fn connect_to_best<'f>(
     forward: &'f Forward,
     connection: &'f Connection,
 ) -> Result<(InstanceUsage<'f>, RelaySocket), String> {
-    let mut attempts = Attempts::new();
+    let mut attempts = InstanceSearch::new();
     loop {
         let usage = forward.next_instance(&mut attempts, connection).await?;
         let timeout = forward.options().connect_timeout;

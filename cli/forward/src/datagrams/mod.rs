@@ -14,8 +14,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 pub(crate) use self::socket::DatagramListener;
 use self::{
     queue::{DatagramSender, QueueBudget},
-    session::{MAX_DATAGRAM_SIZE, Session},
-    socket::Endpoints,
+    session::{MAX_DATAGRAM_SIZE, UdpSession},
+    socket::SessionEndpoints,
 };
 use crate::forward::Forward;
 
@@ -44,12 +44,12 @@ struct SessionTable {
     listener: Arc<DatagramListener>,
     budget: QueueBudget,
     /// Has sessions that have ended as well, until it would have to grow.
-    queues: HashMap<Endpoints, DatagramSender>,
+    queues: HashMap<SessionEndpoints, DatagramSender>,
 }
 
 impl SessionTable {
     /// Queues a datagram for its session, which it starts if there is none.
-    fn dispatch(&mut self, endpoints: Endpoints, datagram: &[u8]) {
+    fn dispatch(&mut self, endpoints: SessionEndpoints, datagram: &[u8]) {
         if self.queues.get(&endpoints).is_none_or(DatagramSender::is_closed) {
             self.start(endpoints);
         }
@@ -60,7 +60,7 @@ impl SessionTable {
     }
 
     /// Starts a session, unless a limit refuses it.
-    fn start(&mut self, endpoints: Endpoints) {
+    fn start(&mut self, endpoints: SessionEndpoints) {
         let Some(admission) = self.forward.admit(Some(endpoints.client)) else { return };
         if self.queues.len() == self.queues.capacity() {
             self.queues.retain(|_, queue| !queue.is_closed());
@@ -71,7 +71,8 @@ impl SessionTable {
         self.queues.insert(endpoints, sender);
         let listener = self.listener.clone();
         admission.spawn(|admission| async move {
-            let mut session = Session::new(&admission.forward, &admission.connection, &listener, endpoints, receiver);
+            let mut session =
+                UdpSession::new(&admission.forward, &admission.connection, &listener, endpoints, receiver);
             if let Err(reason) = session.run().await {
                 admission.forward.refuse(&reason);
             }

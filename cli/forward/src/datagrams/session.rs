@@ -14,14 +14,14 @@ use tokio::{
 
 use super::{
     queue::DatagramReceiver,
-    socket::{DatagramListener, Endpoints},
+    socket::{DatagramListener, SessionEndpoints},
 };
 use crate::{
     Traffic,
     connections::Connection,
     connector::{connect_udp, no_address, resolve},
-    forward::{Attempts, Forward, InstanceUsage},
-    proxy_protocol::Transport,
+    forward::{Forward, InstanceSearch, InstanceUsage},
+    proxy_protocol::ClientTransport,
 };
 
 /// No UDP datagram is larger.
@@ -34,11 +34,11 @@ thread_local! {
 }
 
 /// The session of one client.
-pub(super) struct Session<'f> {
+pub(super) struct UdpSession<'f> {
     forward: &'f Forward,
     connection: &'f Connection,
     listener: &'f DatagramListener,
-    endpoints: Endpoints,
+    endpoints: SessionEndpoints,
     queue: DatagramReceiver,
     /// The PROXY header that precedes each datagram; empty without one.
     header: Vec<u8>,
@@ -48,30 +48,30 @@ pub(super) struct Session<'f> {
     refused: VecDeque<Vec<u8>>,
 }
 
-impl<'f> Session<'f> {
+impl<'f> UdpSession<'f> {
     pub(super) fn new(
         forward: &'f Forward,
         connection: &'f Connection,
         listener: &'f DatagramListener,
-        endpoints: Endpoints,
+        endpoints: SessionEndpoints,
         queue: DatagramReceiver,
     ) -> Self {
         let addresses = Some([endpoints.client, endpoints.local]);
-        let header = forward.proxy_protocol().map(|version| version.header(Transport::Datagram, addresses));
+        let header = forward.proxy_protocol().map(|version| version.header(ClientTransport::Datagram, addresses));
         let (header, refused) = (header.unwrap_or_default(), VecDeque::new());
         Self { forward, connection, listener, endpoints, queue, header, unanswered: None, refused }
     }
 
     /// Relays until the session is idle. The error is the reason why no instance takes its datagrams.
     pub(super) async fn run(&mut self) -> Result<(), String> {
-        let mut attempts = Attempts::new();
+        let mut attempts = InstanceSearch::new();
         loop {
             let usage = self.forward.next_instance(&mut attempts, self.connection).await?;
             let started = Instant::now();
             let Err(error) = self.relay_to_any(&usage).await else { return Ok(()) };
             // The instance has worked for a while, so the refusals before it are out of date.
             if started.elapsed() > self.forward.options().connect_timeout * 2 {
-                attempts = Attempts::new();
+                attempts = InstanceSearch::new();
             }
             usage.record_error(&error, &mut attempts)?;
         }
@@ -150,7 +150,11 @@ impl<'f> Session<'f> {
 }
 
 /// Passes the next reply of the instance to the client, and returns its length. It is dropped if it cannot be sent.
-async fn relay_reply(socket: &UdpSocket, listener: &DatagramListener, endpoints: &Endpoints) -> io::Result<usize> {
+async fn relay_reply(
+    socket: &UdpSocket,
+    listener: &DatagramListener,
+    endpoints: &SessionEndpoints,
+) -> io::Result<usize> {
     let relay = |buffer: &mut Box<[u8]>| {
         let length = recv(socket.as_raw_fd(), buffer, MsgFlags::empty())?;
         Ok(listener.reply(endpoints, buffer.get(..length).unwrap_or_default()).map_or(0, |()| length))

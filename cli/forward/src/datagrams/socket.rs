@@ -17,7 +17,7 @@ const RECEIVE_BUFFER_SIZE: usize = 1 << 20;
 
 /// Both ends of a client's datagrams. They identify its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Endpoints {
+pub(super) struct SessionEndpoints {
     pub(super) client: SocketAddr,
     /// The address of this host that the client sends to. A link-local one has its interface as its scope.
     pub(super) local: SocketAddr,
@@ -43,21 +43,21 @@ impl DatagramListener {
     }
 
     /// The length and the endpoints of the next datagram.
-    pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Endpoints)> {
+    pub(super) async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SessionEndpoints)> {
         self.socket.async_io(Interest::READABLE, || self.try_receive(buffer)).await
     }
 
-    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Endpoints)> {
+    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SessionEndpoints)> {
         let (mut parts, mut control) = ([IoSliceMut::new(buffer)], ControlBuffer([0; 64]));
         let message =
             recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut parts, Some(&mut control.0), MsgFlags::empty())?;
         let client = message.address.as_ref().and_then(socket_address).ok_or(io::ErrorKind::InvalidData)?;
         let local = message.cmsgs()?.find_map(|control| local_address(&control, self.address.port()));
-        Ok((message.bytes, Endpoints { client, local: local.unwrap_or(self.address) }))
+        Ok((message.bytes, SessionEndpoints { client, local: local.unwrap_or(self.address) }))
     }
 
     /// Sends a reply. Does not wait: without room in the socket it is an error.
-    pub(super) fn reply(&self, endpoints: &Endpoints, datagram: &[u8]) -> io::Result<()> {
+    pub(super) fn reply(&self, endpoints: &SessionEndpoints, datagram: &[u8]) -> io::Result<()> {
         let (parts, client) = ([IoSlice::new(datagram)], SockaddrStorage::from(endpoints.client));
         let send = |source| sendmsg(self.socket.as_raw_fd(), &parts, &[source], MsgFlags::empty(), Some(&client));
         let (ipv4, ipv6);

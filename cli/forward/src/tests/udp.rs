@@ -5,9 +5,9 @@ use std::net::UdpSocket;
 use super::*;
 
 /// A socket of a client or an instance.
-struct Peer(UdpSocket);
+struct TestSocket(UdpSocket);
 
-impl Peer {
+impl TestSocket {
     fn new() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -58,7 +58,7 @@ fn local_forward(options: ForwardOptions, instances: Vec<Instance>) -> Fixture {
 
 #[test]
 fn each_client_has_a_session_with_its_own_replies() {
-    let [server, one, other] = [(); 3].map(|()| Peer::new());
+    let [server, one, other] = [(); 3].map(|()| TestSocket::new());
     let fixture = local_forward(options(), vec![server.instance(1)]);
     one.send(b"one", fixture.address);
     let first = server.expect(b"one");
@@ -79,7 +79,7 @@ fn each_client_has_a_session_with_its_own_replies() {
 
 #[test]
 fn replies_leave_from_the_address_that_the_client_sent_to() {
-    let (server, client) = (Peer::new(), Peer::new());
+    let (server, client) = (TestSocket::new(), TestSocket::new());
     let fixture = forward("0.0.0.0:0", "log", options(), vec![server.instance(1)]);
     for last in [2, 3] {
         let address = SocketAddr::from(([127, 0, 0, last], fixture.address.port()));
@@ -91,7 +91,7 @@ fn replies_leave_from_the_address_that_the_client_sent_to() {
 
 #[test]
 fn a_refused_datagram_goes_to_the_next_instance() {
-    let [first, second, third, client] = [(); 4].map(|()| Peer::new());
+    let [first, second, third, client] = [(); 4].map(|()| TestSocket::new());
     let fixture = local_forward(options(), vec![first.instance(1), second.instance(2), third.instance(3)]);
     first.refuse();
     client.send(b"early", fixture.address);
@@ -108,7 +108,7 @@ fn a_refused_datagram_goes_to_the_next_instance() {
 
 #[test]
 fn sessions_stay_with_a_draining_instance_and_leave_one_that_is_gone() {
-    let [old, new, client] = [(); 3].map(|()| Peer::new());
+    let [old, new, client] = [(); 3].map(|()| TestSocket::new());
     let fixture = local_forward(options(), vec![old.instance(1)]);
     client.send(b"1", fixture.address);
     old.expect(b"1");
@@ -123,7 +123,7 @@ fn sessions_stay_with_a_draining_instance_and_leave_one_that_is_gone() {
 
 #[test]
 fn sessions_are_limited_and_end_when_they_are_idle() {
-    let [server, one, other] = [(); 3].map(|()| Peer::new());
+    let [server, one, other] = [(); 3].map(|()| TestSocket::new());
     let full = local_forward(ForwardOptions { max_connections_each: 1, ..options() }, vec![server.instance(1)]);
     one.send(b"1", full.address);
     server.expect(b"1");
@@ -144,7 +144,7 @@ fn sessions_are_limited_and_end_when_they_are_idle() {
 
 #[test]
 fn datagrams_wait_for_an_instance_and_keep_their_order() {
-    let (server, client) = (Peer::new(), Peer::new());
+    let (server, client) = (TestSocket::new(), TestSocket::new());
     let fixture = local_forward(ForwardOptions { wait_timeout: DEADLINE, ..options() }, Vec::new());
     (0..20).for_each(|number| client.send(&[number], fixture.address));
     eventually("the session waits", || fixture.open() > 0);
@@ -154,7 +154,7 @@ fn datagrams_wait_for_an_instance_and_keep_their_order() {
 
 #[test]
 fn each_datagram_has_the_proxy_header() {
-    let (server, client) = (Peer::new(), Peer::new());
+    let (server, client) = (TestSocket::new(), TestSocket::new());
     let fixture = forward("127.0.0.2:0", "log,send-proxy-v2", options(), vec![server.instance(1)]);
     let ports = [client.address().port(), fixture.address.port()].map(u16::to_be_bytes).concat();
     let header = [&b"\r\n\r\n\0\r\nQUIT\n\x21\x12\0\x0c\x7f\0\0\x01\x7f\0\0\x02"[..], &ports].concat();

@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The work of the clients.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Workload {
+pub(crate) enum ForwardWorkload {
     /// A connection for each request. Counts connections.
     Connections,
     /// Requests over kept connections. Counts requests.
@@ -61,9 +61,9 @@ impl LoadGenerator {
     }
 
     /// Runs clients against `proxy` for `time`, and returns the count of the workload. Any failed request is an error.
-    pub(crate) fn run(&self, workload: Workload, proxy: SocketAddr, time: Duration) -> Result<u64> {
+    pub(crate) fn run(&self, workload: ForwardWorkload, proxy: SocketAddr, time: Duration) -> Result<u64> {
         let end = Instant::now() + time;
-        let count = if workload == Workload::Bytes { DOWNLOADS } else { CLIENTS };
+        let count = if workload == ForwardWorkload::Bytes { DOWNLOADS } else { CLIENTS };
         self.runtime.block_on(async {
             let clients: JoinSet<_> = (0..count).map(|_| client(workload, proxy, end)).collect();
             tokio::time::timeout(time + TIMEOUT, clients.join_all()).await?.into_iter().sum()
@@ -123,9 +123,9 @@ async fn request(stream: &mut TcpStream) -> Result<()> {
     Ok(())
 }
 
-async fn client(workload: Workload, proxy: SocketAddr, end: Instant) -> Result<u64> {
+async fn client(workload: ForwardWorkload, proxy: SocketAddr, end: Instant) -> Result<u64> {
     let mut count = 0;
-    if workload == Workload::Connections {
+    if workload == ForwardWorkload::Connections {
         while Instant::now() < end {
             request(&mut TcpStream::connect(proxy).await?).await?;
             count += 1;
@@ -133,7 +133,7 @@ async fn client(workload: Workload, proxy: SocketAddr, end: Instant) -> Result<u
         return Ok(count);
     }
     let mut stream = TcpStream::connect(proxy).await?;
-    if workload == Workload::Requests {
+    if workload == ForwardWorkload::Requests {
         while Instant::now() < end {
             request(&mut stream).await?;
             count += 1;

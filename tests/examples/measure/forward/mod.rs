@@ -20,8 +20,8 @@ use serde_json::json;
 use usher_tests::poll::within;
 
 use self::{
-    load::{LoadGenerator, Workload},
-    proxies::{Proxy, ProxySettings, SERVICE, free_address},
+    load::{ForwardWorkload, LoadGenerator},
+    proxies::{ProxySettings, RunningProxy, SERVICE, free_address},
 };
 use crate::{
     agent::Agent,
@@ -50,27 +50,27 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
     let idle = affordable_idle_connections()?;
     let (load, folder) = (LoadGenerator::new()?, tempfile::tempdir()?);
     let started = binaries.iter().map(|binary| start_agent(binary, folder.path(), &load));
-    let (agents, mut proxies): (Vec<Agent>, Vec<Proxy>) = started.collect::<Result<_>>()?;
+    let (agents, mut proxies): (Vec<Agent>, Vec<RunningProxy>) = started.collect::<Result<_>>()?;
     let threads = proxies[0].thread_times()?.iter().filter(|(name, _)| name == FORWARD_THREAD).count().max(1);
     let settings = ProxySettings { folder: folder.path(), threads, max_connections: idle + SPARE_CONNECTIONS };
-    proxies.extend(Proxy::nginx(&settings, &load.instances)?);
+    proxies.extend(RunningProxy::nginx(&settings, &load.instances)?);
     for splices in [true, false] {
-        proxies.extend(Proxy::haproxy(&settings, agents[0].dns, splices)?);
+        proxies.extend(RunningProxy::haproxy(&settings, agents[0].dns, splices)?);
     }
     for proxy in &proxies {
         let output = || proxy.child.as_ref().map(|child| child.output()).unwrap_or_default();
-        within(START_TIMEOUT, || load.run(Workload::Connections, proxy.address, SETTLE_TIME))
+        within(START_TIMEOUT, || load.run(ForwardWorkload::Connections, proxy.address, SETTLE_TIME))
             .with_context(|| format!("{} does not forward: {}", proxy.name, output()))?;
     }
     let names: Vec<&str> = proxies.iter().map(|proxy| proxy.name.as_str()).collect();
     println!("{}; threads of each: {threads}; ratios to the last", names.join(", "));
     print(&proxies.iter().map(|proxy| memory(&load, proxy, idle)).collect::<Result<Vec<_>>>()?);
-    for workload in [Workload::Requests, Workload::Bytes, Workload::Connections] {
+    for workload in [ForwardWorkload::Requests, ForwardWorkload::Bytes, ForwardWorkload::Connections] {
         print(&throughput(&load, &proxies, workload)?);
     }
-    let dns = |label, loaded: Option<&Proxy>| {
+    let dns = |label, loaded: Option<&RunningProxy>| {
         dns_figures(label, &agents[0], &proxies[0], || match loaded {
-            Some(proxy) => load.run(Workload::Requests, proxy.address, DNS_TIME).map(drop),
+            Some(proxy) => load.run(ForwardWorkload::Requests, proxy.address, DNS_TIME).map(drop),
             None => {
                 load.settle(DNS_TIME);
                 Ok(())
@@ -91,7 +91,7 @@ fn affordable_idle_connections() -> Result<usize> {
     Ok(affordable.min(IDLE_CONNECTIONS))
 }
 
-fn start_agent(binary: &str, folder: &Path, load: &LoadGenerator) -> Result<(Agent, Proxy)> {
+fn start_agent(binary: &str, folder: &Path, load: &LoadGenerator) -> Result<(Agent, RunningProxy)> {
     let address = free_address();
     let home = folder.join(address.port().to_string());
     std::fs::create_dir(&home)?;
@@ -104,12 +104,12 @@ fn start_agent(binary: &str, folder: &Path, load: &LoadGenerator) -> Result<(Age
         let body = json!({"Node": "instances", "Address": instance.ip(), "Service": service});
         agent.client()?.request("PUT", "/v1/catalog/register", &body.to_string())?;
     }
-    let proxy = Proxy { name: binary.to_owned(), address, process: agent.id(), child: None };
+    let proxy = RunningProxy { name: binary.to_owned(), address, process: agent.id(), child: None };
     Ok((agent, proxy))
 }
 
 /// The growth of the proxy with idle connections, scaled if fewer can be opened. The kernel's memory is not in it.
-fn memory(load: &LoadGenerator, proxy: &Proxy, count: usize) -> Result<Vec<Figure>> {
+fn memory(load: &LoadGenerator, proxy: &RunningProxy, count: usize) -> Result<Vec<Figure>> {
     let before = proxy.memory_mib()?;
     let idle = load.open_idle(proxy.address, count).with_context(|| format!("idle connections to {}", proxy.name))?;
     let growth = (proxy.memory_mib()? - before) * IDLE_CONNECTIONS as f64 / count as f64;
@@ -121,7 +121,7 @@ fn memory(load: &LoadGenerator, proxy: &Proxy, count: usize) -> Result<Vec<Figur
     ])
 }
 
-fn throughput(load: &LoadGenerator, proxies: &[Proxy], workload: Workload) -> Result<Vec<Vec<Figure>>> {
+fn throughput(load: &LoadGenerator, proxies: &[RunningProxy], workload: ForwardWorkload) -> Result<Vec<Vec<Figure>>> {
     let mut samples = vec![(Vec::new(), Vec::new()); proxies.len()];
     for _ in 0..ROUNDS {
         for (proxy, (rates, costs)) in proxies.iter().zip(&mut samples) {
@@ -135,14 +135,14 @@ fn throughput(load: &LoadGenerator, proxies: &[Proxy], workload: Workload) -> Re
     let figures = |(rates, costs): &(Vec<f64>, Vec<f64>)| {
         let (rate, cost) = (median(rates), median(costs));
         match workload {
-            Workload::Connections => {
+            ForwardWorkload::Connections => {
                 vec![figure("new connections", "/s", rate), figure("processor time a connection", "us", cost * 1e6)]
             }
-            Workload::Requests => vec![
+            ForwardWorkload::Requests => vec![
                 figure("requests over kept connections", "/s", rate),
                 figure("processor time a request", "us", cost * 1e6),
             ],
-            Workload::Bytes => {
+            ForwardWorkload::Bytes => {
                 vec![figure("downloads", "GB/s", rate / 1e9), figure("processor time a GB", "ms", cost * 1e12)]
             }
         }
@@ -151,7 +151,12 @@ fn throughput(load: &LoadGenerator, proxies: &[Proxy], workload: Workload) -> Re
 }
 
 /// Latency and cost of the agent's DNS during `work`. `process` is the agent's.
-fn dns_figures(label: &str, agent: &Agent, process: &Proxy, work: impl FnOnce() -> Result<()>) -> Result<Vec<Figure>> {
+fn dns_figures(
+    label: &str,
+    agent: &Agent,
+    process: &RunningProxy,
+    work: impl FnOnce() -> Result<()>,
+) -> Result<Vec<Figure>> {
     let time_without_forwards = || -> Result<Duration> {
         Ok(process.thread_times()?.into_iter().filter(|(name, _)| name != FORWARD_THREAD).map(|(_, time)| time).sum())
     };

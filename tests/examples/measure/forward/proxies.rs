@@ -17,7 +17,7 @@ pub(super) const SERVICE: &str = "load";
 const NGINX_STREAM_MODULE: &str = "/usr/lib/nginx/modules/ngx_stream_module.so";
 
 /// A running proxy.
-pub(super) struct Proxy {
+pub(super) struct RunningProxy {
     pub(super) name: String,
     pub(super) address: SocketAddr,
     pub(super) process: u32,
@@ -36,7 +36,7 @@ pub(super) fn free_address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()
 }
 
-impl Proxy {
+impl RunningProxy {
     /// HAProxy in TCP mode, which finds the instances by the DNS at this port. `None` if it is not installed.
     ///
     /// With `splices` it moves all bytes through pipes, which makes downloads cheaper and requests dearer.
