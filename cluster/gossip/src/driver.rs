@@ -39,7 +39,7 @@ pub(super) const MAX_COMMANDS: usize = 64;
 const DATAGRAMS_AT_ONCE: usize = 64;
 /// Outgoing requests at a time. Further ones are dropped, and repeated at their next interval.
 const MAX_OUTGOING_REQUESTS: usize = 32;
-/// Incoming connections; further ones are closed at once.
+/// Incoming connections; further ones wait in the listener's backlog.
 const MAX_CONNECTIONS: usize = 128;
 /// Incoming connections per address, so that one peer cannot lock out others.
 const MAX_CONNECTIONS_PER_PEER: usize = 32;
@@ -260,6 +260,9 @@ pub(super) async fn accept(listener: TcpListener, shared: GossipShared) {
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let peers = Arc::new(PeerConnections::default());
     loop {
+        let Some(Ok(permit)) = shared.stop.run_until_cancelled(connections.clone().acquire_owned()).await else {
+            return;
+        };
         let (stream, peer) = match shared.stop.run_until_cancelled(listener.accept()).await {
             None => return,
             Some(Ok(accepted)) => accepted,
@@ -272,10 +275,7 @@ pub(super) async fn accept(listener: TcpListener, shared: GossipShared) {
         if !shared.is_allowed(peer.ip()) {
             continue;
         }
-        let (Ok(permit), Some(peer_guard)) = (connections.clone().try_acquire_owned(), peers.try_acquire(peer.ip()))
-        else {
-            continue;
-        };
+        let Some(peer_guard) = peers.try_acquire(peer.ip()) else { continue };
         let shared = shared.clone();
         shared.tasks.clone().spawn(async move {
             let _guards = (permit, peer_guard);

@@ -213,6 +213,7 @@ impl Gossip {
             name: options.name.as_str().into(),
             transport: StreamTransport::new(
                 Envelope::new(&options.cluster, options.keyring.clone(), options.encryption_policy),
+                udp.local_addr().map_or(options.advertise.ip(), |bound| bound.ip()),
                 &options.allowed_networks,
             ),
             keyring: options.keyring.clone(),

@@ -27,7 +27,7 @@ use super::{
     exchange::{ExchangeReply, ExchangeRequest},
     keyring::Keyring,
 };
-use usher_runtime::net::TcpStream;
+use usher_runtime::net;
 
 /// Largest frame: the state of 20,000 members fits.
 const MAX_FRAME_BYTES: usize = 12 * 1024 * 1024;
@@ -44,6 +44,8 @@ const MAX_REASON_BYTES: usize = 1024;
 #[derive(Clone, Debug)]
 pub(super) struct StreamTransport {
     pub(super) envelope: Envelope,
+    /// Address of the gossip port, from which connections come like the datagrams.
+    source: IpAddr,
     budget: Arc<Semaphore>,
     /// Networks that may gossip; empty allows all.
     allowed_networks: Arc<[IpNet]>,
@@ -77,8 +79,13 @@ pub(super) enum FrameError {
 }
 
 impl StreamTransport {
-    pub(super) fn new(envelope: Envelope, networks: &[IpNet]) -> Self {
-        Self { envelope, budget: Arc::new(Semaphore::new(MAX_INCOMING_CHUNKS)), allowed_networks: networks.into() }
+    pub(super) fn new(envelope: Envelope, source: IpAddr, networks: &[IpNet]) -> Self {
+        Self {
+            envelope,
+            source,
+            budget: Arc::new(Semaphore::new(MAX_INCOMING_CHUNKS)),
+            allowed_networks: networks.into(),
+        }
     }
 
     /// The same transport with other keys.
@@ -114,7 +121,7 @@ impl StreamTransport {
         request: &ExchangeRequest,
     ) -> Result<ExchangeReply, ExchangeError> {
         let unreachable = |error: io::Error| ExchangeError::Unreachable(error.to_string());
-        let mut stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+        let mut stream = timeout(CONNECT_TIMEOUT, net::connect_from(self.source, address))
             .await
             .map_err(|_| ExchangeError::Unreachable(format!("no connection within {CONNECT_TIMEOUT:?}")))?
             .map_err(|error| match error.kind() {
@@ -186,7 +193,11 @@ mod tests {
     use crate::EncryptionPolicy;
 
     fn transport() -> StreamTransport {
-        StreamTransport::new(Envelope::new("dc1", Arc::default(), EncryptionPolicy::default()), &[])
+        StreamTransport::new(
+            Envelope::new("dc1", Arc::default(), EncryptionPolicy::default()),
+            [127, 0, 0, 1].into(),
+            &[],
+        )
     }
 
     #[tokio::test]

@@ -3,8 +3,50 @@
 //!
 //! Without the feature `simulation` they are tokio's own types. Streams are split with `tokio::io::split`.
 
+#![allow(clippy::useless_conversion, reason = "the sockets are other types with the feature")]
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
+
+use tokio::net::TcpSocket;
 #[cfg(not(feature = "simulation"))]
 pub use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 #[cfg(feature = "simulation")]
 pub use crate::simulation::sockets::{TcpListener, TcpStream, UdpSocket};
+
+/// Connections that wait until they are accepted, as far as the system allows. Many agents connect at the same time when
+/// a rack starts or a server fails.
+const BACKLOG: u32 = 4096;
+
+/// Listens for connections of other agents.
+pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::is_running() {
+        return TcpListener::bind(address).await;
+    }
+    let socket = socket_for(address)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket.listen(BACKLOG)?.into())
+}
+
+/// Connects to `address` from the address `source` of this host. The system selects one if that is unspecified, or of the
+/// other family.
+pub async fn connect_from(source: IpAddr, address: SocketAddr) -> io::Result<TcpStream> {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::is_running() {
+        return TcpStream::connect(address).await;
+    }
+    let socket = socket_for(address)?;
+    if !source.is_unspecified() && source.is_ipv4() == address.is_ipv4() {
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+    Ok(socket.connect(address).await?.into())
+}
+
+fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
+    if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
+}

@@ -23,6 +23,12 @@ pub enum TcpListener {
     Simulated(simulated::TcpListener, IpAddr),
 }
 
+impl From<real::TcpListener> for TcpListener {
+    fn from(socket: real::TcpListener) -> Self {
+        Self::Real(socket)
+    }
+}
+
 impl TcpListener {
     pub async fn bind(address: impl SocketAddress) -> io::Result<Self> {
         if !turmoil::in_simulation() {
@@ -51,6 +57,12 @@ impl TcpListener {
 pub enum TcpStream {
     Real(real::TcpStream),
     Simulated(simulated::TcpStream),
+}
+
+impl From<real::TcpStream> for TcpStream {
+    fn from(socket: real::TcpStream) -> Self {
+        Self::Real(socket)
+    }
 }
 
 impl TcpStream {
