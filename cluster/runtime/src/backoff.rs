@@ -41,9 +41,11 @@ impl Backoff {
     }
 }
 
-/// Attempts within a time limit.
+/// Attempts within a time limit. A pause is at least a tenth of the time since the first attempt, so that callers who
+/// wait for long make little work.
 #[derive(Debug)]
 pub struct Retries {
+    since: Instant,
     until: Instant,
     pauses: Backoff,
 }
@@ -51,7 +53,8 @@ pub struct Retries {
 impl Retries {
     /// Attempts that begin within this time from now.
     pub fn within(limit: Duration, pauses: Backoff) -> Self {
-        Self { until: Instant::now() + limit, pauses }
+        let since = Instant::now();
+        Self { since, until: since + limit, pauses }
     }
 
     /// Time until the last attempt.
@@ -63,7 +66,7 @@ impl Retries {
     pub async fn wait(&mut self) -> bool {
         let left = self.time_left();
         if !left.is_zero() {
-            sleep(self.pauses.next_pause().min(left)).await;
+            sleep(self.pauses.next_pause().max(self.since.elapsed() / 10).min(left)).await;
         }
         !left.is_zero()
     }
@@ -80,6 +83,16 @@ mod tests {
         assert_eq!(pauses, std::array::from_fn(|_| backoff.next_pause()));
         backoff.reset();
         assert_eq!(backoff.next_pause(), Duration::from_millis(50));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_grow_with_the_time_waited() {
+        let mut retries = Retries::within(Duration::from_secs(7), Backoff::constant(Duration::from_millis(100)));
+        let mut attempts = 1;
+        while retries.wait().await {
+            attempts += 1;
+        }
+        assert_eq!(attempts, 32);
     }
 
     #[tokio::test(start_paused = true)]
