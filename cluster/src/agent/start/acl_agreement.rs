@@ -20,6 +20,8 @@ use usher_raft::{Consensus, RaftPeer};
 pub(super) struct AclAgreement {
     /// Whether it is enabled here.
     is_enabled: bool,
+    /// UUID of this server's node.
+    node_id: String,
     consensus: Consensus,
     members: watch::Receiver<Arc<MemberList>>,
 }
@@ -36,8 +38,13 @@ pub(super) enum ServingDecision {
 }
 
 impl AclAgreement {
-    pub(super) fn new(is_enabled: bool, consensus: &Consensus, members: &watch::Receiver<Arc<MemberList>>) -> Self {
-        Self { is_enabled, consensus: consensus.clone(), members: members.clone() }
+    pub(super) fn new(
+        is_enabled: bool,
+        node_id: &str,
+        consensus: &Consensus,
+        members: &watch::Receiver<Arc<MemberList>>,
+    ) -> Self {
+        Self { is_enabled, node_id: node_id.to_owned(), consensus: consensus.clone(), members: members.clone() }
     }
 
     /// Whether the cluster has access control and this server has not.
@@ -53,7 +60,7 @@ impl AclAgreement {
         if !self.is_in_question() {
             return ServingDecision::Serve;
         }
-        decide(self.consensus.raft_id(), &self.consensus.status().peers, self.members.borrow().servers())
+        decide(self.consensus.raft_id(), &self.node_id, &self.consensus.status().peers, self.members.borrow().servers())
     }
 
     /// Waits until the cluster has access control and this server has not.
@@ -71,13 +78,15 @@ impl AclAgreement {
     }
 }
 
-fn decide(own: u64, peers: &[RaftPeer], members: &[Member]) -> ServingDecision {
+/// A server that runs on a copy of another one's Raft data has that one's Raft id, and its node may be in the configuration
+/// with another. It still counts once.
+fn decide(own: u64, own_node: &str, peers: &[RaftPeer], members: &[Member]) -> ServingDecision {
     let member_of = |peer: &RaftPeer| {
         let servers = members.iter().filter_map(ServerMember::of).filter(|server| server.status != MemberStatus::Left);
-        servers.into_iter().find(|server| server.node_id.eq_ignore_ascii_case(&peer.node_id))
+        let mut others = servers.filter(|server| !server.node_id.eq_ignore_ascii_case(own_node));
+        others.find(|server| server.node_id.eq_ignore_ascii_case(&peer.node_id))
     };
-    let others = peers.iter().filter(|peer| peer.raft_id != own);
-    if let Some(closed) = others.filter_map(member_of).find(|server| server.has_acl) {
+    if let Some(closed) = peers.iter().filter_map(member_of).find(|server| server.has_acl) {
         return ServingDecision::Refuse(closed.name);
     }
     let voters = peers.iter().filter(|peer| peer.voter);
@@ -130,7 +139,9 @@ mod tests {
         ] {
             let peers: Vec<RaftPeer> = (1..=servers).map(peer).collect();
             let known: Vec<Member> = members.iter().map(member).collect();
-            assert_eq!(decide(1, &peers, &known), expected, "{members:?} of {servers}");
+            assert_eq!(decide(1, "id1", &peers, &known), expected, "{members:?} of {servers}");
         }
+        let copy = [member(&(2, "0", Alive))];
+        assert_eq!(decide(1, "id2", &[1, 2, 3].map(peer), &copy), Wait, "s2 has the Raft data of s1");
     }
 }

@@ -65,7 +65,7 @@ impl ServerRole {
         let AgentBase { options, catalog, acl_resolver, tasks, stop, .. } = base;
         catalog.withhold();
         let consensus = Consensus::start(consensus_options(base), catalog.clone()).await?;
-        let agreement = AclAgreement::new(options.acl.settings.enabled, &consensus, &base.members);
+        let agreement = AclAgreement::new(options.acl.settings.enabled, &base.node_id, &consensus, &base.members);
         catalog_readiness::reveal_when_ready(catalog, &consensus, agreement, base.failure.clone(), tasks, stop);
         let forwarder = Arc::new(ServerForwarder {
             consensus: consensus.clone(),
