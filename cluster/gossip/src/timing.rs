@@ -20,7 +20,7 @@ pub(super) struct PoolTiming {
     pub(super) push_pull: Duration,
     /// Interval of attempts to reach failed members by UDP. Every sixth one also goes over TCP.
     pub(super) reconnect: Duration,
-    /// Interval of pulls while news is missing. The first one follows after a quarter of it.
+    /// Interval of pulls while news is missing, in a small pool. The first one follows after a quarter of it.
     pub(super) pull: Duration,
     /// Interval between the steps of a graceful leave.
     pub(super) leave_step: Duration,

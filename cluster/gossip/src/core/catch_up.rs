@@ -22,8 +22,11 @@ use crate::{broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeRequest, 
 const MAX_BACKLOG: usize = 32;
 /// New records in one exchange from which on there is a burst.
 const BURST_RECORDS: usize = 4;
-/// Factor by which gossip rounds are rarer during a burst.
-const BURST_SLOWDOWN: u32 = 4;
+/// Factor by which gossip rounds are rarer during a burst. Probes carry news, too.
+const BURST_SLOWDOWN: u32 = 10;
+/// Members for which the pause between pulls is one interval longer, and the most intervals that it has.
+const MEMBERS_PER_PULL_INTERVAL: f64 = 200.0;
+const MAX_PULL_INTERVALS: f64 = 4.0;
 /// Pulls after the backlog was last full. Each doubles the pause before the next one.
 const CALM_PULLS: u32 = 4;
 
@@ -49,7 +52,7 @@ impl GossipCore {
     }
 
     fn prolong_burst(&mut self, now: Instant) {
-        self.pulls.burst_until = Some(now + 2 * self.timing.pull);
+        self.pulls.burst_until = Some(now + 2 * self.pull_interval());
     }
 
     /// Records that an exchange has brought this many new records.
@@ -84,9 +87,9 @@ impl GossipCore {
         if is_congested {
             self.pulls.remaining = CALM_PULLS;
         }
-        let is_soon = self.pulls.due.is_some_and(|due| due <= now + self.timing.pull);
+        let is_soon = self.pulls.due.is_some_and(|due| due <= now + self.pull_interval());
         if !is_soon && (is_congested || !self.table.lock().missing_records().is_empty()) {
-            self.schedule_pull(now + self.timing.pull / 4);
+            self.schedule_pull(now + self.pull_interval() / 4);
         }
     }
 
@@ -105,7 +108,13 @@ impl GossipCore {
         }
         let doublings = if unknown.is_some() { 0 } else { CALM_PULLS - self.pulls.remaining };
         self.pulls.remaining = self.pulls.remaining.saturating_sub(1);
-        self.schedule_pull(now + self.timing.pull * (1 << doublings));
+        self.schedule_pull(now + self.pull_interval() * (1 << doublings));
+    }
+
+    /// A pull costs both sides in proportion to the pool, so a larger one pulls less often.
+    fn pull_interval(&self) -> Duration {
+        let factor = self.foca.num_members() as f64 / MEMBERS_PER_PULL_INTERVAL;
+        self.timing.pull.mul_f64(factor.clamp(1.0, MAX_PULL_INTERVALS))
     }
 
     fn pull(&mut self, now: Instant, to: SocketAddr) {
