@@ -1,5 +1,5 @@
 //! Types that openraft is instantiated with. Plain values; depends on the catalog's commands, and on no other part of
-//! `raft`.
+//! this crate.
 
 use std::{fmt, sync::Arc};
 

@@ -5,7 +5,7 @@
 //!   file ─► check (every checksum, every record) ─► pieces ─► commands of the log ─► catalog
 //! ```
 //!
-//! `state.bin` has the format of `raft`'s own snapshots; Consul's format can be read, too (`consul`). Neither direction
+//! `state.bin` has the format of Raft's own snapshots; Consul's format can be read, too (`consul`). Neither direction
 //! holds the whole archive in memory: writing reads from an immutable version of the catalog, restoring from the file.
 //! All calls block.
 
