@@ -76,7 +76,7 @@ impl Default for SharedLimits {
 
 /// The caller on a connection, from its handshake.
 pub(super) struct RpcCaller {
-    /// Id of its node, as in the handshake ([`caller_id`](super::handshake::caller_id)).
+    /// Id of its node, as in the handshake ([`caller_id`](usher_transport::handshake::caller_id)).
     pub(super) id: u64,
     pub(super) privilege: CallerPrivilege,
     /// Whether it accepts a large response in several frames.

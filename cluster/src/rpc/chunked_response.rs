@@ -5,8 +5,8 @@
 //!   caller:  CREDIT for each frame it has taken
 //! ```
 //!
-//! Only for callers whose handshake has [`super::handshake::ACCEPTS_CHUNKS`]. Others get the whole response in one
-//! frame, if it fits.
+//! Only for callers whose handshake has [`usher_transport::handshake::ACCEPTS_CHUNKS`]. Others get the whole
+//! response in one frame, if it fits.
 
 use std::{io, net::SocketAddr};
 
