@@ -1,4 +1,4 @@
-//! What an agent uses of its host. The crates of the cluster reach sockets, blocking threads and the wall clock only
+//! An agent's interface to its host. The crates of the cluster reach sockets, blocking threads and the wall clock only
 //! through this one, so that a simulation can replace them.
 //!
 //! - [`net`]: sockets between agents. [`clock`]: the wall clock. [`blocking`]: work on blocking threads.
