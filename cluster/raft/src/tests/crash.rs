@@ -53,7 +53,7 @@ async fn child_that_writes_until_it_is_killed() {
 
 fn spawn_child(directory: &Path, abort_after: u64) -> Child {
     Process::new(std::env::current_exe().unwrap())
-        .args(["--exact", "raft::tests::crash::child_that_writes_until_it_is_killed", "--nocapture"])
+        .args(["--exact", "tests::crash::child_that_writes_until_it_is_killed", "--nocapture"])
         .env(CHILD_DIRECTORY, directory)
         .env(CHILD_ABORTS, abort_after.to_string())
         .stdout(Stdio::piped())
