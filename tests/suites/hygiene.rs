@@ -87,8 +87,12 @@ fn every_dependency_is_used() {
         "cluster",
         "cluster/catalog",
         "cluster/files",
+        "cluster/gossip",
         "cluster/probe",
+        "cluster/raft",
+        "cluster/runtime",
         "cluster/tls",
+        "cluster/transport",
         "dns",
         "tests",
     ];
