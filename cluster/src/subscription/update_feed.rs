@@ -11,7 +11,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use tokio::{sync::watch, time::Instant};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 use crate::rpc::message::PROGRESS_HOLD;
@@ -61,8 +61,8 @@ pub(crate) struct UpdateFeed {
     cut_off: watch::Receiver<bool>,
     /// Whether this server knows a leader.
     has_leader: watch::Receiver<bool>,
-    /// Has a further reference for each request that waits for progress, and for each clone.
-    progress_waiters: Arc<()>,
+    /// Counts the requests that wait for progress.
+    progress_waiters: TaskTracker,
     started: Instant,
 }
 
@@ -90,14 +90,14 @@ impl UpdateFeed {
                 leader_sender.send_if_modified(|known| set(known, is_known));
             }
         });
-        Self { catalog, cut_off, has_leader, progress_waiters: Arc::default(), started: Instant::now() }
+        Self { catalog, cut_off, has_leader, progress_waiters: TaskTracker::new(), started: Instant::now() }
     }
 
     /// Waits until an entry after `index` is applied or there is no leader, for [`PROGRESS_HOLD`] at most.
     pub(crate) async fn wait_for_progress(&self, index: u64) {
         let mut has_leader = self.has_leader.clone();
-        let waiting = u32::try_from(Arc::strong_count(&self.progress_waiters) - 1).unwrap_or(u32::MAX);
-        let (_counted, earliest) = (self.progress_waiters.clone(), self.end_of_hold(HOLD_FOR_EACH * waiting));
+        let waiting = u32::try_from(self.progress_waiters.len()).unwrap_or(u32::MAX);
+        let (_counted, earliest) = (self.progress_waiters.token(), self.end_of_hold(HOLD_FOR_EACH * waiting));
         let progress = async {
             self.catalog.wait_for_index(index.saturating_add(1)).await;
             tokio::time::sleep_until(earliest).await;
@@ -211,15 +211,18 @@ mod tests {
         let (catalog, stop) = (Arc::new(Catalog::default()), CancellationToken::new());
         let leadership = || Leadership { is_known: true, ..Leadership::default() };
         let feed = UpdateFeed::start(catalog.clone(), leadership, &Tasks::default(), &stop);
-        let mut state = CatalogState::default();
-        state.set_applied_index(1);
-        catalog.publish(state, ChangeSet::default());
         let start = Instant::now();
         let wait = async |_| {
             feed.wait_for_progress(0).await;
             start.elapsed().as_secs()
         };
-        let seconds = join_all((0..1000).map(wait)).await;
+        let progress = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let mut state = CatalogState::default();
+            state.set_applied_index(1);
+            catalog.publish(state, ChangeSet::default());
+        };
+        let (seconds, ()) = tokio::join!(join_all((0..1000).map(wait)), progress);
         assert_eq!((seconds.first(), seconds.last()), (Some(&0), Some(&15)));
     }
 }
