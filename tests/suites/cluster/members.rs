@@ -59,20 +59,21 @@ fn join_by_command() {
     cluster.wait_until_formed();
 }
 
-/// Connections on loopback come from 127.0.0.1 for all agents, so the address an agent advertises counts.
+/// Both the address that an agent is bound to and the one it advertises have to be allowed.
 #[test]
 fn only_the_named_networks_gossip() {
     let mut cluster = TestCluster::loopback();
     let server = cluster.prepare("s1", HostRole::Server { bootstrap_expect: 1 }, json!({})).address;
-    let client = Ipv4Addr::from_bits(server.to_bits() + 1);
-    let networks = [server, client, Ipv4Addr::LOCALHOST].map(|address| format!("{address}/32"));
+    let [c1, c2, c3, outside] = [1, 2, 3, 4].map(|offset| Ipv4Addr::from_bits(server.to_bits() + offset));
+    let networks = [server, c1, c3].map(|address| format!("{address}/32"));
     let closed = json!({"serf_lan_allowed_cidrs": networks});
     cluster["s1"].change_settings(closed.clone());
     cluster["s1"].start();
     cluster.add("c1", HostRole::Client, closed);
     cluster.add("c2", HostRole::Client, json!({"retry_join": [server]}));
-    cluster["c2"].wait_for_output("'s1' does not accept gossip from this agent's address");
-    cluster["s1"].wait_for_output("is refused: its address is in none of the networks that may gossip");
+    cluster["s1"].wait_for_output(&format!("{c2} is refused: its address is in none of the networks that may gossip"));
+    cluster.add("c3", HostRole::Client, json!({"retry_join": [server], "advertise_addr": outside}));
+    cluster["c3"].wait_for_output("'s1' does not accept gossip from this agent's address");
     cluster.wait_for_members(&["s1", "c1"], &[("s1", "alive"), ("c1", "alive")]);
     cluster.wait_for_members(&["c2"], &[("c2", "alive")]);
 }
