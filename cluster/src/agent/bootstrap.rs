@@ -12,10 +12,12 @@
 //! the others wait: the log names the file to remove then.
 //!
 //! A server with `bootstrap_expect` 1 and addresses to join joins them first: its disk may be new while its cluster is
-//! alive. Without such addresses it bootstraps before gossip runs, and this module has nothing to do.
+//! alive. It also asks the servers that gossip has as failed, since a partition makes living ones look so. Without such
+//! addresses it bootstraps before gossip runs, and this module has nothing to do.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +29,10 @@ use crate::{
         message::{Identity, RpcRequest, RpcResponse},
     },
 };
-use usher_gossip::{Gossip, membership::MemberList};
+use usher_gossip::{
+    Gossip,
+    membership::{MemberList, MemberStatus},
+};
 use usher_raft::{Consensus, ServerIdentity};
 use usher_runtime::backoff::Backoff;
 
@@ -70,6 +75,8 @@ enum BootstrapProgress {
     Waiting(String),
 }
 
+const CLUSTER_EXISTS: BootstrapProgress = BootstrapProgress::Over("there is a cluster already, waiting to be added");
+
 impl Bootstrap {
     /// Runs until there is a cluster, or until `stop`.
     pub(super) async fn run(mut self, stop: CancellationToken) {
@@ -111,11 +118,7 @@ impl Bootstrap {
 
     async fn attempt(&self) -> BootstrapProgress {
         let alone = self.expect == 1;
-        let servers: Vec<ServerMember> = {
-            let members = self.members.borrow();
-            let servers = members.servers().iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
-            servers.filter(|server| server.datacenter == self.datacenter).collect()
-        };
+        let servers = self.servers(MemberStatus::Alive);
         if let Some(other) = servers.iter().find(|server| server.bootstrap && !alone) {
             return BootstrapProgress::Waiting(format!(
                 "{} bootstraps one alone, and will add this server",
@@ -138,9 +141,7 @@ impl Bootstrap {
         let mut found = Vec::new();
         for server in &servers {
             match self.identify(server).await {
-                Ok(identity) if !identity.pristine => {
-                    return BootstrapProgress::Over("there is a cluster already, waiting to be added");
-                }
+                Ok(identity) if !identity.pristine => return CLUSTER_EXISTS,
                 // Only servers that bootstrap alone are candidates; the smallest Raft id among them wins.
                 Ok(_) if alone && !server.bootstrap => {}
                 Ok(identity) if identity.datacenter == self.datacenter => found.push(identity.server),
@@ -154,7 +155,24 @@ impl Bootstrap {
                  raft in its data directory and start it again"
             ));
         }
+        if alone && self.is_cluster_among_failed_servers().await {
+            return CLUSTER_EXISTS;
+        }
         self.bootstrap_cluster(pick_initial_servers(found, expect)).await
+    }
+
+    /// The servers of this datacenter with that status.
+    fn servers(&self, status: MemberStatus) -> Vec<ServerMember> {
+        let members = self.members.borrow();
+        let servers = members.servers().iter().filter_map(ServerMember::of);
+        servers.filter(|server| server.status == status && server.datacenter == self.datacenter).collect()
+    }
+
+    /// Whether a server that gossip has as failed responds, and is in a cluster.
+    async fn is_cluster_among_failed_servers(&self) -> bool {
+        let failed = self.servers(MemberStatus::Failed);
+        let identities = join_all(failed.iter().map(|server| self.identify(server))).await;
+        identities.into_iter().flatten().any(|identity| !identity.pristine && identity.datacenter == self.datacenter)
     }
 
     async fn identify(&self, server: &ServerMember) -> Result<Identity, String> {
