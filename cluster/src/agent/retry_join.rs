@@ -6,6 +6,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::auto_join::JoinTargets;
+use crate::leader::server_member::ServerMember;
 use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},
@@ -110,10 +111,10 @@ impl RetryJoinTask {
     }
 }
 
-/// Whether no server other than `own` is alive. The only server of a cluster has lost none.
+/// Whether no server other than `own` is alive. A server that bootstraps alone and knows no other has lost none.
 fn has_lost_servers(members: &MemberList, own: &str) -> bool {
     match members.servers() {
-        [only] if only.name == own => false,
+        [only] if only.name == own && ServerMember::of(only).is_some_and(|server| server.bootstrap) => false,
         servers => servers.iter().all(|server| server.name == own || server.status != MemberStatus::Alive),
     }
 }

@@ -147,3 +147,21 @@ fn a_client_agent_joins_again_when_its_servers_have_moved() {
         answers => Err(format!("{answers:?}")),
     });
 }
+
+/// The server has a new address and starts first, so its `retry_join` reaches only itself. The others know its old one.
+#[test]
+fn a_server_that_has_joined_only_itself_joins_again() {
+    let mut cluster = TestCluster::loopback().with(json!({"retry_interval": "1s"})).servers(3);
+    cluster.wait_until_formed();
+    ["s1", "s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
+    std::fs::remove_dir_all(cluster["s1"].data_dir().join("serf")).unwrap();
+    let [a, b, c, d] = cluster.address("s1").octets();
+    cluster["s1"].address = [a, b, c, d + 100].into();
+    let targets = [cluster.address("s1"), cluster.address("s2")];
+    cluster["s1"].change_settings(json!({ "retry_join": targets }));
+    cluster["s1"].start();
+    cluster["s1"].wait_for_output("Join cluster completed");
+    ["s2", "s3"].into_iter().for_each(|server| cluster[server].start());
+    cluster.wait_for_members(&["s1", "s2", "s3"], &[("s1", "alive"), ("s2", "alive"), ("s3", "alive")]);
+    cluster.wait_until_formed();
+}
