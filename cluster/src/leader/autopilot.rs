@@ -218,13 +218,18 @@ impl AutopilotInput<'_> {
         !remaining.is_empty() && alive.count() > remaining.len() / 2
     }
 
-    /// Whether another living node has the server's name or address, because its host was wiped.
+    /// Whether another living node has the server's name or address, because its host was wiped, or its node responds under
+    /// another Raft id.
     fn is_replaced(&self, peer: &RaftPeer) -> bool {
+        if self.member_of(peer).is_some() {
+            let responds =
+                |other: &RaftPeer| other.node_id.eq_ignore_ascii_case(&peer.node_id) && !self.is_silent(other);
+            return self.is_silent(peer) && self.peers.iter().any(responds);
+        }
         let at = peer.address.parse::<SocketAddr>().ok();
-        self.member_of(peer).is_none()
-            && self.members.iter().any(|member| {
-                member.is_alive() && (member.name.eq_ignore_ascii_case(&peer.node_name) || Some(member.address) == at)
-            })
+        self.members.iter().any(|member| {
+            member.is_alive() && (member.name.eq_ignore_ascii_case(&peer.node_name) || Some(member.address) == at)
+        })
     }
 
     /// Whether the server's node has a client agent, because its host was given another role.

@@ -213,3 +213,12 @@ fn a_wiped_host_comes_back_as_another_server() {
     cluster.members[2].node_id = "another".to_owned();
     assert_eq!(removed(cluster.step()), Some(3));
 }
+
+#[test]
+fn of_two_raft_ids_of_one_node_the_silent_one_is_removed() {
+    let mut cluster = Cluster::of(3);
+    cluster.peers.push(RaftPeer { raft_id: 4, ..peer(3) });
+    assert_eq!(removed(cluster.step()), Some(4));
+    cluster.progress[2].raft_id = 4;
+    assert_eq!(removed(cluster.step()), Some(3));
+}
