@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Instant as _,
     errors::{ChangeMembershipError, ClientWriteError, ForwardToLeader, RaftError},
+    type_config::alias::InstantOf,
 };
 use tokio::time::timeout;
 
@@ -163,18 +164,20 @@ impl Consensus {
         }
     }
 
-    /// Refuses a removal that would leave no quorum alive. Waits up to one lease, since a new leader has not heard from
-    /// all voters yet.
+    /// Refuses a removal unless a quorum of the remaining voters responds to a new heartbeat within one lease. An earlier
+    /// response is not enough: once the change is in the log, no leader can be elected without that quorum.
     async fn ensure_quorum_without(
         &self,
         voters: &BTreeSet<u64>,
         removed: u64,
     ) -> Result<(), ConfigurationChangeError> {
         let remaining: Vec<u64> = voters.iter().copied().filter(|id| *id != removed).collect();
+        let asked = InstantOf::<TypeConfig>::now();
+        self.raft.trigger().heartbeat().await.map_err(|fatal| ConfigurationChangeError::Stopped(fatal.to_string()))?;
         let mut retries = Retries::within(self.lease, PAUSES);
         loop {
             let metrics = latest_metrics(&mut self.raft.metrics());
-            let is_alive = |id: &&u64| **id == self.raft_id || self.has_answered_lately(&metrics, **id);
+            let is_alive = |id: &&u64| **id == self.raft_id || last_response(&metrics, **id) >= Some(asked);
             let alive = remaining.iter().filter(is_alive).count();
             if alive > remaining.len() / 2 {
                 return Ok(());
@@ -188,8 +191,7 @@ impl Consensus {
 
     /// Whether a peer has responded to the leader within the lease.
     pub(super) fn has_answered_lately(&self, metrics: &RaftMetrics, id: u64) -> bool {
-        let last_response = metrics.heartbeat.as_ref().and_then(|responses| responses.get(&id).copied().flatten());
-        last_response.is_some_and(|at| at.elapsed() < self.lease)
+        last_response(metrics, id).is_some_and(|at| at.elapsed() < self.lease)
     }
 
     fn membership(&self) -> Membership {
@@ -229,6 +231,11 @@ impl Consensus {
             _ => false,
         }
     }
+}
+
+/// When the leader sent the last request that a peer has responded to.
+fn last_response(metrics: &RaftMetrics, id: u64) -> Option<InstantOf<TypeConfig>> {
+    metrics.heartbeat.as_ref()?.get(&id).copied().flatten().map(|sent| *sent)
 }
 
 fn refusal(error: ClientWriteError<TypeConfig>) -> ConfigurationChangeError {

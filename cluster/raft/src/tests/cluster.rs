@@ -426,16 +426,12 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
     let consensus = cluster.hosts[leader].consensus().clone();
     assert_eq!(consensus.remove_server(77).await, Err(ConfigurationChangeError::NotFound(77)));
     assert_eq!(consensus.promote(77).await, Err(ConfigurationChangeError::NotFound(77)));
-    // A new leader has no responses yet, and a later one could be of the server that is stopped by then.
+    // The stopped server has a recent response.
     all_are_heard_of(&consensus).await;
     let dead = cluster.hosts.remove((leader + 1) % 3);
     let dead_id = dead.consensus().raft_id();
     dead.stop().await;
     let alive = cluster.hosts.iter().map(|host| host.consensus().raft_id()).find(|id| *id != consensus.raft_id());
-    until("it counts as dead", || {
-        !consensus.has_answered_lately(&latest_metrics(&mut consensus.raft.metrics()), dead_id)
-    })
-    .await;
     let refusal = consensus.remove_server(alive.unwrap()).await.unwrap_err();
     assert_eq!(refusal, ConfigurationChangeError::WouldLoseQuorum { server: alive.unwrap(), alive: 1, voters: 2 });
     consensus.remove_server(dead_id).await.unwrap();
