@@ -15,7 +15,7 @@ use super::{
     Consensus, Options, Raft, RaftStartError,
     bootstrap::BootstrapVotes,
     compaction,
-    configuration_change::duplicate_id::{self, PeerMatch},
+    configuration_change::duplicate_id,
     directory::{DirectoryContents, RaftDirectory},
     failure::FailureReport,
     inbound, latest_metrics,
@@ -29,7 +29,7 @@ use super::{
     snapshot_transfer::SnapshotReceiver,
     state_machine::StateMachine,
     tick_gate,
-    types::{LogId, RaftNode, SnapshotMeta, TypeConfig},
+    types::{LogId, Membership, RaftNode, SnapshotMeta, TypeConfig},
     wait_until_stopped,
     wal::{RecoveredLog, Wal},
 };
@@ -64,17 +64,10 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
     let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|fatal| stopped(&fatal))?;
     let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
-    let listed = configured_server(&raft, raft_id).await?;
-    let peer_match = listed.as_ref().map_or(PeerMatch::Same, |listed| own_node.match_with(listed));
-    if let Some(listed) = listed.as_ref().filter(|_| peer_match.has_other_address())
-        && duplicate_id::is_server_at(&transport, raft_id, raft_id, &listed.address).await
-    {
+    let configuration = effective_configuration(&raft).await?;
+    if let Some(reason) = duplicate_id::copy_refusal(&transport, raft_id, &own_node, &configuration).await {
         let _ = raft.shutdown().await;
         let _ = log.close().await;
-        let reason = format!(
-            "is a copy of that of {} at {}, which is running: remove it to add this server as a new one",
-            listed.name, listed.address
-        );
         return Err(RaftStartError::damaged(&options.directory.unwrap_or_default(), reason));
     }
     tasks::spawn(report_stop(raft.clone(), failure.clone()));
@@ -86,7 +79,8 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
         let members = BTreeMap::from([(raft_id, own_node.clone())]);
         raft.initialize(members).await.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     }
-    let other = listed.filter(|_| peer_match.is_other_server());
+    let other =
+        configuration.get_node(&raft_id).filter(|listed| own_node.match_with(listed).is_other_server()).cloned();
     join_elections(&raft, raft_id, own_node, other, log.cache().last()).await?;
     Ok(Consensus {
         raft,
@@ -224,11 +218,9 @@ fn new_raft_id() -> u64 {
     }
 }
 
-/// The server that the effective configuration lists under this server's Raft id.
-async fn configured_server(raft: &Raft, raft_id: u64) -> Result<Option<RaftNode>, RaftStartError> {
-    let listed =
-        raft.with_raft_state(move |state| state.membership_state.effective().membership().get_node(&raft_id).cloned());
-    listed.await.map_err(|fatal| stopped(&fatal))
+async fn effective_configuration(raft: &Raft) -> Result<Membership, RaftStartError> {
+    let configuration = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+    configuration.await.map_err(|fatal| stopped(&fatal))
 }
 
 async fn is_only_voter(raft: &Raft, raft_id: u64) -> Result<bool, RaftStartError> {

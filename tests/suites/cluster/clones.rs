@@ -81,6 +81,26 @@ fn a_copy_beside_its_original_is_refused() {
     cluster.wait_for_voters(4);
 }
 
+/// The servers get each other's addresses while one has a copy of another's data. The copy does not take its place.
+#[test]
+fn a_copy_at_the_address_of_its_original_is_refused() {
+    let mut cluster = cluster();
+    let acknowledged = write(&cluster["s1"], "before");
+    ["s1", "s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
+    let folder = cluster["s2"].data_dir().join("raft");
+    fs::remove_dir_all(&folder).unwrap();
+    copy(&cluster["s1"].data_dir().join("raft"), &folder);
+    (cluster["s1"].address, cluster["s2"].address) = (cluster.address("s2"), cluster.address("s1"));
+    cluster["s2"].start();
+    let log = ended(&mut cluster, "s2");
+    assert!(log.contains("is a copy of that of s1, but this is the server s2: remove it"), "{log}");
+
+    fs::remove_dir_all(folder).unwrap();
+    ["s1", "s2", "s3"].into_iter().for_each(|server| cluster[server].start());
+    cluster.wait_until_formed();
+    all_there(&cluster, &acknowledged);
+}
+
 /// One server is in maintenance, the copy is switched off, and the leader restarts last.
 #[test]
 fn a_copy_loses_no_write() {

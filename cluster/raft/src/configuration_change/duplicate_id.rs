@@ -8,6 +8,7 @@
 //! | server | the listed one responds | it does not |
 //! |---|---|---|
 //! | same address | | is the listed one |
+//! | same address, node id of another listed server | | refused as a copy, at its start |
 //! | other address, same node id | refused as a copy | has moved |
 //! | other address, other node id | refused as a copy | removed, then added as a new server |
 //!
@@ -20,7 +21,11 @@ use std::{net::SocketAddr, time::Duration};
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
 
-use super::super::{Consensus, MetricsReceiver, Raft, RaftPeer, latest_metrics, types::RaftNode, wire};
+use super::super::{
+    Consensus, MetricsReceiver, Raft, RaftPeer, latest_metrics,
+    types::{Membership, RaftNode},
+    wire,
+};
 use crate::ServerIdentity;
 use usher_transport::{
     AgentTransport,
@@ -88,8 +93,37 @@ impl RaftPeer {
     }
 }
 
+/// Reason why a server may not start with its data directory, if that is a copy of another server's.
+pub(in super::super) async fn copy_refusal(
+    transport: &AgentTransport,
+    raft_id: u64,
+    own_node: &RaftNode,
+    configuration: &Membership,
+) -> Option<String> {
+    #[cfg(feature = "simulation")]
+    if usher_runtime::simulation::Bug::CopiesAreTaken.is_reintroduced() {
+        return None;
+    }
+    let listed @ RaftNode { name, address, node_id } = configuration.get_node(&raft_id)?;
+    if own_node.match_with(listed).has_other_address() {
+        return is_server_at(transport, raft_id, raft_id, address).await.then(|| {
+            format!(
+                "is a copy of that of {name} at {address}, which is running: remove it to add this server as a new one"
+            )
+        });
+    }
+    // At this address the other servers would take it for its original, and the original would give way to it.
+    let is_own = |id: &str| id.eq_ignore_ascii_case(&own_node.node_id);
+    let (_, own) = configuration.nodes().find(|(_, node)| is_own(&node.node_id) && !is_own(node_id))?;
+    Some(format!(
+        "is a copy of that of {name}, but this is the server {}: remove it to add this server as a new one. To run {name} \
+         here instead, start it with that name and the node id {node_id}",
+        own.name
+    ))
+}
+
 /// Whether a server with that Raft id responds at the address.
-pub(in super::super) async fn is_server_at(transport: &AgentTransport, own: u64, raft_id: u64, address: &str) -> bool {
+async fn is_server_at(transport: &AgentTransport, own: u64, raft_id: u64, address: &str) -> bool {
     let Ok(address) = address.parse::<SocketAddr>() else { return false };
     let handshake = Handshake { rpc_type: RpcType::Raft, sender: own, target: raft_id };
     handshake::dial(transport, address, handshake, PATIENCE).await.is_ok()
