@@ -32,7 +32,7 @@ use usher_gossip::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::MemberList,
 };
-use usher_raft::ProposeError;
+use usher_raft::{Consensus, ProposeError};
 
 /// Events queued for a receiver. A slower one misses the oldest.
 const MAX_QUEUED_EVENTS: usize = 256;
@@ -48,6 +48,8 @@ pub(super) struct EventService {
     acl_resolver: Arc<AclResolver>,
     /// The servers of a client agent, which judge what it does; `None` on a server.
     servers: Option<SigningServers>,
+    /// On a server, whether its Raft state has access control. Known before the catalog is ready.
+    is_closed: Option<watch::Receiver<bool>>,
     members: watch::Receiver<Arc<MemberList>>,
     /// Set when gossip has started.
     gossip: OnceLock<Gossip>,
@@ -74,11 +76,12 @@ enum ServerSignatures {
 }
 
 impl EventService {
-    /// The service of a server, or, with `servers`, of a client agent.
+    /// The service of a server, with its `consensus`, or of a client agent, with its `servers`.
     pub(super) fn new(
         node_name: &str,
         catalog: Arc<Catalog>,
         acl_resolver: Arc<AclResolver>,
+        consensus: Option<&Consensus>,
         servers: Option<Arc<ClientForwarder>>,
         members: watch::Receiver<Arc<MemberList>>,
     ) -> Self {
@@ -87,6 +90,7 @@ impl EventService {
             catalog,
             acl_resolver,
             servers: servers.map(|forwarder| SigningServers { forwarder, signatures: Mutex::default() }),
+            is_closed: consensus.map(Consensus::watch_access_control),
             members,
             gossip: OnceLock::new(),
             delivered: broadcast::Sender::new(MAX_QUEUED_EVENTS),
@@ -246,8 +250,11 @@ impl EventService {
         let Some(servers) = &self.servers else {
             // A server that does not know its catalog yet has no key to verify with.
             // Gossip's own list has the members that came with the event; the published one follows a moment later.
-            let may_be_closed =
-                || self.has_access_control() || self.gossip.get().is_some_and(|it| has_closed_server(&it.members()));
+            let may_be_closed = || {
+                self.is_closed.as_ref().is_some_and(|is_closed| *is_closed.borrow())
+                    || self.has_access_control()
+                    || self.gossip.get().is_some_and(|it| has_closed_server(&it.members()))
+            };
             let is_known = self.catalog.is_ready() || !may_be_closed();
             return is_known && self.key().is_none_or(|key| has_signed(&key));
         };

@@ -56,7 +56,8 @@ impl AgentRole {
             Self::Client(servers) => Some(servers.clone()),
         };
         let (catalog, acl_resolver) = (base.catalog.clone(), base.acl_resolver.clone());
-        Arc::new(EventService::new(&base.options.node_name, catalog, acl_resolver, servers, base.members.clone()))
+        let (name, members) = (&base.options.node_name, base.members.clone());
+        Arc::new(EventService::new(name, catalog, acl_resolver, self.consensus(), servers, members))
     }
 }
 
