@@ -88,6 +88,8 @@ pub(super) struct ClusterSimulation {
     down: Vec<(Host, Duration)>,
     /// Scheduled starts, besides those at the end of a fault.
     pub(super) starts: Vec<(Duration, Host)>,
+    /// Hosts that are wiped and have not started since.
+    pub(super) wiped: BTreeSet<Host>,
     /// Hosts whose agents are leaving.
     leaving: Vec<Host>,
     /// Backups of hosts' data.
@@ -195,6 +197,7 @@ impl ClusterSimulation {
             active: Vec::new(),
             down: Vec::new(),
             starts: Vec::new(),
+            wiped: BTreeSet::new(),
             leaving: Vec::new(),
             backups: BTreeMap::new(),
             forgotten: None,
@@ -483,6 +486,11 @@ impl ClusterSimulation {
         if !self.down.iter().any(|(down, _)| *down == host) {
             return;
         }
+        if self.setup.stranger && self.wiped.contains(&host) && !self.reaches_a_server(host) {
+            // A new agent joins the only cluster that it sees, which would be the stranger's.
+            return self.starts.push((self.sim.elapsed() + operators::PUTTING_RIGHT, host));
+        }
+        self.wiped.remove(&host);
         if self.options[host].borrow().bootstrap_expect == 1 && !self.reaches_a_server(host) {
             // Alone it cannot find the existing cluster, and would bootstrap another one.
             self.options[host].borrow_mut().bootstrap_expect = u32::try_from(self.setup.servers).unwrap();

@@ -44,7 +44,7 @@ pub(super) struct ForgottenGuard {
 }
 
 /// Time that an operator needs to follow an agent's instructions.
-const PUTTING_RIGHT: Duration = Duration::from_secs(1);
+pub(super) const PUTTING_RIGHT: Duration = Duration::from_secs(1);
 
 impl ClusterSimulation {
     /// Stops a host's agent and erases its data, unless the cluster needs it.
@@ -53,6 +53,7 @@ impl ClusterSimulation {
             return self.shared.note(format_args!("host {host} is not wiped: the others need it"));
         }
         self.erase(host);
+        self.wiped.insert(host);
         let mut options = self.options[host].borrow_mut();
         if options.server && flags == RestartFlags::Alone {
             options.bootstrap_expect = 1;
