@@ -128,10 +128,7 @@ impl GossipDriver {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Some(command) = self.commands.recv() => self.on_command(command),
-                Ok(()) = self.tags.changed() => {
-                    let tags = self.tags.borrow_and_update().clone();
-                    self.core.set_tags(Instant::now(), tags);
-                }
+                Ok(()) = self.tags.changed() => self.apply_tags(),
                 received = self.udp.recv_from(&mut buffer) => match received {
                     Ok((length, sender)) => self.on_datagram(sender.ip(), buffer.get(..length).unwrap_or_default()),
                     Err(error) => {
@@ -143,6 +140,11 @@ impl GossipDriver {
                 () = sleep_until(due) => {}
             }
         }
+    }
+
+    fn apply_tags(&mut self) {
+        let tags = self.tags.borrow_and_update().clone();
+        self.core.set_tags(Instant::now(), tags);
     }
 
     fn on_datagram(&mut self, sender: IpAddr, bytes: &[u8]) {
@@ -163,6 +165,7 @@ impl GossipDriver {
         // The caller may have gone away; then nobody waits for the reply.
         match command {
             DriverCommand::BuildJoinRequest(reply_sender) => {
+                self.apply_tags();
                 let _ = reply_sender.send(self.core.join_request(now));
             }
             DriverCommand::HandleReply { from, reply, done } => {

@@ -27,6 +27,8 @@ const MAX_STATE_ENTRIES: usize = 2 * super::table::MAX_MEMBERS;
 /// Fingerprints in one pull; more are refused.
 const MAX_FINGERPRINTS: usize = 2 * MAX_STATE_ENTRIES + MAX_BUFFERED_EVENTS;
 const MAX_TEXT_BYTES: usize = 1024;
+/// Longest value of a tag that a member copies into its record.
+const MAX_COPIED_TAG_BYTES: usize = 64;
 const MAX_KEYS: usize = 256;
 /// Datagrams in the reply to a TCP probe.
 const MAX_PACKETS: usize = 8;
@@ -66,6 +68,8 @@ pub(super) enum ExchangeRequest {
     },
     /// Asks how the receiver is secured.
     DescribeSecurity,
+    /// Asks for the receiver's tag with this key. Members of the version before close the connection.
+    ReadTag(String),
 }
 
 /// Reply to an [`ExchangeRequest`].
@@ -93,6 +97,8 @@ pub(super) enum ExchangeReply {
     Keyring(KeyringReply),
     /// To `DescribeSecurity`.
     Security(Vec<u8>),
+    /// To `ReadTag`: the value, empty if there is none.
+    Tag(String),
     /// The request is refused, for this reason.
     Refused(String),
 }
@@ -117,7 +123,11 @@ impl ExchangeRequest {
         match self {
             Self::PushPull { state, .. } => state.sender().map(|(sender, _)| sender.address),
             Self::TcpPing { asker, .. } => Some(asker.id().address),
-            Self::CompareDigest(_) | Self::Identify | Self::Keyring { .. } | Self::DescribeSecurity => None,
+            Self::CompareDigest(_)
+            | Self::Identify
+            | Self::Keyring { .. }
+            | Self::DescribeSecurity
+            | Self::ReadTag(_) => None,
         }
     }
 
@@ -156,6 +166,10 @@ impl ExchangeRequest {
                 buf.put_slice(digest);
             }
             Self::DescribeSecurity => buf.put_u8(5),
+            Self::ReadTag(key) => {
+                buf.put_u8(6);
+                put_text(&mut buf, key);
+            }
         }
         buf
     }
@@ -180,6 +194,7 @@ impl ExchangeRequest {
             }
             4 => Ok(Self::CompareDigest(buf.try_get_u128()?.to_be_bytes())),
             5 => Ok(Self::DescribeSecurity),
+            6 => Ok(Self::ReadTag(get_text(buf, MAX_TEXT_BYTES, "a tag")?)),
             kind => Err(WireError::Unknown("request", kind)),
         }
     }
@@ -224,6 +239,10 @@ impl ExchangeReply {
                 buf.put_u8(6);
                 put_packet(&mut buf, settings);
             }
+            Self::Tag(value) => {
+                buf.put_u8(7);
+                put_text(&mut buf, value);
+            }
         }
         buf
     }
@@ -252,6 +271,7 @@ impl ExchangeReply {
             4 => Ok(Self::Refused(get_text(buf, MAX_TEXT_BYTES, "a reason")?)),
             5 => Ok(Self::DigestMatches(buf.try_get_u8()? != 0)),
             6 => Ok(Self::Security(get_packet(buf)?)),
+            7 => Ok(Self::Tag(get_text(buf, MAX_COPIED_TAG_BYTES, "a tag")?)),
             kind => Err(WireError::Unknown("reply", kind)),
         }
     }
@@ -475,6 +495,7 @@ mod tests {
             ExchangeRequest::CompareDigest([7; 16]),
             ExchangeRequest::TcpPing { asker: member.clone(), suspicion: member.clone(), ping: vec![1, 2, 3] },
             ExchangeRequest::Identify,
+            ExchangeRequest::ReadTag("key".into()),
             ExchangeRequest::Keyring { operation: KeyringOperation::List, signature: None },
             ExchangeRequest::Keyring { operation: KeyringOperation::Install("a".into()), signature: None },
             ExchangeRequest::Keyring { operation: KeyringOperation::Use("b".into()), signature: None },
@@ -496,6 +517,7 @@ mod tests {
             ExchangeReply::Identity { name: "n".into(), id: "i".into() },
             ExchangeReply::Keyring(keys),
             ExchangeReply::Refused("no".into()),
+            ExchangeReply::Tag("value".into()),
             ExchangeReply::Security(vec![1, 2]),
         ];
         for reply in replies {

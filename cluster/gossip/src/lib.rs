@@ -115,6 +115,9 @@ pub struct Options {
     pub advertise: SocketAddr,
     /// Advertised tags.
     pub tags: BTreeMap<String, String>,
+    /// Key of a tag that this member, while it lacks it, copies from the member it joins. It does so before it announces
+    /// itself, so that the pool hears of one record instead of two.
+    pub copied_tag: Option<&'static str>,
     /// Time for which to reconnect to a failed member before it is reaped (Consul: 72 h).
     pub reconnect_timeout: Duration,
     /// Encryption keys; without any, gossip is plaintext.
@@ -190,6 +193,7 @@ pub struct Gossip {
     members: watch::Receiver<Arc<MemberList>>,
     events: broadcast::Sender<SignedEvent>,
     tags: Arc<watch::Sender<BTreeMap<String, String>>>,
+    copied_tag: Option<&'static str>,
     name: Arc<str>,
     timing: timing::PoolTiming,
     shared: GossipShared,
@@ -232,6 +236,7 @@ impl Gossip {
             members,
             events: events.clone(),
             tags: Arc::new(new_tags),
+            copied_tag: options.copied_tag,
             name: shared.name.clone(),
             timing: timing::PoolTiming::of(options.pool),
             shared: shared.clone(),
@@ -283,6 +288,7 @@ impl Gossip {
     pub fn join(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
         Box::pin(async move {
             let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
+            self.copy_tag(address).await?;
             let (sender, request) = oneshot::channel();
             self.command(DriverCommand::BuildJoinRequest(sender)).await;
             let request = request.await.map_err(|_| stopped())?;
@@ -314,6 +320,23 @@ impl Gossip {
             self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
             done.await.map_err(|_| stopped())
         })
+    }
+
+    /// Copies [`Options::copied_tag`] from the member at `address`. Fails only if there is no connection to it.
+    async fn copy_tag(&self, address: SocketAddr) -> Result<(), JoinError> {
+        let Some(key) = self.copied_tag.filter(|key| !self.tags.borrow().contains_key(*key)) else { return Ok(()) };
+        let request = ExchangeRequest::ReadTag(key.to_owned());
+        match self.shared.transport.exchange(address, &request, self.timing.exchange).await {
+            Ok(ExchangeReply::Tag(value)) if !value.is_empty() => {
+                self.tags.send_modify(|tags| _ = tags.entry(key.to_owned()).or_insert(value));
+            }
+            Err(error @ (ExchangeError::ConnectionRefused | ExchangeError::NoConnection(_))) => {
+                return Err(JoinError::Unreachable { address, reason: error.to_string() });
+            }
+            // The join reports any other error.
+            Ok(_) | Err(_) => {}
+        }
+        Ok(())
     }
 
     /// Sends the request that joins a pool. If the member refuses it, the configured key is tried: the keys may have

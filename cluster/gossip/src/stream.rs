@@ -57,9 +57,12 @@ pub(super) enum ExchangeError {
     /// The host is up, and nothing listens at this port.
     #[error("connection refused")]
     ConnectionRefused,
-    /// The host cannot be reached, or does not reply.
+    /// The host cannot be reached.
     #[error("{0}")]
-    Unreachable(String),
+    NoConnection(String),
+    /// The host does not reply.
+    #[error("{0}")]
+    NoReply(String),
     /// The request is refused, or the reply is not understood.
     #[error("{0}")]
     Refused(String),
@@ -111,7 +114,7 @@ impl StreamTransport {
         }
         match timeout(deadline, self.exchange_without_deadline(address, request)).await {
             Ok(result) => result,
-            Err(_) => Err(ExchangeError::Unreachable(format!("no response within {deadline:?}"))),
+            Err(_) => Err(ExchangeError::NoReply(format!("no response within {deadline:?}"))),
         }
     }
 
@@ -120,24 +123,24 @@ impl StreamTransport {
         address: SocketAddr,
         request: &ExchangeRequest,
     ) -> Result<ExchangeReply, ExchangeError> {
-        let unreachable = |error: io::Error| ExchangeError::Unreachable(error.to_string());
+        let no_reply = |error: io::Error| ExchangeError::NoReply(error.to_string());
         let mut stream = timeout(CONNECT_TIMEOUT, net::connect_from(self.source, address))
             .await
-            .map_err(|_| ExchangeError::Unreachable(format!("no connection within {CONNECT_TIMEOUT:?}")))?
+            .map_err(|_| ExchangeError::NoConnection(format!("no connection within {CONNECT_TIMEOUT:?}")))?
             .map_err(|error| match error.kind() {
                 io::ErrorKind::ConnectionRefused => ExchangeError::ConnectionRefused,
-                _ => unreachable(error),
+                _ => ExchangeError::NoConnection(error.to_string()),
             })?;
         let sealed = match request {
             ExchangeRequest::Keyring { .. } => self.envelope.encrypt(request.encode()),
             _ => self.envelope.seal(request.encode()),
         };
-        self.write(&mut stream, sealed).await.map_err(unreachable)?;
+        self.write(&mut stream, sealed).await.map_err(no_reply)?;
         let opened = self.read(&mut stream).await.map_err(|error| match error {
             FrameError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                ExchangeError::Unreachable("the connection was closed without a response".to_owned())
+                ExchangeError::NoReply("the connection was closed without a response".to_owned())
             }
-            FrameError::Io(error) => unreachable(error),
+            FrameError::Io(error) => no_reply(error),
             error => ExchangeError::Refused(format!("the response cannot be parsed: {error}")),
         })?;
         if opened.refusal {

@@ -137,6 +137,7 @@ pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -
         node_id: node_id.to_owned(),
         advertise,
         tags: BTreeMap::new(),
+        copied_tag: None,
         reconnect_timeout: Duration::from_secs(72 * 3600),
         keyring: Arc::default(),
         encryption_policy: usher_gossip::EncryptionPolicy::default(),

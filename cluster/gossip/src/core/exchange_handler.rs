@@ -71,6 +71,10 @@ impl GossipCore {
                 RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
             }
             ExchangeRequest::Identify => RequestOutcome::Reply(self.identity_reply()),
+            ExchangeRequest::ReadTag(key) => {
+                let value = self.table.lock().own().tags.get(&key).unwrap_or_default().to_owned();
+                RequestOutcome::Reply(ExchangeReply::Tag(value))
+            }
             ExchangeRequest::Keyring { .. } | ExchangeRequest::DescribeSecurity => {
                 RequestOutcome::Reply(ExchangeReply::Refused("this member cannot answer that".to_owned()))
             }
@@ -110,7 +114,10 @@ impl GossipCore {
             ExchangeReply::DigestMatches(false) => self.push_pull(now, from),
             ExchangeReply::DigestMatches(true) => {}
             ExchangeReply::Refused(reason) => pool_log!(self.settings.pool, debug, "{from} refused: {reason}"),
-            ExchangeReply::Identity { .. } | ExchangeReply::Keyring(_) | ExchangeReply::Security(_) => {}
+            ExchangeReply::Identity { .. }
+            | ExchangeReply::Keyring(_)
+            | ExchangeReply::Security(_)
+            | ExchangeReply::Tag(_) => {}
         }
         self.flush_effects(now);
     }

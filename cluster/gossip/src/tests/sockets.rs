@@ -55,6 +55,7 @@ impl TestMember {
             node_id: format!("id of {name}"),
             advertise: tcp.local_addr().unwrap(),
             tags: [("role".to_owned(), "node".to_owned())].into(),
+            copied_tag: None,
             reconnect_timeout: Duration::from_secs(72 * 3600),
             keyring: Arc::default(),
             encryption_policy: EncryptionPolicy::default(),
@@ -108,6 +109,25 @@ fn refusal(result: Result<(), JoinError>) -> String {
     match result {
         Err(JoinError::Refused { reason, .. }) => reason,
         other => panic!("not refused: {other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_member_is_announced_with_the_tag_that_it_copies() {
+    let tagged =
+        |value: &'static str| move |options: &mut Options| _ = options.tags.insert("cluster".into(), value.into());
+    let one = TestMember::start_with("n1", tagged("first")).await;
+    let two = TestMember::start_with("n2", |options| options.copied_tag = Some("cluster")).await;
+    let three = TestMember::start_with("n3", |options| {
+        tagged("own")(options);
+        options.copied_tag = Some("cluster");
+    })
+    .await;
+    for (member, name, expected) in [(&two, "n2", "first"), (&three, "n3", "own")] {
+        member.gossip.join(one.address).await.unwrap();
+        one.until_status(name, MemberStatus::Alive).await;
+        let members = one.gossip.members();
+        assert_eq!(members.iter().find(|it| it.name == name).unwrap().tags.get("cluster"), Some(expected));
     }
 }
 

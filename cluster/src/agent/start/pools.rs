@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::base::AgentBase;
 use crate::agent::{
-    AgentRole, AgentStartError, Options, cluster_id::ClusterIdTracker, events::EventService,
+    AgentRole, AgentStartError, Options, cluster_id::CLUSTER_TAG, cluster_id::ClusterIdTracker, events::EventService,
     gossip_key_recovery::GossipKeyRecovery, identity, join_strings, listen::PoolSockets, security,
 };
 use usher_catalog::{Catalog, model::SERF_HEALTH};
@@ -114,6 +114,8 @@ fn start_lan(
         node_id: base.node_id.clone(),
         advertise: SocketAddr::new(options.advertise, options.serf_lan_port),
         tags,
+        // The tag of a client agent is only shown, so it may be wrong until the agent has chosen its cluster.
+        copied_tag: (!options.server).then_some(CLUSTER_TAG),
         reconnect_timeout: options.reconnect_timeout,
         keyring: keyrings.lan.clone(),
         encryption_policy: options.encrypt_strictness,
@@ -139,6 +141,7 @@ fn start_wan(base: &AgentBase, keyrings: &PoolKeyrings, events: &Arc<EventServic
         node_id: base.node_id.clone(),
         advertise: SocketAddr::new(options.advertise_wan, options.serf_wan_port.unwrap_or_default()),
         tags: identity::wan_tags(options, &base.node_id),
+        copied_tag: None,
         reconnect_timeout: options.reconnect_timeout_wan,
         keyring: keyrings.wan.clone(),
         encryption_policy: options.encrypt_strictness,
