@@ -2,11 +2,13 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- many target/release/usher [OTHER-BINARY ...]
 //!
-//! All agents run on this machine, each on a loopback address of its own, with three servers. `MEASURE=60,600` selects the
-//! numbers of clients, and `MEASURE=rest-5000` the servers alone, with that many stand-ins for clients at rest. Bytes are
-//! those of the loopback interface, so nothing else should use it meanwhile.
+//! All agents run on this machine, each in a network namespace of its own, with three servers. That needs root.
+//! `MEASURE=60,600` selects the numbers of clients. `MEASURE=rest-5000` selects the servers alone, with that many stand-ins
+//! for clients at rest: there bytes are those of the loopback interface, so nothing else should use it meanwhile.
 
 use std::{
+    collections::HashMap,
+    net::Ipv4Addr,
     path::Path,
     time::{Duration, Instant},
 };
@@ -48,37 +50,34 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 }
 
 fn measure<const CLIENTS: usize>(binary: &Path) -> Result<Vec<Figure>> {
-    let mut cluster = plain(TestCluster::loopback(), binary).with(json!({"log_level": "info"})).servers(SERVERS);
+    let cluster = TestCluster::routed().map_err(anyhow::Error::msg)?;
+    let cluster = &mut plain(cluster, binary).with(json!({"log_level": "info"})).servers(SERVERS);
     cluster.wait_until_formed();
     for client in 1..=CLIENTS {
         cluster.prepare(&format!("c{client}"), HostRole::Client, json!({}));
     }
-    let (hosts, mut result) = (cluster.hosts_mut(), Vec::new());
     let name = |event: &str| format!("{CLIENTS} clients, {event}");
-
-    let before = ResourceUsage::of(hosts);
-    let before = ResourceUsage { at: start_at_once(hosts), ..before };
-    result.extend(until_known(hosts, &before, &name("all start"))?);
+    let mut result = start_at_once(cluster, &name("all start"))?;
 
     std::thread::sleep(SETTLING);
-    let before = ResourceUsage::of(hosts);
+    let before = ResourceUsage::of(cluster);
     std::thread::sleep(RESTING);
-    result.extend(before.figures(hosts, &name("a second at rest"), before.at.elapsed().as_secs_f64()));
-    let (servers, clients) = hosts.split_at(SERVERS);
+    result.extend(before.figures(cluster, &name("a second at rest"), before.at.elapsed().as_secs_f64()));
+    let (servers, clients) = cluster.hosts().split_at(SERVERS);
     for (role, hosts) in [("server", servers), ("client", clients)] {
         let memory: Vec<f64> = hosts.iter().map(private_memory).collect();
         result.push(figure(name(&format!("memory of a {role} without pages of files")), "MiB", median(&memory)));
     }
 
+    let kill = |cluster: &mut TestCluster, last: usize| {
+        cluster.hosts_mut().iter_mut().rev().take(last).filter(|host| host.is_running()).for_each(ClusterHost::kill);
+    };
     for (event, dead) in [("one dies", 1), ("a third dies", CLIENTS / 3)] {
-        hosts.iter_mut().rev().take(dead).filter(|host| host.is_running()).for_each(ClusterHost::kill);
-        result.extend(until_known(hosts, &ResourceUsage::of(hosts), &name(event))?);
+        kill(cluster, dead);
+        result.extend(until_known(cluster, &ResourceUsage::of(cluster), &name(event))?);
     }
-
-    hosts.iter_mut().filter(|host| host.is_running()).for_each(ClusterHost::kill);
-    let before = ResourceUsage::of(hosts);
-    let before = ResourceUsage { at: start_at_once(hosts), ..before };
-    result.extend(until_known(hosts, &before, &name("all restart"))?);
+    kill(cluster, SERVERS + CLIENTS);
+    result.extend(start_at_once(cluster, &name("all restart"))?);
     Ok(result)
 }
 
@@ -100,11 +99,12 @@ fn servers_at_rest<const CLIENTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
         std::thread::sleep(Duration::from_micros(500));
     }
     std::thread::sleep(SETTLING);
-    let (before, times) = (ResourceUsage::of(servers), Vec::from_iter(servers.iter().map(ClusterHost::processor_time)));
+    let (began, bytes) = (Instant::now(), loopback_bytes());
+    let times = Vec::from_iter(servers.iter().map(ClusterHost::processor_time));
     std::thread::sleep(RESTING);
-    let seconds = before.at.elapsed().as_secs_f64();
+    let seconds = began.elapsed().as_secs_f64();
     let busiest = servers.iter().zip(times).map(|(server, time)| server.processor_time() - time).max();
-    let kib = (ResourceUsage::of(servers).bytes - before.bytes) / 1024.0 / SERVERS as f64;
+    let kib = (loopback_bytes() - bytes) / 1024.0 / SERVERS as f64;
     if let Some(failed) = clients.try_join_next() {
         failed??;
     }
@@ -120,22 +120,28 @@ fn servers_at_rest<const CLIENTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
     ])
 }
 
-/// Starts the hosts that do not run, and returns the time from which on they do. Each one is frozen until all exist: this
-/// program would get too little processor time beside them to start the rest.
-fn start_at_once(hosts: &mut [ClusterHost]) -> Instant {
-    let mut stopped: Vec<&mut ClusterHost> = hosts.iter_mut().filter(|host| !host.is_running()).collect();
+fn loopback_bytes() -> f64 {
+    let bytes = std::fs::read_to_string("/sys/class/net/lo/statistics/tx_bytes").unwrap_or_default();
+    bytes.trim().parse().unwrap_or(f64::NAN)
+}
+
+/// Starts the hosts that do not run, and measures until all know of it. Each one is frozen until all exist: this program
+/// would get too little processor time beside them to start the rest.
+fn start_at_once(cluster: &mut TestCluster, name: &str) -> Result<Vec<Figure>> {
+    let before = ResourceUsage::of(cluster);
+    let mut stopped: Vec<&mut ClusterHost> = cluster.hosts_mut().iter_mut().filter(|host| !host.is_running()).collect();
     for host in &mut stopped {
         host.start();
         host.freeze();
     }
-    let began = Instant::now();
+    let before = ResourceUsage { at: Instant::now(), ..before };
     stopped.into_iter().for_each(ClusterHost::thaw);
-    began
+    until_known(cluster, &before, name)
 }
 
 /// Waits until every running agent knows which agents run, and returns the time and the cost since `before`.
-fn until_known(hosts: &[ClusterHost], before: &ResourceUsage, name: &str) -> Result<Vec<Figure>> {
-    let running = || hosts.iter().filter(|host| host.is_running());
+fn until_known(cluster: &TestCluster, before: &ResourceUsage, name: &str) -> Result<Vec<Figure>> {
+    let running = || cluster.hosts().iter().filter(|host| host.is_running());
     let expected = Some(running().count());
     for host in running() {
         while alive(host) != expected {
@@ -149,7 +155,7 @@ fn until_known(hosts: &[ClusterHost], before: &ResourceUsage, name: &str) -> Res
         }
     }
     let mut figures = vec![figure(format!("{name}: all know it after"), "s", before.at.elapsed().as_secs_f64())];
-    figures.extend(before.figures(hosts, name, 1.0));
+    figures.extend(before.figures(cluster, name, 1.0));
     Ok(figures)
 }
 
@@ -163,36 +169,39 @@ fn alive(host: &ClusterHost) -> Option<usize> {
 /// Resources used until one point in time.
 struct ResourceUsage {
     at: Instant,
-    /// Processor time of the running servers, and of the running clients.
-    servers: Duration,
-    clients: Duration,
-    bytes: f64,
+    /// Processor time of each running agent.
+    times: HashMap<Ipv4Addr, Duration>,
+    bytes_sent: HashMap<Ipv4Addr, u64>,
 }
 
 impl ResourceUsage {
-    fn of(hosts: &[ClusterHost]) -> Self {
-        let total = |is_server: bool| {
-            let running = hosts.iter().filter(|host| host.is_running() && host.is_server() == is_server);
-            running.map(ClusterHost::processor_time).sum()
-        };
-        let bytes = std::fs::read_to_string("/sys/class/net/lo/statistics/tx_bytes").unwrap_or_default();
-        let bytes = bytes.trim().parse().unwrap_or(f64::NAN);
-        Self { at: Instant::now(), servers: total(true), clients: total(false), bytes }
+    fn of(cluster: &TestCluster) -> Self {
+        let running = cluster.hosts().iter().filter(|host| host.is_running());
+        let times = running.map(|host| (host.address, host.processor_time())).collect();
+        Self { at: Instant::now(), times, bytes_sent: cluster.routed_network().bytes_sent() }
     }
 
-    /// The use since then by one agent, divided by `seconds`.
-    fn figures(&self, hosts: &[ClusterHost], name: &str, seconds: f64) -> Vec<Figure> {
-        let (now, running) = (Self::of(hosts), hosts.iter().filter(|host| host.is_running()).count());
-        let each = |time: Duration, hosts: usize| time.as_secs_f64() * 1000.0 / hosts as f64 / seconds;
-        vec![
-            figure(format!("{name}: processor, client"), "ms", each(now.clients - self.clients, running - SERVERS)),
-            figure(format!("{name}: processor, server"), "ms", each(now.servers - self.servers, SERVERS)),
-            figure(
-                format!("{name}: sent by an agent"),
-                "KiB",
-                (now.bytes - self.bytes) / 1024.0 / running as f64 / seconds,
-            ),
-        ]
+    /// Milliseconds of processor time and KiB sent of one host.
+    fn of_host(&self, host: &ClusterHost) -> (f64, f64) {
+        let time = self.times.get(&host.address).copied().unwrap_or_default();
+        (time.as_secs_f64() * 1e3, self.bytes_sent.get(&host.address).map_or(f64::NAN, |bytes| *bytes as f64 / 1024.0))
+    }
+
+    /// The mean use since then by a client and by a server, divided by `seconds`.
+    fn figures(&self, cluster: &TestCluster, name: &str, seconds: f64) -> Vec<Figure> {
+        let (now, (servers, clients)) = (Self::of(cluster), cluster.hosts().split_at(SERVERS));
+        let of_role = |(role, hosts): (&str, &[ClusterHost])| {
+            let running: Vec<&ClusterHost> = hosts.iter().filter(|host| host.is_running()).collect();
+            let mean = |part: fn((f64, f64)) -> f64| {
+                let used = running.iter().map(|host| part(now.of_host(host)) - part(self.of_host(host)));
+                used.sum::<f64>() / running.len() as f64 / seconds
+            };
+            [
+                figure(format!("{name}: processor, {role}"), "ms", mean(|(time, _)| time)),
+                figure(format!("{name}: sent, {role}"), "KiB", mean(|(_, sent)| sent)),
+            ]
+        };
+        [("client", clients), ("server", servers)].into_iter().flat_map(of_role).collect()
     }
 }
 

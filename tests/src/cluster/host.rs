@@ -123,8 +123,9 @@ impl ClusterHost {
         match &self.namespace {
             None => Command::new(program),
             Some(namespace) => {
-                let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace]).arg(program);
+                // `ip netns exec` would copy the mounts of all namespaces for each process.
+                let mut command = Command::new("nsenter");
+                command.arg(format!("--net=/run/netns/{namespace}")).arg(program);
                 command
             }
         }

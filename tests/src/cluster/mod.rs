@@ -3,6 +3,7 @@
 //! ```text
 //!   TestCluster::loopback    127.x.y.1, 127.x.y.2, …   one kernel: only processes can fail
 //!   TestCluster::namespaces  10.213.x.1, …             one network namespace per host: packets can be lost (see `network`)
+//!   TestCluster::routed      10.214.0.1, …             the same for thousands of hosts, without faults
 //! ```
 //!
 //! Hosts have names (`s1`, `c1`), by which they are indexed: `cluster["s1"]`. Every wait has a deadline. A failed test
@@ -11,6 +12,7 @@
 
 mod host;
 pub mod network;
+pub mod routed_network;
 mod waiting;
 
 use std::{
@@ -27,7 +29,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 pub use self::host::{ClusterHost, HostRole};
-use self::network::NamespaceNetwork;
+use self::{network::NamespaceNetwork, routed_network::RoutedNetwork};
 use crate::agent::merge;
 
 /// Lines of each log that a failed test prints.
@@ -41,26 +43,39 @@ static TAKEN: Mutex<BTreeSet<(u8, u8)>> = Mutex::new(BTreeSet::new());
 #[derive(Debug)]
 pub struct TestCluster {
     hosts: Vec<ClusterHost>,
-    network: Option<NamespaceNetwork>,
+    network: HostNetwork,
     net: [u8; 3],
     settings: Value,
     binary: Option<PathBuf>,
     folder: TempDir,
 }
 
+/// How the hosts are connected.
+#[derive(Debug)]
+enum HostNetwork {
+    Loopback,
+    Bridged(NamespaceNetwork),
+    Routed(RoutedNetwork),
+}
+
 impl TestCluster {
     /// An empty cluster on loopback addresses.
     pub fn loopback() -> Self {
-        Self::on(free_net(), None)
+        Self::on(free_net(), HostNetwork::Loopback)
     }
 
     /// An empty cluster in network namespaces. `Err` has the reason if this machine does not support them.
     pub fn namespaces() -> Result<Self, String> {
         let network = NamespaceNetwork::new()?;
-        Ok(Self::on(network.net(), Some(network)))
+        Ok(Self::on(network.net(), HostNetwork::Bridged(network)))
     }
 
-    fn on(net: [u8; 3], network: Option<NamespaceNetwork>) -> Self {
+    /// An empty cluster in network namespaces around a router. `Err` has the reason if this machine does not support them.
+    pub fn routed() -> Result<Self, String> {
+        Ok(Self::on(routed_network::NET, HostNetwork::Routed(RoutedNetwork::new()?)))
+    }
+
+    fn on(net: [u8; 3], network: HostNetwork) -> Self {
         let folder = tempfile::Builder::new().prefix("usher-cluster-").tempdir().expect("a folder can be made");
         let settings = json!({
             "disable_update_check": true, "log_level": "debug", "performance": {"raft_multiplier": 1},
@@ -119,9 +134,15 @@ impl TestCluster {
     pub fn prepare(&mut self, name: &str, role: HostRole, settings: Value) -> &mut ClusterHost {
         let [a, b, c] = self.net;
         let number = u32::try_from(self.hosts.len() + 1).expect("there is memory for fewer hosts");
-        assert!(self.network.is_none() || number < 250, "a network of namespaces has less than 250 hosts");
         let address = Ipv4Addr::from_bits(Ipv4Addr::new(a, b, c, 0).to_bits() + number);
-        let namespace = self.network.as_mut().map(|network| network.add_host(address));
+        let namespace = match &mut self.network {
+            HostNetwork::Loopback => None,
+            HostNetwork::Bridged(network) => {
+                assert!(number < 250, "a bridge has less than 250 hosts");
+                Some(network.add_host(address))
+            }
+            HostNetwork::Routed(network) => Some(network.add_host(address)),
+        };
         let first: Vec<String> = (1..=3).map(|number| Ipv4Addr::new(a, b, c, number).to_string()).collect();
         let mut all = self.settings.clone();
         merge(&mut all, json!({ "retry_join": first }));
@@ -152,15 +173,26 @@ impl TestCluster {
     /// The network between the hosts, in which faults can be injected.
     ///
     /// # Panics
-    /// On a loopback cluster.
+    /// On a cluster without a bridge.
     pub fn network(&self) -> &NamespaceNetwork {
-        self.network.as_ref().expect("these hosts have no network of their own")
+        let HostNetwork::Bridged(network) = &self.network else { panic!("these hosts are not on a bridge") };
+        network
+    }
+
+    /// The network of a routed cluster.
+    ///
+    /// # Panics
+    /// On any other cluster.
+    pub fn routed_network(&self) -> &RoutedNetwork {
+        let HostNetwork::Routed(network) = &self.network else { panic!("these hosts have no router") };
+        network
     }
 
     /// Delays every packet from and to a host by this many milliseconds.
     pub fn delay_host(&mut self, name: &str, milliseconds: u32) -> Result<(), String> {
         let address = self.address(name);
-        self.network.as_mut().expect("these hosts have no network of their own").delay(address, milliseconds)
+        let HostNetwork::Bridged(network) = &mut self.network else { panic!("these hosts are not on a bridge") };
+        network.delay(address, milliseconds)
     }
 
     /// The address of a host.

@@ -62,14 +62,8 @@ impl Drop for Delay {
 impl NamespaceNetwork {
     /// Creates a network without hosts. `Err` has the reason if this machine does not support it.
     pub(super) fn new() -> Result<Self, String> {
-        if !rustix::process::geteuid().is_root() {
-            return Err("network namespaces need root".to_owned());
-        }
-        for tool in ["ip", "nft"] {
-            run(tool, &["-V"]).map_err(|error| format!("{tool} is needed: {error}"))?;
-        }
-        remove_leftovers();
-        let id = format!("{PREFIX}{}x{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let id = new_network_id()?;
+        run("nft", &["-V"]).map_err(|error| format!("nft is needed: {error}"))?;
         let net = free_net()?;
         let network = Self { id, net, hosts: Vec::new(), delays: Vec::new() };
         let [a, b, c] = net;
@@ -243,6 +237,16 @@ fn rules(namespace: &str, rule: &str) {
     run("ip", &["netns", "exec", namespace, "nft", &script]).unwrap_or_else(|error| panic!("{error}"));
 }
 
+/// Returns the prefix for the names of a new network's namespaces and links, or why this machine does not support them.
+pub(super) fn new_network_id() -> Result<String, String> {
+    if !rustix::process::geteuid().is_root() {
+        return Err("network namespaces need root".to_owned());
+    }
+    run("ip", &["-V"]).map_err(|error| format!("ip is needed: {error}"))?;
+    remove_leftovers();
+    Ok(format!("{PREFIX}{}x{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed)))
+}
+
 /// A network without an interface on this machine.
 fn free_net() -> Result<[u8; 3], String> {
     let known = output("ip", &["-4", "addr"])?;
@@ -271,11 +275,11 @@ fn remove_leftovers() {
     }
 }
 
-fn run(program: &str, words: &[&str]) -> Result<(), String> {
+pub(super) fn run(program: &str, words: &[&str]) -> Result<(), String> {
     output(program, words).map(drop)
 }
 
-fn output(program: &str, words: &[&str]) -> Result<String, String> {
+pub(super) fn output(program: &str, words: &[&str]) -> Result<String, String> {
     let output = Command::new(program)
         .args(words)
         .stdin(Stdio::null())
