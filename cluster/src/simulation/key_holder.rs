@@ -32,30 +32,32 @@ const OWN_KEY: &str = "/////////////////////w==";
 /// Name of the events that members with permission fire.
 const PERMITTED_EVENT: &str = "permitted";
 
-/// Visits the pool under changing names.
+/// Visits the pool under changing names, mostly those of its targets.
 pub(super) async fn run(shared: SimulationBoard, own: IpAddr, hosts: usize) -> turmoil::Result {
     while shared.is_quiet() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let mut ids = BTreeMap::new();
+    let (mut ids, mut chosen) = (BTreeMap::new(), None);
     loop {
-        let target = shared.target().unwrap_or_else(|| rand::random_range(0..hosts));
-        visit(&shared, own, (hosts, target), &mut ids).await;
+        // A visit under the target's name hides the target's record, so the first one for a chosen target has another name.
+        let is_first = std::mem::replace(&mut chosen, shared.target()) != chosen;
+        let target = chosen.unwrap_or_else(|| rand::random_range(0..hosts));
+        let claimed = if is_first || rand::random_range(0..4) == 0 { STRANGER.to_owned() } else { name(target) };
+        visit(&shared, (own, claimed), (hosts, target), &mut ids).await;
         tokio::time::sleep(Duration::from_millis(rand::random_range(100..2_000))).await;
     }
 }
 
-/// Is a member for some seconds, mostly with the name of the target, at times also with its id. `ids` are those that the
-/// members have told, by name.
+/// Is a member for some seconds with the claimed name, at times also with its owner's id. `ids` are those that the members
+/// have told, by name.
 async fn visit(
     shared: &SimulationBoard,
-    own: IpAddr,
+    (own, claimed): (IpAddr, String),
     (hosts, target): (usize, Host),
     ids: &mut BTreeMap<String, String>,
 ) {
     let at = SocketAddr::new(own, 8301);
     let (Ok(udp), Ok(tcp)) = (UdpSocket::bind(at).await, TcpListener::bind(at).await) else { return };
-    let claimed = if rand::random_range(0..4) > 0 { name(target) } else { STRANGER.to_owned() };
     let id = ids.get(&claimed).cloned().filter(|_| rand::random()).unwrap_or_else(|| hosts::node_id(hosts));
     let tags = [("role", "node"), ("dc", "dc1"), ("id", &id), (RECONNECT_TIMEOUT, "1s")];
     let options = usher_gossip::Options {
