@@ -5,6 +5,8 @@
 //!   much news ───► a burst: fewer datagrams, in which items are passed on once, and every member pulls what it misses
 //! ```
 //!
+//! A member cannot tell whether others are in a burst, so it pulls after many changes in any case.
+//!
 //! A pull lists fingerprints of what the member knows, and the reply has only the rest. So a member receives each record
 //! once, and gossip is at rest a few seconds after any amount of news.
 
@@ -22,12 +24,14 @@ use crate::{broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeRequest, 
 const MAX_BACKLOG: usize = 32;
 /// New records in one exchange from which on there is a burst.
 const BURST_RECORDS: usize = 4;
+/// Changes of members within two pull intervals of a small pool from which on other members may be in a burst.
+const MANY_CHANGES: usize = 8;
 /// Factor by which gossip rounds are rarer during a burst. Probes carry news, too.
 const BURST_SLOWDOWN: u32 = 10;
 /// Members for which the pause between pulls is one interval longer, and the most intervals that it has.
 const MEMBERS_PER_PULL_INTERVAL: f64 = 200.0;
 const MAX_PULL_INTERVALS: f64 = 4.0;
-/// Pulls after the backlog was last full. Each doubles the pause before the next one.
+/// Pulls after the last sign of much news. Each doubles the pause before the next one.
 const CALM_PULLS: u32 = 4;
 
 /// Schedule of the pulls.
@@ -39,6 +43,8 @@ pub(super) struct PullSchedule {
     remaining: u32,
     /// End of the burst, unless much news goes on arriving.
     burst_until: Option<Instant>,
+    /// Number of recent changes of members, and the time of the first.
+    changes: Option<(usize, Instant)>,
 }
 
 impl GossipCore {
@@ -59,6 +65,18 @@ impl GossipCore {
     pub(super) fn count_new_records(&mut self, now: Instant, count: usize) {
         if count >= BURST_RECORDS && self.foca.num_members() > MAX_BACKLOG {
             self.prolong_burst(now);
+        }
+    }
+
+    /// Records that this many members have changed. After many changes this member pulls, also if its own backlog has room:
+    /// members in a burst pass news on only once, so it may have missed some.
+    pub(super) fn count_changes(&mut self, now: Instant, count: usize) {
+        let recent = self.pulls.changes.filter(|(_, since)| now < *since + 2 * self.timing.pull);
+        let (total, since) = recent.map_or((count, now), |(before, since)| (before + count, since));
+        self.pulls.changes = Some((total, since));
+        if total >= MANY_CHANGES && self.foca.num_members() > MAX_BACKLOG {
+            self.pulls.remaining = CALM_PULLS;
+            self.pull_soon(now);
         }
     }
 
@@ -87,8 +105,13 @@ impl GossipCore {
         if is_congested {
             self.pulls.remaining = CALM_PULLS;
         }
-        let is_soon = self.pulls.due.is_some_and(|due| due <= now + self.pull_interval());
-        if !is_soon && (is_congested || !self.table.lock().missing_records().is_empty()) {
+        if is_congested || !self.table.lock().missing_records().is_empty() {
+            self.pull_soon(now);
+        }
+    }
+
+    fn pull_soon(&mut self, now: Instant) {
+        if self.pulls.due.is_none_or(|due| due > now + self.pull_interval()) {
             self.schedule_pull(now + self.pull_interval() / 4);
         }
     }

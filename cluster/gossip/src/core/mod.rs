@@ -501,6 +501,7 @@ impl GossipCore {
         changes.conflicts.iter().for_each(|conflict| self.log_conflict(conflict));
         if !changes.added.is_empty() || !changes.removed.is_empty() {
             changes.added.iter().for_each(|member| self.log_change(member));
+            self.count_changes(now, changes.added.len());
             self.members = Arc::new(self.members.with_changes(&changes.removed, &changes.added));
             self.outputs.push(CoreOutput::Members(self.members.clone()));
         }

@@ -78,6 +78,18 @@ fn much_news_spreads_within_seconds_and_then_gossip_is_at_rest() {
     assert!((0..MEMBERS).all(|at| pool.with_core(at, |core, _| core.backlog()) == 0), "gossip is at rest again");
 }
 
+/// Some members have a full backlog and pass news on only once, others have not.
+#[test]
+fn no_member_misses_deaths_that_others_hear_of_in_a_burst() {
+    let mut pool = SimulatedPool::new(1);
+    start_all(&mut pool, 120);
+    // Until the pulls after the start have ended.
+    pool.run_for(Duration::from_secs(45));
+    (80..120).for_each(|number| pool.kill(number));
+    let time = until_all_count(&mut pool, 80, 80, |it| it.status == MemberStatus::Alive);
+    assert!(time < Duration::from_secs(15), "{time:?}");
+}
+
 /// Prints the cost of each scenario for a member. CONTRIBUTING.md has the command.
 #[test]
 #[ignore = "a measurement"]
