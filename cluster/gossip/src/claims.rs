@@ -1,16 +1,15 @@
 //! Counts how many members claim each name and id, so that conflicts are looked for only where there can be some.
 
-use std::{
-    collections::HashMap,
-    hash::{DefaultHasher, Hash, Hasher},
-};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use hashbrown::HashMap;
 
 use super::record::MemberRecord;
 
 /// Number of claims for the hash of each name and id.
 #[derive(Debug, Default)]
 pub(super) struct ClaimCounts {
-    counts: HashMap<u64, u32>,
+    counts: HashMap<u32, u32>,
     /// Names and ids that more than one member claims.
     contested: usize,
     /// Whether a contested name or id has got or lost a claim since this was last taken.
@@ -46,8 +45,8 @@ impl ClaimCounts {
 
     /// Whether a member other than the one with the `former` record may have claimed this name or id before.
     pub(super) fn has_rival(&self, record: &MemberRecord, former: Option<&MemberRecord>) -> bool {
-        let former: Vec<u64> = former.into_iter().flat_map(claims).collect();
-        let of_others = |claim: u64| {
+        let former: Vec<u32> = former.into_iter().flat_map(claims).collect();
+        let of_others = |claim: u32| {
             let count = self.counts.get(&claim).copied().unwrap_or_default();
             count > u32::from(former.contains(&claim))
         };
@@ -61,30 +60,21 @@ impl ClaimCounts {
 }
 
 /// Hashes of the name and the id. Equal hashes of different texts only cause a search that finds nothing.
-fn claims(record: &MemberRecord) -> impl Iterator<Item = u64> {
-    let texts = [("name", &record.name), ("id", &record.node_id)].into_iter().filter(|(_, text)| !text.is_empty());
+fn claims(record: &MemberRecord) -> impl Iterator<Item = u32> {
+    let texts = [("name", record.name()), ("id", &*record.node_id)].into_iter().filter(|(_, text)| !text.is_empty());
     texts.map(|claim| {
         let mut hasher = DefaultHasher::new();
         claim.hash(&mut hasher);
-        hasher.finish()
+        hasher.finish() as u32
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::LeaveIntent;
 
     fn record(name: &str, node_id: &str) -> MemberRecord {
-        MemberRecord {
-            address: "10.0.0.1:8301".parse().unwrap(),
-            started: 1,
-            version: 1,
-            leave_intent: LeaveIntent::Staying,
-            name: name.to_owned(),
-            node_id: node_id.to_owned(),
-            tags: Default::default(),
-        }
+        MemberRecord::new("10.0.0.1:8301".parse().unwrap(), 1, name.to_owned(), node_id.to_owned(), Default::default())
     }
 
     #[test]

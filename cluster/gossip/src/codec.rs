@@ -71,13 +71,15 @@ pub(super) fn get_address(buf: &mut impl Buf) -> Result<SocketAddr, WireError> {
 }
 
 pub(super) fn put_identity(buf: &mut impl BufMut, identity: &MemberIdentity) {
-    put_address(buf, identity.address);
+    put_address(buf, identity.address());
     buf.put_u64(identity.started);
     buf.put_u32(identity.renewals);
 }
 
 pub(super) fn get_identity(buf: &mut impl Buf) -> Result<MemberIdentity, WireError> {
-    Ok(MemberIdentity { address: get_address(buf)?, started: buf.try_get_u64()?, renewals: buf.try_get_u32()? })
+    let mut identity = MemberIdentity::new(get_address(buf)?, buf.try_get_u64()?);
+    identity.renewals = buf.try_get_u32()?;
+    Ok(identity)
 }
 
 pub(super) fn put_member(buf: &mut impl BufMut, member: &Member<MemberIdentity>) {
@@ -275,10 +277,10 @@ mod tests {
 
     fn identity() -> impl Strategy<Value = MemberIdentity> {
         let ip = prop_oneof![any::<[u8; 4]>().prop_map(IpAddr::from), any::<[u8; 16]>().prop_map(IpAddr::from)];
-        (ip, any::<u16>(), any::<u64>(), any::<u32>()).prop_map(|(ip, port, started, renewals)| MemberIdentity {
-            address: SocketAddr::new(ip, port),
-            started,
-            renewals,
+        (ip, any::<u16>(), any::<u64>(), any::<u32>()).prop_map(|(ip, port, started, renewals)| {
+            let mut identity = MemberIdentity::new(SocketAddr::new(ip, port), started);
+            identity.renewals = renewals;
+            identity
         })
     }
 

@@ -2,11 +2,7 @@
 //! checks of identity, and key operations. A connection has one request and one reply; `stream` does the framing and
 //! encryption.
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    net::SocketAddr,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::{Buf, BufMut};
 use foca::{Member, State};
@@ -15,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::{
     codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
     event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
-    fingerprint::{self, Fingerprint},
+    fingerprint::Fingerprint,
     identity::MemberIdentity,
     keyring::{KeyringOperation, KeyringReply},
     record::{MAX_RECORD_BYTES, MemberRecord},
@@ -121,8 +117,8 @@ impl ExchangeRequest {
     /// Advertised address of the sender, if the request has it.
     pub(super) fn sender(&self) -> Option<SocketAddr> {
         match self {
-            Self::PushPull { state, .. } => state.sender().map(|(sender, _)| sender.address),
-            Self::TcpPing { asker, .. } => Some(asker.id().address),
+            Self::PushPull { state, .. } => state.sender().map(|(sender, _)| sender.address()),
+            Self::TcpPing { asker, .. } => Some(asker.id().address()),
             Self::CompareDigest(_)
             | Self::Identify
             | Self::Keyring { .. }
@@ -339,27 +335,6 @@ impl PushPullState {
         Ok(Self { members, records, events, known })
     }
 
-    /// The request of a pull: only the sender itself, and the fingerprints of all items.
-    pub(super) fn into_pull(mut self) -> Self {
-        self.known.extend(self.members.iter().map(|(member, _)| fingerprint::of_liveness(member)));
-        self.known.extend(self.records.iter().map(|record| fingerprint::of_record(record)));
-        self.known.extend(self.events.drain(..).map(|event| fingerprint::of_event(&event)));
-        self.members.truncate(1);
-        self.records.truncate(1);
-        self
-    }
-
-    /// The reply to a pull: only the items that are not `known`.
-    pub(super) fn without(mut self, known: &[Fingerprint]) -> Self {
-        if !known.is_empty() {
-            let known: HashSet<Fingerprint> = known.iter().copied().collect();
-            self.members.retain(|(member, _)| !known.contains(&fingerprint::of_liveness(member)));
-            self.records.retain(|record| !known.contains(&fingerprint::of_record(record)));
-            self.events.retain(|event| !known.contains(&fingerprint::of_event(event)));
-        }
-        self
-    }
-
     /// Digest of the state, whatever its order. Suspicions are left out because they come and go, and ages because each
     /// member counts them by itself.
     pub(super) fn digest(&self) -> StateDigest {
@@ -368,7 +343,7 @@ impl PushPullState {
         for (member, _) in &self.members {
             let is_down = member.state() == State::Down;
             // Members that are down and have no record were never met. Each member forgets them at its own time.
-            if is_down && !known.contains(&member.id().address) {
+            if is_down && !known.contains(&member.id().address()) {
                 continue;
             }
             let mut line = vec![u8::from(is_down)];
@@ -400,7 +375,7 @@ impl PushPullState {
     /// Identity and record of the sender: the first record, if there is a liveness of the same process.
     pub(super) fn sender(&self) -> Option<(MemberIdentity, &Arc<MemberRecord>)> {
         let record = self.records.first()?;
-        let (member, _) = self.members.iter().find(|(member, _)| member.id().address == record.address)?;
+        let (member, _) = self.members.iter().find(|(member, _)| member.id().address() == record.address)?;
         (member.id().started == record.started).then_some((*member.id(), record))
     }
 }
@@ -460,15 +435,8 @@ mod tests {
     }
 
     fn record(last: u8) -> Arc<MemberRecord> {
-        Arc::new(MemberRecord {
-            address: address(last),
-            started: 1,
-            version: 1,
-            leave_intent: LeaveIntent::Staying,
-            name: format!("n{last}"),
-            node_id: String::new(),
-            tags: [("role", "node")].into_iter().collect(),
-        })
+        let tags = [("role", "node")].into_iter().collect();
+        Arc::new(MemberRecord::new(address(last), 1, format!("n{last}"), String::new(), tags))
     }
 
     fn event(time: u64, age_ms: u64) -> WireEvent {
@@ -545,24 +513,10 @@ mod tests {
     }
 
     #[test]
-    fn the_reply_to_a_pull_has_only_what_its_sender_misses() {
-        let pull = ExchangeRequest::PushPull { join: false, state: full_state().into_pull() };
-        let Ok(ExchangeRequest::PushPull { state: pull, .. }) = ExchangeRequest::decode(&pull.encode()) else {
-            panic!()
-        };
-        assert_eq!((pull.records.len(), pull.sender()), (1, full_state().sender()));
-        assert_eq!(full_state().without(&pull.known), PushPullState::default());
-        let mut later = full_state();
-        later.members[0].0 = Member::down(*later.members[0].0.id());
-        later.records[1] = Arc::new(MemberRecord { version: 2, ..(*record(2)).clone() });
-        later.events.push(event(3, 0));
-        let news = PushPullState {
-            members: later.members[..1].to_vec(),
-            records: later.records[1..2].to_vec(),
-            events: later.events[2..].to_vec(),
-            known: Vec::new(),
-        };
-        assert_eq!(later.without(&pull.known), news);
+    fn fingerprints_round_trip() {
+        let pull =
+            ExchangeRequest::PushPull { join: false, state: PushPullState { known: vec![1, 2], ..full_state() } };
+        assert_eq!(ExchangeRequest::decode(&pull.encode()), Ok(pull));
     }
 
     #[test]

@@ -14,9 +14,14 @@ pub(super) type Fingerprint = u64;
 
 /// Suspicions are left out: they come and go, and only the member that has raised one acts on it.
 pub(super) fn of_liveness(member: &Member<MemberIdentity>) -> Fingerprint {
-    let MemberIdentity { address, started, renewals } = *member.id();
+    let identity = member.id();
     let state = if member.state() == State::Down { u64::MAX } else { member.incarnation().into() };
-    mix(of_address(address), [0, started, renewals.into(), state])
+    mix(of_address(identity.address()), [0, identity.started, identity.renewals.into(), state])
+}
+
+/// Only the process and whether it is down, which is all that the status of a member depends on.
+pub(super) fn of_process(member: &Member<MemberIdentity>) -> Fingerprint {
+    mix(of_address(member.id().address()), [member.id().started, (member.state() == State::Down).into()])
 }
 
 pub(super) fn of_record(record: &MemberRecord) -> Fingerprint {

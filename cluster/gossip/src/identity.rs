@@ -2,14 +2,14 @@
 //!
 //! Names and tags are in `record`, so that a datagram takes only a few dozen bytes.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// One process at a gossip address. A restarted process has a later `started`. A living one that was declared dead
 /// continues with the next value of `renewals`. The later identity wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct MemberIdentity {
-    /// Gossip address, for UDP and TCP.
-    pub(super) address: SocketAddr,
+    /// Gossip address, in 20 bytes instead of the 32 of a [`SocketAddr`]: foca searches its whole list for every update.
+    address: (IpAddr, u16),
     /// Start time of the process: microseconds since 1970 by its own clock, or one more than the time that others
     /// remember.
     pub(super) started: u64,
@@ -20,7 +20,12 @@ pub(super) struct MemberIdentity {
 impl MemberIdentity {
     /// Identity of a process that has just started.
     pub(super) fn new(address: SocketAddr, started: u64) -> Self {
-        Self { address, started, renewals: 0 }
+        Self { address: (address.ip(), address.port()), started, renewals: 0 }
+    }
+
+    /// Gossip address, for UDP and TCP.
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address.into()
     }
 
     /// Orders the identities at one address.
@@ -30,13 +35,14 @@ impl MemberIdentity {
 }
 
 impl foca::Identity for MemberIdentity {
-    type Addr = SocketAddr;
+    type Addr = (IpAddr, u16);
 
     fn renew(&self) -> Option<Self> {
         Some(Self { renewals: self.renewals.checked_add(1)?, ..*self })
     }
 
-    fn addr(&self) -> SocketAddr {
+    #[inline]
+    fn addr(&self) -> Self::Addr {
         self.address
     }
 
@@ -55,7 +61,7 @@ mod tests {
     fn the_later_identity_wins() {
         let first = MemberIdentity::new("10.0.0.1:8301".parse().unwrap(), 5);
         let renewed = first.renew().unwrap();
-        let restarted = MemberIdentity::new(first.address, 6);
+        let restarted = MemberIdentity::new(first.address(), 6);
         for (winner, loser) in [(renewed, first), (restarted, first), (restarted, renewed)] {
             assert!(winner.win_addr_conflict(&loser) && !loser.win_addr_conflict(&winner), "{winner:?} {loser:?}");
         }

@@ -48,7 +48,7 @@ impl LeaveGuard {
 
     /// Remembers the member if its record announces signatures, whether or not another record replaces this one.
     pub(super) fn observe(&self, record: &MemberRecord) {
-        if record.tags.contains_key(ANNOUNCEMENT_TAG) {
+        if record.tags().contains_key(ANNOUNCEMENT_TAG) {
             self.remember(fingerprints(record));
         }
     }
@@ -80,7 +80,7 @@ impl LeaveGuard {
         if !guard.needs_signature(record) {
             return None;
         }
-        let signature = record.tags.get(SIGNATURE_TAG).and_then(|text| STANDARD.decode(text).ok());
+        let signature = record.tags().get(SIGNATURE_TAG).and_then(|text| STANDARD.decode(text).ok());
         let signature: Option<ServerSignature> = signature.and_then(|bytes| bytes.try_into().ok());
         (guard.check)(record, signature.as_ref())
     }
@@ -96,7 +96,7 @@ impl SignatureCheck {
 /// Fingerprints of the member's name and id. Either one suffices, since a forged record may have another id or name. Names
 /// ignore case, as in the catalog.
 fn fingerprints(record: &MemberRecord) -> impl Iterator<Item = u64> {
-    let texts = [("name", &record.name), ("id", &record.node_id)].into_iter().filter(|(_, text)| !text.is_empty());
+    let texts = [("name", record.name()), ("id", &*record.node_id)].into_iter().filter(|(_, text)| !text.is_empty());
     texts.map(|(kind, text)| {
         let hash = Sha256::new().chain_update(kind).chain_update(text.to_ascii_lowercase()).finalize();
         hash.iter().take(8).fold(0, |number, byte| (number << 8) | u64::from(*byte))
@@ -106,7 +106,7 @@ fn fingerprints(record: &MemberRecord) -> impl Iterator<Item = u64> {
 impl MemberRecord {
     /// Adds the signature of a server that confirms that the member leaves.
     pub(super) fn confirm_leave(&mut self, signature: ServerSignature) {
-        self.tags = self.tags.with(SIGNATURE_TAG, &STANDARD.encode(signature));
+        self.set_tags(self.tags().with(SIGNATURE_TAG, &STANDARD.encode(signature)));
     }
 }
 

@@ -20,6 +20,7 @@ macro_rules! pool_log {
     };
 }
 
+mod address_map;
 mod awareness;
 mod broadcast_handler;
 mod claims;

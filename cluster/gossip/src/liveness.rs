@@ -1,13 +1,17 @@
 //! Finds the members whose liveness has changed in foca, which does not report all changes.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
 };
 
 use foca::State;
+use hashbrown::HashSet;
 
-use super::identity::MemberIdentity;
+use super::{
+    fingerprint::{self, Fingerprint},
+    identity::MemberIdentity,
+};
 
 /// The process that foca knows at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,59 +22,57 @@ pub(super) struct Liveness {
     pub(super) is_alive: bool,
 }
 
-/// Copy of foca's members at the last [`LivenessTracker::update`].
+/// Fingerprints of foca's members at the last [`LivenessTracker::update`].
 #[derive(Debug, Default)]
 pub(super) struct LivenessTracker {
     /// In foca's order, which seldom changes: comparing both lists takes no lookups.
-    in_order: Vec<(SocketAddr, Liveness)>,
-    by_address: HashMap<SocketAddr, Liveness>,
+    in_order: Vec<Fingerprint>,
 }
 
 impl LivenessTracker {
-    pub(super) fn get(&self, address: SocketAddr) -> Option<Liveness> {
-        self.by_address.get(&address).copied()
-    }
-
-    /// Takes over all members of foca, and returns the addresses of those that are new, changed or gone.
+    /// Goes through all members of foca. Returns the liveness of those that are new or changed, and of the `wanted` ones,
+    /// which foca may not know.
     pub(super) fn update<'a>(
         &mut self,
         members: impl Iterator<Item = &'a foca::Member<MemberIdentity>>,
-    ) -> Vec<SocketAddr> {
-        let (mut placed, mut displaced, mut count) = (Vec::new(), Vec::new(), 0);
+        wanted: BTreeSet<SocketAddr>,
+    ) -> BTreeMap<SocketAddr, Option<Liveness>> {
+        let mut found: BTreeMap<_, _> = wanted.into_iter().map(|address| (address, None)).collect();
+        let (mut placed, mut displaced, mut count) = (Vec::new(), HashSet::new(), 0);
         for member in members {
-            let liveness = Liveness { started: member.id().started, is_alive: member.state() != State::Down };
-            let current = (member.id().address, liveness);
+            let (address, current) = (member.id().address(), fingerprint::of_process(member));
+            let liveness = Some(Liveness { started: member.id().started, is_alive: member.state() != State::Down });
+            if let Some(wanted) = found.get_mut(&address) {
+                *wanted = liveness;
+            }
             match self.in_order.get_mut(count) {
                 Some(known) if *known == current => {}
                 Some(known) => {
-                    displaced.push(std::mem::replace(known, current).0);
-                    placed.push(current);
+                    displaced.insert(std::mem::replace(known, current));
+                    placed.push((current, address, liveness));
                 }
                 None => {
                     self.in_order.push(current);
-                    placed.push(current);
+                    placed.push((current, address, liveness));
                 }
             }
             count += 1;
         }
-        displaced.extend(self.in_order.drain(count..).map(|(address, _)| address));
-        let present: HashSet<SocketAddr> = placed.iter().map(|(address, _)| *address).collect();
-        displaced.retain(|address| !present.contains(address) && self.by_address.remove(address).is_some());
-        placed.retain(|(address, liveness)| self.by_address.insert(*address, *liveness) != Some(*liveness));
-        displaced.into_iter().chain(placed.into_iter().map(|(address, _)| address)).collect()
+        displaced.extend(self.in_order.drain(count..));
+        placed.retain(|(current, ..)| !displaced.contains(current));
+        found.extend(placed.into_iter().map(|(_, address, liveness)| (address, liveness)));
+        found
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-
     use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 
     use super::*;
 
     #[test]
-    fn exactly_the_changed_members_are_found_in_any_order() {
+    fn exactly_the_changed_and_the_wanted_members_are_found_in_any_order() {
         let mut rng = StdRng::seed_from_u64(38);
         let (mut tracker, mut before) = (LivenessTracker::default(), BTreeMap::new());
         let addresses: Vec<SocketAddr> = (0..20).map(|last| ([10, 0, 0, last], 8301).into()).collect();
@@ -91,9 +93,11 @@ mod tests {
             if round % 5 == 0 {
                 members.shuffle(&mut rng);
             }
-            let changed: BTreeSet<SocketAddr> = tracker.update(members.iter()).into_iter().collect();
-            assert!(changed.iter().eq(addresses.iter().filter(|it| before.get(*it) != current.get(*it))));
-            assert!(addresses.iter().all(|it| tracker.get(*it) == current.get(it).copied()));
+            let wanted = addresses[round % addresses.len()];
+            let has_changed = |it: &&SocketAddr| current.get(*it).is_some_and(|now| before.get(*it) != Some(now));
+            let expected = addresses.iter().filter(has_changed).chain([&wanted]);
+            let expected: BTreeMap<_, _> = expected.map(|it| (*it, current.get(it).copied())).collect();
+            assert_eq!(tracker.update(members.iter(), [wanted].into()), expected);
             before = current;
         }
     }

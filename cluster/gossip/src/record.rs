@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut};
 
 use super::{
     codec::{WireError, get_address, get_text, put_address, put_text},
-    membership::MemberTags,
+    membership::{Member, MemberInfo, MemberStatus, MemberTags},
 };
 
 /// Longest member name; longer ones are refused. Consul allows none of this length.
@@ -42,15 +42,39 @@ pub(super) struct MemberRecord {
     pub(super) version: u32,
     /// Leave intent.
     pub(super) leave_intent: LeaveIntent,
-    /// Member name.
-    pub(super) name: String,
     /// Node UUID.
     pub(super) node_id: String,
-    /// Advertised tags, shared with the published member.
-    pub(super) tags: MemberTags,
+    /// Name and tags, in the form in which the member is published while it is alive.
+    pub(super) alive: Member,
 }
 
 impl MemberRecord {
+    /// The first record of a process.
+    pub(super) fn new(address: SocketAddr, started: u64, name: String, node_id: String, tags: MemberTags) -> Self {
+        let alive = MemberInfo { name, address: address.ip(), port: address.port(), tags, status: MemberStatus::Alive };
+        Self { address, started, version: 1, leave_intent: LeaveIntent::Staying, node_id, alive: alive.into() }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.alive.name
+    }
+
+    pub(super) fn tags(&self) -> &MemberTags {
+        &self.alive.tags
+    }
+
+    pub(super) fn set_tags(&mut self, tags: MemberTags) {
+        self.alive = MemberInfo { tags, ..(*self.alive).clone() }.into();
+    }
+
+    /// The member as it is published with this status.
+    pub(super) fn member(&self, status: MemberStatus) -> Member {
+        match status {
+            MemberStatus::Alive => self.alive.clone(),
+            _ => MemberInfo { status, ..(*self.alive).clone() }.into(),
+        }
+    }
+
     /// Orders the records for one address.
     pub(super) fn precedence(&self) -> (u64, u32, LeaveIntent) {
         (self.started, self.version, self.leave_intent)
@@ -62,9 +86,9 @@ impl MemberRecord {
         buf.put_u64(self.started);
         buf.put_u32(self.version);
         buf.put_u8(self.leave_intent as u8);
-        put_text(&mut buf, &self.name);
+        put_text(&mut buf, self.name());
         put_text(&mut buf, &self.node_id);
-        self.tags.encode(&mut buf);
+        self.tags().encode(&mut buf);
         buf
     }
 
@@ -85,7 +109,7 @@ impl MemberRecord {
         let name = get_text(buf, MAX_NAME_BYTES, "a member's name")?;
         let id = get_text(buf, MAX_ID_BYTES, "a member's id")?;
         let tags = MemberTags::decode(buf)?;
-        Ok(Self { address, started, version, leave_intent, name, node_id: id, tags })
+        Ok(Self { version, leave_intent, ..Self::new(address, started, name, id, tags) })
     }
 }
 
@@ -95,16 +119,14 @@ mod tests {
 
     use super::*;
 
-    pub(super) fn record() -> MemberRecord {
-        MemberRecord {
-            address: "[::1]:8301".parse().unwrap(),
-            started: 7,
-            version: 3,
-            leave_intent: LeaveIntent::Leaving,
-            name: "n1".to_owned(),
-            node_id: "some-id".to_owned(),
-            tags: [("role", "consul"), ("segment", "")].into_iter().collect(),
-        }
+    fn named(name: String) -> MemberRecord {
+        let tags = [("role", "consul"), ("segment", "")].into_iter().collect();
+        let first = MemberRecord::new("[::1]:8301".parse().unwrap(), 7, name, "some-id".to_owned(), tags);
+        MemberRecord { version: 3, leave_intent: LeaveIntent::Leaving, ..first }
+    }
+
+    fn record() -> MemberRecord {
+        named("n1".to_owned())
     }
 
     #[test]
@@ -125,14 +147,14 @@ mod tests {
             change(&mut record);
             MemberRecord::decode(&record.encode())
         };
-        assert_eq!(long(|it| it.name = "x".repeat(513)), Err(WireError::TooLong("a member's name")));
+        assert_eq!(long(|it| *it = named("x".repeat(513))), Err(WireError::TooLong("a member's name")));
         assert_eq!(long(|it| it.node_id = "x".repeat(129)), Err(WireError::TooLong("a member's id")));
         assert_eq!(
-            long(|it| it.tags = (0..200).map(|n| (n.to_string(), String::new())).collect()),
+            long(|it| it.set_tags((0..200).map(|n| (n.to_string(), String::new())).collect())),
             Err(WireError::TooLong("the list of a member's tags"))
         );
         assert_eq!(
-            long(|it| it.tags = (0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect()),
+            long(|it| it.set_tags((0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect())),
             Err(WireError::TooLong("a member's record"))
         );
     }

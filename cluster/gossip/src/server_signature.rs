@@ -90,7 +90,7 @@ impl LeaveGuard {
     /// A guard that verifies with the key from `key`. As long as that is `None`, no signature is needed.
     pub fn new(key: impl Fn() -> Option<ServerKey> + Send + Sync + 'static) -> Self {
         Self::with_check(move |record, signature| {
-            let signed = leave_bytes(&record.name, &record.node_id, record.started);
+            let signed = leave_bytes(record.name(), &record.node_id, record.started);
             Some(key()?.has_signed(&signed, signature))
         })
     }

@@ -15,7 +15,7 @@
 //! Pure. foca's broadcast handler shares the table, and adds the records that arrive in datagrams.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     net::SocketAddr,
     sync::Arc,
     time::Duration,
@@ -25,6 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{
+    address_map::{AddressMap, Addressed},
     claims::ClaimCounts,
     identity::MemberIdentity,
     leave_guard::LeaveGuard,
@@ -32,7 +33,7 @@ use super::{
     name_registry::NameRegistry,
     record::{LeaveIntent, MemberRecord},
 };
-use crate::membership::{Member, MemberInfo, MemberStatus, RECONNECT_TIMEOUT};
+use crate::membership::{Member, MemberStatus, RECONNECT_TIMEOUT};
 use usher_files::duration;
 
 /// Members in the table; records of further ones are refused.
@@ -51,7 +52,7 @@ pub(super) struct MemberTable {
     own_published: Option<Member>,
     /// Current time; foca passes records on without one.
     now: Instant,
-    entries: BTreeMap<SocketAddr, MemberEntry>,
+    entries: AddressMap<MemberEntry>,
     /// Names and ids of all records, the own one included.
     claims: ClaimCounts,
     /// Members whose name or id is contested.
@@ -91,6 +92,12 @@ pub(super) struct MemberEntry {
     pub(super) since: Instant,
     /// Whether `since` was reported by another member, which knew this one before.
     since_is_reported: bool,
+}
+
+impl Addressed for MemberEntry {
+    fn address(&self) -> SocketAddr {
+        self.record.address
+    }
 }
 
 impl MemberEntry {
@@ -147,7 +154,7 @@ impl ReapTimeouts {
 
     /// Reaping time of a failed member. Its tags may set one.
     fn of_failed(&self, record: &MemberRecord) -> Duration {
-        let timeout = record.tags.get(RECONNECT_TIMEOUT).and_then(|text| duration::parse(text).ok());
+        let timeout = record.tags().get(RECONNECT_TIMEOUT).and_then(|text| duration::parse(text).ok());
         timeout.filter(|timeout| *timeout > 0).map_or(self.failed, duration::from_nanos)
     }
 }
@@ -161,7 +168,7 @@ impl MemberTable {
             own_status: MemberStatus::Alive,
             own_published: None,
             now,
-            entries: BTreeMap::new(),
+            entries: AddressMap::new(),
             claims,
             claimants: BTreeSet::new(),
             liveness: LivenessTracker::default(),
@@ -218,18 +225,18 @@ impl MemberTable {
 
     /// Record and status of the member at `address`.
     pub(super) fn entry(&self, address: SocketAddr) -> Option<&MemberEntry> {
-        self.entries.get(&address)
+        self.entries.get(address)
     }
 
     /// All other members, tombstones included.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&SocketAddr, &MemberEntry)> {
-        self.entries.iter()
+    pub(super) fn entries(&self) -> impl Iterator<Item = &MemberEntry> {
+        self.entries.values()
     }
 
     /// The member that is visible as `name`.
     pub(super) fn named(&self, name: &str) -> Option<&MemberEntry> {
         let claimants =
-            || self.entries.values().filter(|entry| entry.status != MemberStatus::None && entry.record.name == name);
+            || self.entries.values().filter(|entry| entry.status != MemberStatus::None && entry.record.name() == name);
         claimants().find(|entry| entry.owns_name).or_else(|| claimants().next())
     }
 
@@ -255,11 +262,11 @@ impl MemberTable {
             return false;
         }
         let (address, is_full) = (record.address, self.entries.len() >= MAX_MEMBERS);
-        match self.entries.get_mut(&address) {
+        match self.entries.get_mut(address) {
             Some(entry) if entry.record.precedence() >= record.precedence() => return false,
             Some(entry) => {
                 // A member that changes its name does not own the new one yet.
-                entry.owns_name &= entry.record.name == record.name;
+                entry.owns_name &= entry.record.name() == record.name();
                 self.claims.remove(&entry.record);
                 self.claims.add(&record);
                 (entry.record, entry.has_left) = (record, None);
@@ -267,7 +274,7 @@ impl MemberTable {
             None if is_full => return false,
             None => {
                 self.claims.add(&record);
-                self.entries.insert(address, MemberEntry::new(record, self.now));
+                self.entries.insert_new(MemberEntry::new(record, self.now));
             }
         }
         self.outdated.insert(address);
@@ -277,7 +284,7 @@ impl MemberTable {
 
     /// Whether a record as late as this one is known. Never of a record about this member itself.
     pub(super) fn is_known(&self, record: &MemberRecord) -> bool {
-        self.entries.get(&record.address).is_some_and(|entry| entry.record.precedence() >= record.precedence())
+        self.entries.get(record.address).is_some_and(|entry| entry.record.precedence() >= record.precedence())
     }
 
     /// Addresses of the living members whose record is missing, as of the last refresh.
@@ -287,18 +294,19 @@ impl MemberTable {
 
     /// Sets the time of the last status change, as reported by a member that knew this one before.
     pub(super) fn set_since(&mut self, address: SocketAddr, since: Instant) {
-        if let Some(entry) = self.entries.get_mut(&address).filter(|entry| entry.status == MemberStatus::None) {
+        if let Some(entry) = self.entries.get_mut(address).filter(|entry| entry.status == MemberStatus::None) {
             (entry.since, entry.since_is_reported) = (since, true);
         }
     }
 
+    /// Removes the member at `address`, and its liveness if foca has forgotten that.
     pub(super) fn remove(&mut self, address: SocketAddr) {
-        if let Some(entry) = self.entries.remove(&address) {
+        if let Some(entry) = self.entries.remove(address) {
             self.claims.remove(&entry.record);
             self.removed.extend(entry.published);
-            self.outdated.insert(address);
-            self.changed = true;
         }
+        self.outdated.insert(address);
+        self.changed = true;
     }
 
     /// Combines records and liveness into statuses, and returns what has changed.
@@ -307,28 +315,28 @@ impl MemberTable {
         liveness: impl Iterator<Item = &'a foca::Member<MemberIdentity>>,
     ) -> TableChanges {
         self.changed = false;
-        let mut outdated = std::mem::take(&mut self.outdated);
-        outdated.extend(self.liveness.update(liveness));
-        outdated.remove(&self.own.address);
-        outdated.iter().for_each(|address| self.update_status(*address));
+        let mut liveness = self.liveness.update(liveness, std::mem::take(&mut self.outdated));
+        liveness.remove(&self.own.address);
+        liveness.iter().for_each(|(address, liveness)| self.update_status(*address, *liveness));
+        let mut outdated: BTreeSet<SocketAddr> = liveness.into_keys().collect();
         outdated.extend(&self.claimants);
         if self.claims.take_contests_changed() {
-            let contested = self.entries.iter().filter(|(_, entry)| self.claims.is_contested(&entry.record));
-            self.claimants = contested.map(|(address, _)| *address).collect();
+            let contested = self.entries.values().filter(|entry| self.claims.is_contested(&entry.record));
+            self.claimants = contested.map(MemberEntry::address).collect();
             outdated.extend(&self.claimants);
         }
         let (holders, conflicts) = self.settle_names();
         let mut changes = TableChanges { removed: std::mem::take(&mut self.removed), added: Vec::new(), conflicts };
-        let own = member(&self.own, self.own_status);
+        let own = self.own.member(self.own_status);
         if self.own_published.as_ref() != Some(&own) {
             self.own_published = Some(own.clone());
             changes.added.push(own);
         }
         for address in outdated {
-            let Some(entry) = self.entries.get_mut(&address) else { continue };
+            let Some(entry) = self.entries.get_mut(address) else { continue };
             entry.owns_name = entry.status != MemberStatus::None
                 && (!self.claimants.contains(&address) || holders.contains(&address));
-            let member = entry.owns_name.then(|| member(&entry.record, entry.status));
+            let member = entry.owns_name.then(|| entry.record.member(entry.status));
             if member != entry.published {
                 changes.added.extend(member.clone());
                 changes.removed.extend(std::mem::replace(&mut entry.published, member));
@@ -338,8 +346,8 @@ impl MemberTable {
     }
 
     /// Combines the record and the liveness of the member at `address`.
-    fn update_status(&mut self, address: SocketAddr) {
-        let (entry, liveness) = (self.entries.get_mut(&address), self.liveness.get(address));
+    fn update_status(&mut self, address: SocketAddr, liveness: Option<Liveness>) {
+        let entry = self.entries.get_mut(address);
         let living = liveness.filter(|it| it.is_alive);
         if living.is_some_and(|it| entry.as_ref().is_none_or(|entry| entry.record.started < it.started)) {
             self.missing_records.insert(address);
@@ -373,12 +381,12 @@ impl MemberTable {
         let (mut conflicts, mut superseded) = (Vec::new(), Vec::new());
         for (address, entry) in self.in_order_of_claim() {
             let record = &*entry.record;
-            let own_name = (record.name == self.own.name).then_some(self.own.address);
+            let own_name = (record.name() == self.own.name()).then_some(self.own.address);
             let own_id = (record.node_id == self.own.node_id && !record.node_id.is_empty()).then_some(self.own.address);
-            let by_name = own_name.or_else(|| names.get(&*record.name).copied());
+            let by_name = own_name.or_else(|| names.get(record.name()).copied());
             let by_id = own_id.or_else(|| ids.get(&*record.node_id).copied()).filter(|_| is_active(entry.status));
             let claim = match (by_name, by_id) {
-                (Some(holder), _) => Some((holder, format!("name '{}'", record.name))),
+                (Some(holder), _) => Some((holder, format!("name '{}'", record.name()))),
                 (None, Some(holder)) => Some((holder, format!("id {}", record.node_id))),
                 (None, None) => None,
             };
@@ -394,7 +402,7 @@ impl MemberTable {
                     if is_active(entry.status) && !record.node_id.is_empty() {
                         ids.insert(&record.node_id, address);
                     }
-                    names.insert(&record.name, address);
+                    names.insert(record.name(), address);
                 }
             }
         }
@@ -408,7 +416,7 @@ impl MemberTable {
 
     /// Whether another member may have the name or id of this one.
     pub(super) fn has_rival(&self, claimant: &MemberRecord) -> bool {
-        let former = self.entries.get(&claimant.address).map(|entry| &*entry.record);
+        let former = self.entries.get(claimant.address).map(|entry| &*entry.record);
         self.claims.has_rival(claimant, former)
     }
 
@@ -417,8 +425,8 @@ impl MemberTable {
         let claimed = |holder: &MemberRecord| {
             let claim = if holder.address == claimant.address {
                 return None;
-            } else if holder.name == claimant.name {
-                format!("name '{}'", holder.name)
+            } else if holder.name() == claimant.name() {
+                format!("name '{}'", holder.name())
             } else if holder.node_id == claimant.node_id && !holder.node_id.is_empty() {
                 format!("id {}", holder.node_id)
             } else {
@@ -426,7 +434,7 @@ impl MemberTable {
             };
             Some(MemberConflict { claim, holder: holder.address, claimant: claimant.address })
         };
-        let is_owner = self.names.is_owner(&claimant.name, &claimant.node_id);
+        let is_owner = self.names.is_owner(claimant.name(), &claimant.node_id);
         let keeps_name = |holder: &MemberRecord| !is_owner || holder.node_id == claimant.node_id;
         let active = self.entries.values().filter(|it| is_active(it.status)).map(|it| &*it.record);
         claimed(&self.own).or_else(|| active.into_iter().filter(|it| keeps_name(it)).find_map(claimed))
@@ -443,20 +451,20 @@ impl MemberTable {
             };
             self.now.saturating_duration_since(entry.since) >= timeout
         };
-        self.entries.iter().filter(|(_, entry)| is_expired(entry)).map(|(address, _)| *address).collect()
+        self.entries.values().filter(|entry| is_expired(entry)).map(MemberEntry::address).collect()
     }
 
     /// Visible members with a contested name or id, in the order in which they claim them: active ones first, then those
     /// whose name is registered for them, then owners of their name. Of active ones the earliest start comes first, of
     /// others the latest.
     fn in_order_of_claim(&self) -> Vec<(SocketAddr, &MemberEntry)> {
-        let claimants = self.claimants.iter().filter_map(|address| Some((*address, self.entries.get(address)?)));
+        let claimants = self.claimants.iter().filter_map(|address| Some((*address, self.entries.get(*address)?)));
         let mut entries: Vec<_> = claimants.filter(|(_, entry)| entry.status != MemberStatus::None).collect();
         let mut names = HashSet::with_capacity(entries.len());
         let contested: HashSet<&str> =
-            entries.iter().map(|(_, entry)| &*entry.record.name).filter(|name| !names.insert(*name)).collect();
+            entries.iter().map(|(_, entry)| entry.record.name()).filter(|name| !names.insert(*name)).collect();
         let is_registered = |record: &MemberRecord| {
-            contested.contains(&*record.name) && self.names.is_owner(&record.name, &record.node_id)
+            contested.contains(record.name()) && self.names.is_owner(record.name(), &record.node_id)
         };
         let registered: HashSet<SocketAddr> =
             entries.iter().filter(|(_, entry)| is_registered(&entry.record)).map(|(address, _)| *address).collect();
@@ -469,12 +477,12 @@ impl MemberTable {
     }
 
     fn is_active_at(&self, address: SocketAddr) -> bool {
-        self.entries.get(&address).is_some_and(|entry| is_active(entry.status))
+        self.entries.get(address).is_some_and(|entry| is_active(entry.status))
     }
 
     /// Turns a member into a tombstone, because an active one has its name.
     fn supersede(&mut self, address: SocketAddr) {
-        if let Some(entry) = self.entries.get_mut(&address) {
+        if let Some(entry) = self.entries.get_mut(address) {
             entry.record = Arc::new(MemberRecord { leave_intent: LeaveIntent::Pruned, ..(*entry.record).clone() });
             (entry.status, entry.has_left) = (MemberStatus::None, Some(true));
         }
@@ -517,16 +525,6 @@ fn status(
         None if leave_intent == LeaveIntent::Staying => MemberStatus::None,
         None => down,
     }
-}
-
-fn member(record: &MemberRecord, status: MemberStatus) -> Member {
-    Member::from(MemberInfo {
-        name: record.name.clone(),
-        address: record.address.ip(),
-        port: record.address.port(),
-        tags: record.tags.clone(),
-        status,
-    })
 }
 
 /// Member table shared by the core and foca's broadcast handler.

@@ -126,7 +126,7 @@ impl GossipCore {
             return;
         }
         let alive = |member: &foca::Member<_>| member.state() == State::Alive;
-        if let Some(to) = unknown.or_else(|| self.random_member(alive).map(|member| member.address)) {
+        if let Some(to) = unknown.or_else(|| self.random_member(alive).map(|member| member.address())) {
             self.pull(now, to);
         }
         let doublings = if unknown.is_some() { 0 } else { CALM_PULLS - self.pulls.remaining };
@@ -141,8 +141,7 @@ impl GossipCore {
     }
 
     fn pull(&mut self, now: Instant, to: SocketAddr) {
-        let state = self.push_pull_state(now).into_pull();
-        let request = ExchangeRequest::PushPull { join: false, state };
+        let request = ExchangeRequest::PushPull { join: false, state: self.pull_state(now) };
         self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
     }
 

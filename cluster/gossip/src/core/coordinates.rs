@@ -21,10 +21,11 @@ impl GossipCore {
     /// Coordinates of this member and of living ones.
     pub(crate) fn coordinates(&self) -> PoolCoordinates {
         let table = self.table.lock();
-        let others =
-            table.entries().filter(|(_, entry)| entry.status == MemberStatus::Alive).filter_map(|(address, entry)| {
-                Some((entry.record.name.clone(), *self.coordinates.peer_coordinate(address)?))
-            });
+        let alive = table.entries().filter(|entry| entry.status == MemberStatus::Alive).map(|entry| &entry.record);
+        let others = alive.filter_map(|record| {
+            let coordinate = *self.coordinates.peer_coordinate(&record.address)?;
+            Some((record.name().to_owned(), coordinate))
+        });
         PoolCoordinates {
             own: *self.coordinates.own_coordinate(),
             round_trip: self.coordinates.mean_round_trip(),
@@ -38,7 +39,7 @@ impl GossipCore {
         if !std::mem::take(&mut self.effects.acknowledged) {
             return;
         }
-        let probe = self.effects.probe.as_ref().and_then(|probe| Some((probe.target.address, probe.sent?)));
+        let probe = self.effects.probe.as_ref().and_then(|probe| Some((probe.target.address(), probe.sent?)));
         let (Some((peer, sent)), Some(coordinate)) = (probe, received) else { return };
         let time = now.saturating_duration_since(sent);
         self.coordinates.observe_round_trip(peer, coordinate, time, &mut self.rng);

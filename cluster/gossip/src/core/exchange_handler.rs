@@ -1,13 +1,9 @@
 //! Requests and replies over TCP: push/pull, probes of members that datagrams do not reach, and checks of identity.
 
-use std::{
-    collections::{HashMap, HashSet},
-    net::SocketAddr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use foca::State;
+use hashbrown::{HashMap, HashSet};
 use tokio::time::Instant;
 
 use super::GossipCore;
@@ -72,7 +68,7 @@ impl GossipCore {
             }
             ExchangeRequest::Identify => RequestOutcome::Reply(self.identity_reply()),
             ExchangeRequest::ReadTag(key) => {
-                let value = self.table.lock().own().tags.get(&key).unwrap_or_default().to_owned();
+                let value = self.table.lock().own().tags().get(&key).unwrap_or_default().to_owned();
                 RequestOutcome::Reply(ExchangeReply::Tag(value))
             }
             ExchangeRequest::Keyring { .. } | ExchangeRequest::DescribeSecurity => {
@@ -159,7 +155,7 @@ impl GossipCore {
             return RequestOutcome::Reply(ExchangeReply::Refused("it does not report its identity".to_owned()));
         };
         // A member that contacts itself learns nothing.
-        if sender.address == self.settings.advertise && sender.started == self.foca.identity().started {
+        if sender.address() == self.settings.advertise && sender.started == self.foca.identity().started {
             return RequestOutcome::Reply(ExchangeReply::PushPull(self.push_pull_state(now)));
         }
         // The statuses decide, even if the pool is large and they are not published yet.
@@ -175,7 +171,7 @@ impl GossipCore {
                 }
             };
         }
-        let reply = ExchangeReply::PushPull(self.push_pull_state(now).without(&state.known));
+        let reply = ExchangeReply::PushPull(self.state_without(now, &state.known));
         self.merge_state(now, state, true);
         RequestOutcome::Reply(reply)
     }
@@ -186,7 +182,8 @@ impl GossipCore {
             let own = &self.settings.name;
             return Some(JoinRejection::Refused(format!(
                 "{} is the address of '{own}', which is alive and was asked to admit '{}'",
-                record.address, record.name
+                record.address,
+                record.name()
             )));
         }
         let table = self.table.lock();
@@ -195,7 +192,8 @@ impl GossipCore {
         let Some(entry) = table.entry(holder) else {
             return Some(JoinRejection::Refused(refusal));
         };
-        let expected = ExchangeReply::Identity { name: entry.record.name.clone(), id: entry.record.node_id.clone() };
+        let expected =
+            ExchangeReply::Identity { name: entry.record.name().to_owned(), id: entry.record.node_id.clone() };
         Some(JoinRejection::VerifyHolder { holder, expected, refusal })
     }
 
@@ -206,7 +204,7 @@ impl GossipCore {
         suspicion: foca::Member<MemberIdentity>,
         ping: &[u8],
     ) -> ExchangeReply {
-        let to = asker.id().address;
+        let to = asker.id().address();
         let result = self.foca.apply_many([asker, suspicion].into_iter(), true, &mut self.effects);
         self.log_foca_error(result);
         self.flush_effects(now);
@@ -229,30 +227,6 @@ impl GossipCore {
         ExchangeReply::Identity { name: self.settings.name.clone(), id: self.settings.node_id.clone() }
     }
 
-    fn own_member(&self) -> foca::Member<MemberIdentity> {
-        foca::Member::new(*self.foca.identity(), self.effects.incarnation, State::Alive)
-    }
-
-    /// The whole local state, with this member first.
-    pub(super) fn push_pull_state(&self, now: Instant) -> PushPullState {
-        let table = self.table.lock();
-        let mut state = PushPullState {
-            members: vec![(self.own_member(), 0)],
-            records: vec![Arc::new(table.own().clone())],
-            events: self.events.lock().to_wire(now),
-            known: Vec::new(),
-        };
-        for member in self.foca.iter_membership_state().filter(|it| it.id().address != self.settings.advertise) {
-            // Receivers read the time only of members that are down.
-            let entry = if member.state() == State::Down { table.entry(member.id().address) } else { None };
-            let since = entry.map_or(now, |entry| entry.since);
-            let seconds = now.saturating_duration_since(since).as_secs();
-            state.members.push((member.clone(), u32::try_from(seconds).unwrap_or(u32::MAX)));
-        }
-        state.records.extend(table.entries().map(|(_, entry)| entry.record.clone()));
-        state
-    }
-
     /// Merges the state of another member. With `spread`, news is broadcast, unless there is too much of it.
     fn merge_state(&mut self, now: Instant, mut state: PushPullState, spread: bool) {
         let own = self.settings.advertise;
@@ -271,11 +245,11 @@ impl GossipCore {
         }
         for (member, seconds) in members.iter().filter(|(member, _)| member.state() == State::Down) {
             if let Some(since) = now.checked_sub(Duration::from_secs(u64::from(*seconds))) {
-                self.table.lock().set_since(member.id().address, since);
+                self.table.lock().set_since(member.id().address(), since);
             }
         }
         if let Some(started) =
-            members.iter().map(|(member, _)| member.id()).filter(|it| it.address == own).map(|it| it.started).max()
+            members.iter().map(|(member, _)| member.id()).filter(|it| it.address() == own).map(|it| it.started).max()
             && started > self.foca.identity().started
         {
             self.advance_start(started);
@@ -310,7 +284,7 @@ impl GossipCore {
         let received: HashMap<SocketAddr, &MemberRecord> = state.records.iter().map(|it| (it.address, &**it)).collect();
         let mut expired = HashSet::new();
         state.members.retain(|(member, seconds)| {
-            let address = member.id().address;
+            let address = member.id().address();
             let Some(record) = received.get(&address).copied().or_else(|| Some(&*table.entry(address)?.record)) else {
                 return address == self.settings.advertise;
             };
@@ -322,6 +296,7 @@ impl GossipCore {
             }
             !is_expired
         });
+        drop(received);
         state.records.retain(|record| !expired.contains(&record.address));
     }
 }

@@ -29,7 +29,7 @@ impl GossipCore {
 
     /// Name of the member at `address`, or the address if the member is unknown.
     pub(super) fn name_at(&self, address: SocketAddr) -> String {
-        self.table.lock().entry(address).map_or_else(|| address.to_string(), |entry| entry.record.name.clone())
+        self.table.lock().entry(address).map_or_else(|| address.to_string(), |entry| entry.record.name().to_owned())
     }
 
     pub(super) fn log_conflict(&self, conflict: &MemberConflict) {

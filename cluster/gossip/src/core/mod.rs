@@ -17,6 +17,7 @@ mod effects;
 mod events;
 mod exchange_handler;
 mod leave;
+mod local_state;
 mod logging;
 mod periodic;
 
@@ -136,18 +137,9 @@ pub(super) struct GossipCore {
 
 impl GossipCore {
     pub(super) fn new(settings: CoreSettings, mut rng: StdRng, now: Instant) -> Self {
-        let table = SharedMemberTable::new(
-            MemberRecord {
-                address: settings.advertise,
-                started: settings.started,
-                version: 1,
-                leave_intent: LeaveIntent::Staying,
-                name: settings.name.clone(),
-                node_id: settings.node_id.clone(),
-                tags: (&settings.tags).into(),
-            },
-            now,
-        );
+        let (name, node_id, tags) = (settings.name.clone(), settings.node_id.clone(), (&settings.tags).into());
+        let own = MemberRecord::new(settings.advertise, settings.started, name, node_id, tags);
+        let table = SharedMemberTable::new(own, now);
         table.lock().set_name_registry(settings.names.clone());
         table.lock().set_leave_guard(settings.leave_guard.clone());
         let events = SharedUserEventBuffer::new(now);
@@ -281,10 +273,10 @@ impl GossipCore {
     pub(super) fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
         self.table.lock().set_now(now);
         let tags = MemberTags::from(&tags);
-        if self.table.lock().own().tags == tags {
+        if self.table.lock().own().tags() == &tags {
             return;
         }
-        self.table.lock().change_own(|own| own.tags = tags);
+        self.table.lock().change_own(|own| own.set_tags(tags));
         self.broadcast_own_record();
         self.flush_effects(now);
     }
@@ -313,7 +305,7 @@ impl GossipCore {
         };
         let leave_intent = if prune { LeaveIntent::Pruned } else { LeaveIntent::Left };
         let mut record = MemberRecord { leave_intent: record.leave_intent.max(leave_intent), ..(*record).clone() };
-        if let Some(signature) = signer.and_then(|it| it.sign_leave(&record.name, &record.node_id, record.started)) {
+        if let Some(signature) = signer.and_then(|it| it.sign_leave(record.name(), &record.node_id, record.started)) {
             record.confirm_leave(signature);
             // It takes the place of a record without a signature that says the same.
             record.version = record.version.saturating_add(1);
@@ -345,7 +337,7 @@ impl GossipCore {
                 self.timers.schedule(now + next, TimerTask::PushPull);
                 let partner = self.random_member(|member| member.state() != State::Down);
                 if let Some(partner) = partner {
-                    self.compare_digest(now, partner.address);
+                    self.compare_digest(now, partner.address());
                 }
             }
             TimerTask::Reconnect => {
@@ -373,7 +365,7 @@ impl GossipCore {
         if let foca::Timer::SendIndirectProbe { probed_id, .. } = &timer
             && let Some(ping) = self.effects.unacked_ping(probed_id).map(<[u8]>::to_vec)
         {
-            self.tcp_ping(probed_id.address, ping);
+            self.tcp_ping(probed_id.address(), ping);
         }
         let was_probing = self.effects.probe.is_some();
         let result = self.foca.handle_timer(timer, &mut self.effects);
@@ -390,24 +382,24 @@ impl GossipCore {
 
     /// Records a new suspicion of foca, and informs the suspect directly over TCP, since datagrams may be what fails.
     fn suspect(&mut self, failed_probe: MemberIdentity) {
-        let Some(incarnation) = self.foca_member(failed_probe.address).map(foca::Member::incarnation) else { return };
+        let Some(incarnation) = self.foca_member(failed_probe.address()).map(foca::Member::incarnation) else { return };
         pool_log!(
             self.settings.pool,
             info,
             "Suspect {} has failed, no acks received",
-            self.name_at(failed_probe.address)
+            self.name_at(failed_probe.address())
         );
         if self.suspects.len() >= MAX_SUSPECTS {
             self.suspects.remove(0);
         }
         self.suspects.push((failed_probe, incarnation));
-        self.tcp_ping(failed_probe.address, Vec::new());
+        self.tcp_ping(failed_probe.address(), Vec::new());
     }
 
     fn review_suspicions(&mut self) {
         let suspects = std::mem::take(&mut self.suspects);
         for (identity, incarnation) in suspects {
-            match self.foca_member(identity.address) {
+            match self.foca_member(identity.address()) {
                 Some(it) if it.id().started != identity.started || it.state() == State::Down => {}
                 Some(it) if it.id().renewals > identity.renewals || it.incarnation() > incarnation => {
                     self.awareness.suspicion_refuted();
@@ -427,15 +419,12 @@ impl GossipCore {
         let unknown: Vec<MemberIdentity> = {
             let table = self.table.lock();
             let all = self.foca.iter_membership_state().map(|it| *it.id());
-            all.filter(|it| table.entry(it.address).is_none()).collect()
+            all.filter(|it| table.entry(it.address()).is_none()).collect()
         };
         let down = unknown.iter().map(|it| foca::Member::down(*it));
         let result = self.foca.apply_many(down, false, &mut self.effects);
         self.log_foca_error(result);
-        for identity in unknown {
-            let result = self.foca.handle_timer(foca::Timer::RemoveDown(identity), &mut self.effects);
-            self.log_foca_error(result);
-        }
+        unknown.into_iter().for_each(|identity| self.forget(identity));
     }
 
     /// Applies the effects that foca requested, and updates the member list if it changed.
@@ -476,7 +465,7 @@ impl GossipCore {
                 if self.suspicion_timers.len() >= MAX_SUSPECTS {
                     self.suspicion_timers.pop_first();
                 }
-                self.suspicion_timers.insert(member_id.address, timer.clone());
+                self.suspicion_timers.insert(member_id.address(), timer.clone());
             }
             self.timers.schedule(now + after, TimerTask::Foca(timer));
         }
@@ -486,7 +475,7 @@ impl GossipCore {
             self.timers.schedule(earliest.max(now), TimerTask::Foca(timer));
         }
         for (to, payload) in self.effects.sends.drain(..) {
-            self.outputs.push(CoreOutput::Datagram { to: to.address, payload });
+            self.outputs.push(CoreOutput::Datagram { to: to.address(), payload });
         }
         if let Some(probe) = &mut self.effects.probe {
             probe.sent.get_or_insert(now);
@@ -540,7 +529,7 @@ impl GossipCore {
         if started < own.started {
             return;
         }
-        let identity = MemberIdentity::new(own.address, started.saturating_add(1));
+        let identity = MemberIdentity::new(own.address(), started.saturating_add(1));
         self.table.lock().change_own(|own| own.started = identity.started);
         let result = self.foca.change_identity(identity, &mut self.effects);
         self.log_foca_error(result);
@@ -579,6 +568,6 @@ impl GossipCore {
 
     /// foca's entry of the member at `address`.
     fn foca_member(&self, address: SocketAddr) -> Option<&foca::Member<MemberIdentity>> {
-        self.foca.iter_membership_state().find(|it| it.id().address == address)
+        self.foca.iter_membership_state().find(|it| it.id().address() == address)
     }
 }

@@ -19,7 +19,7 @@ impl GossipCore {
         self.reconnect_attempts = self.reconnect_attempts.wrapping_add(1);
         let failed: Vec<SocketAddr> = {
             let table = self.table.lock();
-            table.entries().filter(|(_, it)| it.status == MemberStatus::Failed).map(|(address, _)| *address).collect()
+            table.entries().filter(|it| it.status == MemberStatus::Failed).map(|it| it.record.address).collect()
         };
         let contacted: Vec<SocketAddr> = failed.sample(&mut self.rng, RECONNECTS_AT_ONCE).copied().collect();
         for address in &contacted {
@@ -38,7 +38,7 @@ impl GossipCore {
     pub(super) fn reap(&mut self) {
         let expired = self.table.lock().expired(self.settings.reap_timeouts);
         for address in expired {
-            if let Some(name) = self.table.lock().entry(address).map(|entry| entry.record.name.clone()) {
+            if let Some(name) = self.table.lock().entry(address).map(|entry| entry.record.name().to_owned()) {
                 pool_log!(self.settings.pool, info, "serf: EventMemberReap: {name} {}", address.ip());
             }
             self.table.lock().remove(address);
@@ -49,12 +49,16 @@ impl GossipCore {
         let forgotten: Vec<MemberIdentity> = {
             let table = self.table.lock();
             let down = self.foca.iter_membership_state().filter(|it| it.state() == State::Down).map(|it| *it.id());
-            down.filter(|it| table.entry(it.address).is_none()).collect()
+            down.filter(|it| table.entry(it.address()).is_none()).collect()
         };
-        for identity in forgotten {
-            let result = self.foca.handle_timer(foca::Timer::RemoveDown(identity), &mut self.effects);
-            self.log_foca_error(result);
-        }
+        forgotten.into_iter().for_each(|identity| self.forget(identity));
+    }
+
+    /// Forgets a member that is down and has no record.
+    pub(super) fn forget(&mut self, identity: MemberIdentity) {
+        let result = self.foca.handle_timer(foca::Timer::RemoveDown(identity), &mut self.effects);
+        self.log_foca_error(result);
+        self.table.lock().remove(identity.address());
     }
 
     pub(super) fn random_member(
@@ -62,7 +66,7 @@ impl GossipCore {
         filter: impl Fn(&foca::Member<MemberIdentity>) -> bool,
     ) -> Option<MemberIdentity> {
         let own = self.settings.advertise;
-        let candidates = self.foca.iter_membership_state().filter(|it| it.id().address != own && filter(it));
+        let candidates = self.foca.iter_membership_state().filter(|it| it.id().address() != own && filter(it));
         candidates.choose(&mut self.rng).map(|it| *it.id())
     }
 }

@@ -303,10 +303,8 @@ fn members_that_never_announced_signatures_leave_without_one() {
         pool.kill(1);
         pool.until("failed", |pool| pool.all_see("n1", Some(MemberStatus::Failed)));
         for (version, (started, node_id)) in (9..).zip([(start, "id of n1"), (start, "other"), (start + 1, "other")]) {
-            let (name, node_id) = (name(1), node_id.to_owned());
-            let (address, leave_intent) = (address(1), LeaveIntent::Left);
-            let record =
-                MemberRecord { address, started, version, leave_intent, name, node_id, tags: Default::default() };
+            let first = MemberRecord::new(address(1), started, name(1), node_id.to_owned(), Default::default());
+            let record = MemberRecord { version, leave_intent: LeaveIntent::Left, ..first };
             pool.with_core(0, |core, _| core.broadcast_record(record.into()));
             pool.run_for(10 * SECOND);
             assert!(pool.all_see("n1", Some(MemberStatus::Failed)));

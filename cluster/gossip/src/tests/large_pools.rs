@@ -11,8 +11,8 @@ use crate::{
     core::RequestOutcome,
     exchange::{ExchangeReply, PushPullState},
     identity::MemberIdentity,
-    membership::{Member, MemberStatus},
-    record::{LeaveIntent, MemberRecord},
+    membership::{Member, MemberStatus, MemberTags},
+    record::MemberRecord,
 };
 
 /// Something that happens to a pool of that many members. Returns the time until all living members know it.
@@ -143,15 +143,9 @@ fn cost_of_a_member_of_10_000() {
 /// The encoded reply to a pull that misses these members.
 fn state_of(numbers: std::ops::Range<usize>, started: u64, state: foca::State) -> Vec<u8> {
     let member = |number| (foca::Member::new(MemberIdentity::new(address(number), started), 0, state), 0);
-    let record = |number| MemberRecord {
-        address: address(number),
-        started,
-        version: 1,
-        leave_intent: LeaveIntent::Staying,
-        name: name(number),
-        node_id: format!("id of {number}"),
-        tags: (0..10).map(|tag| (format!("tag{tag}"), format!("value of tag {tag}"))).collect(),
-    };
+    let tags: MemberTags = (0..10).map(|tag| (format!("tag{tag}"), format!("value of tag {tag}"))).collect();
+    let record =
+        |number| MemberRecord::new(address(number), started, name(number), format!("id of {number}"), tags.clone());
     let records = numbers.clone().filter(|_| state == foca::State::Alive).map(record).map(Arc::new).collect();
     ExchangeReply::PushPull(PushPullState {
         members: numbers.map(member).collect(),

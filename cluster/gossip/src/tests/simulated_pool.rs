@@ -28,7 +28,7 @@ const DELAY_MICROS: std::ops::Range<u64> = 200..2000;
 const SYN_AGAIN: Duration = Duration::from_secs(1);
 const DATA_AGAIN: Duration = Duration::from_millis(200);
 
-pub(super) struct SimulatedPool {
+pub(crate) struct SimulatedPool {
     pub(super) now: Instant,
     start: Instant,
     rng: StdRng,
@@ -86,7 +86,7 @@ enum NetworkEvent {
     ConnectionRefused { at: SocketAddr, to: SocketAddr },
 }
 
-pub(super) fn address(number: usize) -> SocketAddr {
+pub(crate) fn address(number: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, u8::try_from(number / 250).unwrap(), u8::try_from(number % 250).unwrap() + 1], 8301))
 }
 
@@ -132,7 +132,7 @@ impl SimulatedPool {
     }
 
     /// A pool of `hosts` members that know each other.
-    pub(super) fn with_members(seed: u64, hosts: usize) -> Self {
+    pub(crate) fn with_members(seed: u64, hosts: usize) -> Self {
         let mut pool = Self::new(seed);
         for number in 0..hosts {
             pool.start(number, &name(number));
@@ -246,14 +246,14 @@ impl SimulatedPool {
     }
 
     /// Calls `act` on the core of a host.
-    pub(super) fn with_core<R>(&mut self, number: usize, act: impl FnOnce(&mut GossipCore, Instant) -> R) -> R {
+    pub(crate) fn with_core<R>(&mut self, number: usize, act: impl FnOnce(&mut GossipCore, Instant) -> R) -> R {
         let now = self.now;
         let result = act(&mut self.host(number).core, now);
         self.process_outputs(address(number));
         result
     }
 
-    pub(super) fn fire(&mut self, number: usize, name: &str) {
+    pub(crate) fn fire(&mut self, number: usize, name: &str) {
         let event = NewEvent { name: name.to_owned(), payload: vec![7; 100], ..NewEvent::default() };
         self.with_core(number, |core, now| core.fire(now, event, None)).unwrap();
     }
