@@ -163,8 +163,10 @@ impl StreamTransport {
         while bytes.len() < length {
             // The semaphore is never closed, so this always gets a permit.
             permits.extend(self.budget.acquire().await);
-            let chunk = u64::try_from(CHUNK_BYTES.min(length - bytes.len())).unwrap_or(u64::MAX);
-            let read = (&mut *stream).take(chunk).read_to_end(&mut bytes).await?;
+            let chunk = CHUNK_BYTES.min(length - bytes.len());
+            // Otherwise the first read is for 32 bytes, and each further one for twice as many.
+            bytes.reserve(chunk);
+            let read = (&mut *stream).take(chunk as u64).read_to_end(&mut bytes).await?;
             if read == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
