@@ -48,7 +48,7 @@ impl LeaveGuard {
 
     /// Remembers the member if its record announces signatures, whether or not another record replaces this one.
     pub(super) fn observe(&self, record: &MemberRecord) {
-        if record.tags().contains_key(ANNOUNCEMENT_TAG) {
+        if self.is_checking() && record.tags().contains_key(ANNOUNCEMENT_TAG) {
             self.remember(fingerprints(record));
         }
     }
