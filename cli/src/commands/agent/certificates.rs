@@ -147,6 +147,9 @@ impl AgentCertificates {
             let mut ticks = tokio::time::interval(POLL_INTERVAL);
             while stop.run_until_cancelled(ticks.tick()).await.is_some() {
                 let uses = uses.lock().clone();
+                if uses.iter().all(|entry| entry.is_unused()) {
+                    continue;
+                }
                 let check = tokio::task::spawn_blocking(move || {
                     uses.iter().for_each(|entry| entry.reload_if_changed());
                     report_expiry(&uses);
@@ -213,6 +216,13 @@ impl CertificateUse {
             (CertificateSource::Dns(..) | CertificateSource::DnsClients(..) | CertificateSource::Tls(..), _) => {}
         }
         self.state.lock().warned = None;
+    }
+
+    /// Whether there is neither a file that could change nor a certificate that could expire.
+    fn is_unused(&self) -> bool {
+        let CertificateSource::Tls(options, _) = &self.files else { return false };
+        let has_authorities = options.authorities.file.is_some() || options.authorities.folder.is_some();
+        options.identity.is_none() && options.signing_key.is_none() && !has_authorities && self.expires_at().is_none()
     }
 
     /// Reloads the files if they have changed.
