@@ -89,6 +89,10 @@ impl ServerSelector for KnownServers {
         !self.alive().is_empty()
     }
 
+    fn agent_count(&self) -> usize {
+        self.members.borrow().len()
+    }
+
     fn notify_failed(&self, server: SocketAddr) {
         self.choice.lock().fail(server, Instant::now());
     }

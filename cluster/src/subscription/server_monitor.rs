@@ -6,6 +6,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use tokio::time::Instant;
 
 use super::{SubscriptionContext, upstream_servers::UpstreamServers};
 use crate::rpc::{CallError, message::LeaderPresence};
@@ -33,11 +34,19 @@ struct ServerMonitor {
 /// Runs until the future is dropped.
 pub(super) async fn run(context: Arc<SubscriptionContext>) {
     let mut monitor = ServerMonitor { context, server: None, applied_index: 0, is_leaderless: false };
+    let mut failing_since = None;
     loop {
-        let pause = if monitor.is_leaderless { LEADERLESS_PROBE_INTERVAL } else { PROBE_INTERVAL };
-        tokio::time::sleep(pause.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
-        let Some(server) = monitor.context.servers.selector.pick() else { continue };
-        match monitor.probe(server).await {
+        let usual = if monitor.is_leaderless { LEADERLESS_PROBE_INTERVAL } else { PROBE_INTERVAL };
+        let usual = usual.mul_f64(0.75 + rand::random::<f64>() / 2.0);
+        tokio::time::sleep(usual.max(monitor.context.servers.outage_pause(failing_since))).await;
+        let Some(server) = monitor.context.servers.selector.pick() else {
+            failing_since = None;
+            continue;
+        };
+        let result = monitor.probe(server).await;
+        let has_failed = matches!(result, Err(_) | Ok(Some(LeaderPresence::AbsentFor(_))));
+        failing_since = failing_since.or(Some(Instant::now())).filter(|_| has_failed);
+        match result {
             Ok(Some(leader)) => monitor.review_server(server, Some(leader)).await,
             Ok(None) => {}
             Err(error) => {

@@ -12,6 +12,9 @@ pub(crate) trait ServerSelector: Send + Sync + 'static {
     /// Whether gossip has any server as alive.
     fn has_alive(&self) -> bool;
 
+    /// Number of agents that may call these servers.
+    fn agent_count(&self) -> usize;
+
     /// Reports that a server did not respond, so that others are preferred.
     fn notify_failed(&self, server: SocketAddr);
 

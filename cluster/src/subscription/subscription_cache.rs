@@ -14,7 +14,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -146,6 +146,7 @@ impl SubscriptionCache {
         let is_shown =
             |state: &CatalogState| at_least > 0 && state.subscription_index(own_node).is_some_and(|it| it >= at_least);
         self.start_subscription(own_node);
+        let mut failing_since = None;
         while !is_shown(&catalog.published().load()) {
             if let Some(server) = servers.selector.pick() {
                 match servers.upstream.fetch(server, own_node.clone(), at_least, FETCH_DEADLINE).await {
@@ -160,10 +161,11 @@ impl SubscriptionCache {
                     Err(error) => {
                         tracing::debug!(target: "agent.client", %server, %error, "cannot fetch this agent's node");
                         servers.selector.notify_failed(server);
+                        failing_since.get_or_insert_with(Instant::now);
                     }
                 }
             }
-            tokio::time::sleep(FETCH_PAUSE).await;
+            tokio::time::sleep(FETCH_PAUSE.max(servers.outage_pause(failing_since))).await;
         }
     }
 

@@ -59,8 +59,12 @@ pub(super) async fn run(context: Arc<SubscriptionContext>, key: SubscriptionKey,
 impl SubscriptionTask {
     async fn run(&mut self) {
         let mut pauses = RetryPauses::new(self.context.servers.timeouts.retry_pause_max);
+        let mut failing_since = None;
         loop {
+            let began = Instant::now();
             let end = self.subscribe().await;
+            let has_failed = matches!(end, SubscriptionEnd::Lost { had_update: false });
+            failing_since = failing_since.or(Some(began)).filter(|_| has_failed);
             match end {
                 SubscriptionEnd::Unsubscribed => return,
                 SubscriptionEnd::Due => {
@@ -78,7 +82,8 @@ impl SubscriptionTask {
                 SubscriptionEnd::Lagging => {}
             }
             self.mark_stale(Duration::ZERO);
-            tokio::time::sleep(pauses.next(rand::random())).await;
+            let pause = pauses.next(rand::random()).max(self.context.servers.outage_pause(failing_since));
+            tokio::time::sleep(pause).await;
         }
     }
 

@@ -89,6 +89,10 @@ struct Cluster {
     mute: Mutex<HashSet<SocketAddr>>,
     /// The servers that gossip has as alive.
     alive: watch::Sender<Vec<SocketAddr>>,
+    /// Number of other client agents.
+    other_agents: usize,
+    /// Requests of all kinds, whether or not they reach a server.
+    requests: AtomicUsize,
 }
 
 fn address(number: u8) -> SocketAddr {
@@ -105,6 +109,7 @@ impl Cluster {
 
     /// The server, if it is up.
     fn reach(&self, server: SocketAddr) -> Result<Arc<Server>, CallError> {
+        self.requests.fetch_add(1, Ordering::SeqCst);
         let unreachable = || CallError::Unreachable { server, reason: "down".to_owned() };
         if self.down.lock().contains(&server) {
             return Err(unreachable());
@@ -129,6 +134,10 @@ impl ServerSelector for Cluster {
 
     fn has_alive(&self) -> bool {
         self.pick().is_some()
+    }
+
+    fn agent_count(&self) -> usize {
+        self.other_agents + 1
     }
 
     fn notify_failed(&self, server: SocketAddr) {
@@ -605,4 +614,33 @@ async fn news_about_the_log_wait_for_an_entry_or_the_loss_of_the_leader() {
     stop.cancel();
     tasks.close();
     tasks.wait().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_large_datacenter_agents_call_less_often_the_longer_an_outage_lasts() {
+    let cluster = Cluster { other_agents: 1000, ..Cluster::default() };
+    let server = cluster.add(1);
+    server.register("n1", "web");
+    let client = Client::of(cluster);
+    client.subscribe_to("web").await.unwrap();
+    let requests_in_a_minute = async || {
+        let before = client.cluster.requests.load(Ordering::SeqCst);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        client.cluster.requests.load(Ordering::SeqCst) - before
+    };
+
+    *server.silence.lock() = Some(Duration::ZERO);
+    let requests = requests_in_a_minute().await;
+    assert!(requests < 45, "{requests} without a leader");
+
+    client.cluster.kill(1);
+    let (requests, refreshed) = tokio::join!(requests_in_a_minute(), client.cache.refresh_own_node(0));
+    assert!(refreshed.is_err() && requests < 80, "{requests} without a server");
+
+    server.register("n2", "web");
+    client.cluster.revive(1);
+    let since = tokio::time::Instant::now();
+    client.wait_for_instances("web", Some(2)).await;
+    assert!(since.elapsed() <= Duration::from_secs(10));
+    client.end().await;
 }

@@ -9,12 +9,17 @@ use tokio::{sync::watch, time::Instant};
 use super::{server_selector::ServerSelector, upstream::SubscriptionUpstream};
 use crate::rpc::message::LeaderPresence;
 
+/// Longest pause in an outage for each agent of the datacenter, and in any case. So a thousand agents together make a few
+/// hundred requests a second.
+const OUTAGE_PAUSE_EACH: Duration = Duration::from_millis(10);
+const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(10);
+
 /// Time limits for servers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ServerTimeouts {
     /// Time limit for the first update, before another server is tried.
     pub(super) first_update: Duration,
-    /// Longest pause between attempts.
+    /// Longest pause between attempts, in a small datacenter.
     pub(super) retry_pause_max: Duration,
     /// Whether a query waits for a server while none is alive.
     pub(super) waits_for_server: bool,
@@ -67,6 +72,15 @@ impl UpstreamServers {
             abandoned: watch::Sender::default(),
             leaderless_since: Mutex::default(),
         }
+    }
+
+    /// The shortest pause before the next attempt, if servers have failed or been without a leader `since` then. It grows
+    /// with that time and with the number of agents: the servers may be slow because all of them are trying.
+    pub(super) fn outage_pause(&self, since: Option<Instant>) -> Duration {
+        let agents = u32::try_from(self.selector.agent_count()).unwrap_or(u32::MAX);
+        let longest = OUTAGE_PAUSE_EACH.saturating_mul(agents).min(OUTAGE_PAUSE_MAX);
+        let outage = since.map_or(Duration::ZERO, |since| since.elapsed());
+        outage.min(longest).mul_f64(0.5 + rand::random::<f64>() / 2.0)
     }
 
     /// Keeps the list of living servers up to date.
