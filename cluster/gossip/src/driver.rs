@@ -50,8 +50,8 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Command to the task that owns the core.
 pub(super) enum DriverCommand {
-    /// Build the request that joins a pool.
-    BuildJoinRequest(oneshot::Sender<ExchangeRequest>),
+    /// Build the request that joins the pool of the member at this address.
+    BuildJoinRequest(SocketAddr, oneshot::Sender<ExchangeRequest>),
     /// Handle a reply.
     HandleReply {
         from: SocketAddr,
@@ -164,9 +164,9 @@ impl GossipDriver {
         let now = Instant::now();
         // The caller may have gone away; then nobody waits for the reply.
         match command {
-            DriverCommand::BuildJoinRequest(reply_sender) => {
+            DriverCommand::BuildJoinRequest(address, reply_sender) => {
                 self.apply_tags();
-                let _ = reply_sender.send(self.core.join_request(now));
+                let _ = reply_sender.send(self.core.join_request(now, address));
             }
             DriverCommand::HandleReply { from, reply, done } => {
                 self.core.on_reply(now, from, reply);

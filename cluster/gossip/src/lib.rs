@@ -291,7 +291,7 @@ impl Gossip {
             let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
             self.copy_tag(address).await?;
             let (sender, request) = oneshot::channel();
-            self.command(DriverCommand::BuildJoinRequest(sender)).await;
+            self.command(DriverCommand::BuildJoinRequest(address, sender)).await;
             let request = request.await.map_err(|_| stopped())?;
             let reply = match self.send_join(address, &request).await {
                 Ok(reply) => reply,

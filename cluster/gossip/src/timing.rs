@@ -53,8 +53,8 @@ impl PoolTiming {
     }
 }
 
-/// Pools of up to this size publish every change at once.
-const SMALL_POOL: usize = 32;
+/// Pools of up to this size publish every change at once, and never slow down for the amount of news.
+pub(super) const SMALL_POOL: usize = 32;
 /// Shortest time between two publications of the member list, for each member of a larger pool.
 const REFRESH_PAUSE_EACH: Duration = Duration::from_micros(500);
 /// Longest time that a change waits for its publication.

@@ -13,11 +13,13 @@
 use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
 
 use foca::State;
-use rand::seq::IteratorRandom;
+use rand::{RngExt, seq::IteratorRandom};
 use tokio::time::Instant;
 
 use super::{CoreOutput, GossipCore};
-use crate::{broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeRequest, timers::TimerTask};
+use crate::{
+    broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeRequest, membership::MemberStatus, timers::TimerTask,
+};
 
 /// Changes of liveness that wait for transmission before further ones are not repeated. This member's own verdicts
 /// on others are repeated in any case, and are sent first.
@@ -26,11 +28,12 @@ const MAX_BACKLOG: usize = 32;
 const BURST_RECORDS: usize = 4;
 /// Changes of members within two pull intervals of a small pool from which on other members may be in a burst.
 const MANY_CHANGES: usize = 8;
-/// Factor by which gossip rounds are rarer during a burst. Probes carry news, too.
-const BURST_SLOWDOWN: u32 = 10;
 /// Members for which the pause between pulls is one interval longer, and the most intervals that it has.
 const MEMBERS_PER_PULL_INTERVAL: f64 = 200.0;
 const MAX_PULL_INTERVALS: f64 = 4.0;
+/// Pulls of all members together that go to servers in one interval. Servers hear of new members first, since these join
+/// them. Each round of pulls doubles the members that have an item, so this saves seven rounds, at a fixed cost.
+const SERVER_PULLS: f64 = 128.0;
 /// Pulls after the last sign of much news. Each doubles the pause before the next one.
 const CALM_PULLS: u32 = 4;
 
@@ -43,8 +46,19 @@ pub(super) struct PullSchedule {
     remaining: u32,
     /// End of the burst, unless much news goes on arriving.
     burst_until: Option<Instant>,
-    /// Number of recent changes of members, and the time of the first.
-    changes: Option<(usize, Instant)>,
+    changes: RecentCount,
+}
+
+/// Counts occurrences in a window of time that begins with the first of them.
+#[derive(Debug, Default)]
+pub(super) struct RecentCount(Option<(usize, Instant)>);
+
+impl RecentCount {
+    /// Adds occurrences, and returns the total of the current window.
+    pub(super) fn add(&mut self, now: Instant, count: usize, window: Duration) -> usize {
+        let recent = self.0.filter(|(_, since)| now < *since + window);
+        self.0.insert(recent.map_or((count, now), |(before, since)| (before + count, since))).0
+    }
 }
 
 impl GossipCore {
@@ -53,7 +67,7 @@ impl GossipCore {
         self.foca.updates_backlog() < MAX_BACKLOG && !self.is_burst(now)
     }
 
-    fn is_burst(&self, now: Instant) -> bool {
+    pub(super) fn is_burst(&self, now: Instant) -> bool {
         self.pulls.burst_until.is_some_and(|until| now < until)
     }
 
@@ -63,7 +77,7 @@ impl GossipCore {
 
     /// Records that an exchange has brought this many new records.
     pub(super) fn count_new_records(&mut self, now: Instant, count: usize) {
-        if count >= BURST_RECORDS && self.foca.num_members() > MAX_BACKLOG {
+        if count >= BURST_RECORDS && self.is_large() {
             self.prolong_burst(now);
         }
     }
@@ -71,18 +85,10 @@ impl GossipCore {
     /// Records that this many members have changed. After many changes this member pulls, also if its own backlog has room:
     /// members in a burst pass news on only once, so it may have missed some.
     pub(super) fn count_changes(&mut self, now: Instant, count: usize) {
-        let recent = self.pulls.changes.filter(|(_, since)| now < *since + 2 * self.timing.pull);
-        let (total, since) = recent.map_or((count, now), |(before, since)| (before + count, since));
-        self.pulls.changes = Some((total, since));
-        if total >= MANY_CHANGES && self.foca.num_members() > MAX_BACKLOG {
+        if self.pulls.changes.add(now, count, 2 * self.timing.pull) >= MANY_CHANGES && self.is_large() {
             self.pulls.remaining = CALM_PULLS;
             self.pull_soon(now);
         }
-    }
-
-    /// The pause before the next gossip round. A member that runs late sends less, too.
-    pub(super) fn gossip_pause(&self, now: Instant, usual: Duration) -> Duration {
-        self.awareness.scale_timeout(usual).max(if self.is_burst(now) { BURST_SLOWDOWN * usual } else { usual })
     }
 
     /// Passes a message to foca, which repeats all news in it; during a burst only once.
@@ -116,7 +122,8 @@ impl GossipCore {
         }
     }
 
-    /// Pulls from a member whose record is missing, which has at least that; or else from any member.
+    /// Pulls from a server now and then; or else from a member whose record is missing, which has at least that; or else
+    /// from any member.
     pub(super) fn pull_if_due(&mut self, now: Instant) {
         if self.pulls.due.take_if(|due| *due <= now).is_none() || self.has_left() {
             return;
@@ -126,7 +133,8 @@ impl GossipCore {
             return;
         }
         let alive = |member: &foca::Member<_>| member.state() == State::Alive;
-        if let Some(to) = unknown.or_else(|| self.random_member(alive).map(|member| member.address())) {
+        let source = self.server_to_pull().or(unknown);
+        if let Some(to) = source.or_else(|| self.random_member(alive).map(|member| member.address())) {
             self.pull(now, to);
         }
         let doublings = if unknown.is_some() { 0 } else { CALM_PULLS - self.pulls.remaining };
@@ -134,8 +142,20 @@ impl GossipCore {
         self.schedule_pull(now + self.pull_interval() * (1 << doublings));
     }
 
+    /// A living server, for a member's share of [`SERVER_PULLS`] in a large pool.
+    fn server_to_pull(&mut self) -> Option<SocketAddr> {
+        let is_server = self.table.lock().own().alive.is_server();
+        let share = if is_server { 1.0 } else { SERVER_PULLS / self.foca.num_members() as f64 };
+        if !self.is_large() || !self.rng.random_bool(share.min(0.5)) {
+            return None;
+        }
+        let alive = self.members.servers().iter().filter(|it| it.status == MemberStatus::Alive);
+        let addresses = alive.map(|it| SocketAddr::new(it.address, it.port));
+        addresses.filter(|it| *it != self.settings.advertise).choose(&mut self.rng)
+    }
+
     /// A pull costs both sides in proportion to the pool, so a larger one pulls less often.
-    fn pull_interval(&self) -> Duration {
+    pub(super) fn pull_interval(&self) -> Duration {
         let factor = self.foca.num_members() as f64 / MEMBERS_PER_PULL_INTERVAL;
         self.timing.pull.mul_f64(factor.clamp(1.0, MAX_PULL_INTERVALS))
     }

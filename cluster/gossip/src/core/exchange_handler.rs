@@ -47,9 +47,12 @@ enum JoinRejection {
 }
 
 impl GossipCore {
-    /// Request that joins this member to the pool of the receiver.
-    pub(crate) fn join_request(&self, now: Instant) -> ExchangeRequest {
-        ExchangeRequest::PushPull { join: true, state: self.push_pull_state(now) }
+    /// Request that joins this member to the pool of the one at `address`. If both are in one large pool already it is a
+    /// pull: members that start together join several others each, and repeat that while those are too busy to reply.
+    pub(crate) fn join_request(&self, now: Instant, address: SocketAddr) -> ExchangeRequest {
+        let is_member = self.is_large() && self.foca_member(address).is_some_and(|it| it.state() != State::Down);
+        let state = if is_member { self.pull_state(now) } else { self.push_pull_state(now) };
+        ExchangeRequest::PushPull { join: true, state }
     }
 
     /// Handles a request of another member.

@@ -19,6 +19,7 @@ mod exchange_handler;
 mod leave;
 mod local_state;
 mod logging;
+mod pace;
 mod periodic;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -29,7 +30,7 @@ use tokio::time::Instant;
 
 pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
-use self::{catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress};
+use self::{catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress, pace::GossipPace};
 use super::{
     GossipPool,
     awareness::{HealthAwareness, LATE},
@@ -48,7 +49,7 @@ use super::{
 };
 use crate::{
     event::SignedEvent,
-    membership::{MemberList, MemberTags},
+    membership::{MemberList, MemberStatus, MemberTags},
 };
 use usher_catalog::coordinate::CoordinateEstimator;
 
@@ -115,6 +116,7 @@ pub(super) struct GossipCore {
     /// Whether [`TimerTask::RefreshMembers`] is scheduled.
     refresh_scheduled: bool,
     pulls: PullSchedule,
+    pace: GossipPace,
     /// The next gossip round with its earliest time. It is scheduled only when there is something to send.
     next_round: Option<(foca::Timer<MemberIdentity>, Instant)>,
     /// Members suspected by this one, with their incarnation at that time.
@@ -174,6 +176,7 @@ impl GossipCore {
             next_refresh: now,
             refresh_scheduled: false,
             pulls: PullSchedule::default(),
+            pace: GossipPace::default(),
             next_round: None,
             suspects: Vec::new(),
             codec,
@@ -453,10 +456,10 @@ impl GossipCore {
             use foca::Timer::{ChangeSuspectToDown, PeriodicGossip, ProbeRandomMember, SendIndirectProbe};
             let after = match timer {
                 ProbeRandomMember(_) | SendIndirectProbe { .. } | ChangeSuspectToDown { .. } => {
-                    self.awareness.scale_timeout(after)
+                    self.probe_time(now, after)
                 }
                 PeriodicGossip(_) => {
-                    self.next_round = Some((timer, now + self.gossip_pause(now, after)));
+                    self.next_round = Some((timer, self.book_round(now, after)));
                     continue;
                 }
                 _ => after,
@@ -491,12 +494,18 @@ impl GossipCore {
         if !changes.added.is_empty() || !changes.removed.is_empty() {
             changes.added.iter().for_each(|member| self.log_change(member));
             self.count_changes(now, changes.added.len());
+            self.count_arrivals(now, changes.added.iter().filter(|it| it.status == MemberStatus::Alive).count());
             self.members = Arc::new(self.members.with_changes(&changes.removed, &changes.added));
             self.outputs.push(CoreOutput::Members(self.members.clone()));
         }
         self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1);
         let result = self.foca.set_config(self.foca_config());
         self.log_foca_error(result);
+    }
+
+    /// Whether the pool is so large that news may be more than datagrams carry.
+    fn is_large(&self) -> bool {
+        self.foca.num_members() > timing::SMALL_POOL
     }
 
     /// foca's settings for the current size of the pool.

@@ -26,15 +26,21 @@ const SCENARIOS: [(&str, Scenario); 4] = [
     ("all restart", start_all),
 ];
 
-/// Starts all members, each of which joins one of the first three.
+/// The first members are servers.
+const SERVERS: usize = 3;
+
+/// Starts all members, each of which joins one of the servers.
 fn start_all(pool: &mut SimulatedPool, members: usize) -> Duration {
     pool.records_statuses = false;
     let life = format!("{:?}", pool.elapsed());
     for number in 0..members {
-        pool.start_with(number, &name(number), |it| _ = it.tags.insert("life".to_owned(), life.clone()));
+        let tags = [("life", &*life), ("role", if number < SERVERS { "consul" } else { "node" })];
+        pool.start_with(number, &name(number), |it| {
+            it.tags.extend(tags.map(|(key, value)| (key.into(), value.into())))
+        });
     }
     for number in 1..members {
-        pool.join(number, if number < 3 { 0 } else { number % 3 });
+        pool.join(number, if number < SERVERS { 0 } else { number % SERVERS });
     }
     until_all_count(pool, members, members, |it| it.status == MemberStatus::Alive && it.tags.get("life") == Some(&life))
 }
@@ -81,13 +87,65 @@ fn much_news_spreads_within_seconds_and_then_gossip_is_at_rest() {
 /// Some members have a full backlog and pass news on only once, others have not.
 #[test]
 fn no_member_misses_deaths_that_others_hear_of_in_a_burst() {
-    let mut pool = SimulatedPool::new(1);
-    start_all(&mut pool, 120);
-    // Until the pulls after the start have ended.
-    pool.run_for(Duration::from_secs(45));
+    let mut pool = pool_at_rest(120);
     (80..120).for_each(|number| pool.kill(number));
     let time = until_all_count(&mut pool, 80, 80, |it| it.status == MemberStatus::Alive);
     assert!(time < Duration::from_secs(15), "{time:?}");
+}
+
+/// A pool in which the pulls after the start have ended.
+fn pool_at_rest(members: usize) -> SimulatedPool {
+    let mut pool = SimulatedPool::new(1);
+    start_all(&mut pool, members);
+    pool.run_for(Duration::from_secs(45));
+    pool
+}
+
+#[test]
+fn endless_suspicions_of_busy_servers_cause_few_datagrams() {
+    const MEMBERS: usize = 40;
+    let mut pool = pool_at_rest(MEMBERS);
+    let mut datagrams_a_second = || {
+        let (before, since) = (pool.sent.1, pool.elapsed());
+        for _ in 0..20 {
+            (0..SERVERS).for_each(|number| pool.stall(number, Duration::from_millis(900), false));
+            pool.run_for(Duration::from_secs(1));
+        }
+        (pool.sent.1 - before) / (pool.elapsed() - since).as_secs() / MEMBERS as u64
+    };
+    let [_, sustained] = [(); 2].map(|()| datagrams_a_second());
+    // Four are those of probes.
+    assert!((5..=8).contains(&sustained), "each member sends {sustained} a second");
+}
+
+#[test]
+fn a_server_that_is_busy_while_many_start_is_not_taken_for_failed() {
+    let mut pool = pool_at_rest(40);
+    pool.records_statuses = true;
+    for (second, numbers) in Vec::from_iter(40..130).chunks(6).enumerate() {
+        if second == 6 {
+            pool.stall(0, Duration::from_secs(8), false);
+        }
+        for number in numbers {
+            pool.start(*number, &name(*number));
+            pool.join(*number, 1);
+        }
+        pool.run_for(Duration::from_secs(1));
+    }
+    assert_eq!(pool.false_alarms(Duration::ZERO), 0);
+}
+
+#[test]
+fn joining_a_member_of_the_same_large_pool_transfers_no_state() {
+    let mut pool = pool_at_rest(40);
+    let before = pool.asked;
+    pool.join(5, 0);
+    pool.run_for(Duration::from_millis(20));
+    let bytes = pool.asked - before;
+    assert!((1..2000).contains(&bytes), "{bytes}");
+    pool.start(40, &name(40));
+    pool.join_now(5, 40).unwrap();
+    assert_eq!(pool.members(40).len(), 41, "a stranger gets all members");
 }
 
 /// Prints the cost of each scenario for a member. CONTRIBUTING.md has the command.
@@ -131,7 +189,7 @@ fn cost_of_a_member_of_10_000() {
     receive("one dies", state_of(2..3, 1, foca::State::Down));
     receive("a third dies", state_of(3..MEMBERS / 3, 1, foca::State::Down));
     receive("all restart", state_of(2..MEMBERS, 2, foca::State::Alive));
-    let request = pool.with_core(1, |core, now| core.join_request(now));
+    let request = pool.with_core(1, |core, now| core.join_request(now, address(0)));
     let began = Instant::now();
     let RequestOutcome::Reply(reply) = pool.with_core(0, |core, now| core.handle_request(now, request)) else {
         panic!()

@@ -206,14 +206,14 @@ impl SimulatedPool {
     }
 
     pub(super) fn join(&mut self, number: usize, to: usize) {
-        let request = self.hosts[&address(number)].core.join_request(self.now);
+        let request = self.hosts[&address(number)].core.join_request(self.now, address(to));
         self.send_request(address(number), address(to), request, Duration::from_secs(10));
     }
 
     /// Joins at once and returns the refusal, if there is one.
     pub(super) fn join_now(&mut self, number: usize, to: usize) -> Result<(), String> {
         let now = self.now;
-        let mut request = self.hosts[&address(number)].core.join_request(now);
+        let mut request = self.hosts[&address(number)].core.join_request(now, address(to));
         let reply = loop {
             let outcome = self.host(to).core.handle_request(now, request);
             self.process_outputs(address(to));
