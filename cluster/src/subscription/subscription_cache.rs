@@ -164,6 +164,8 @@ impl SubscriptionCache {
                         failing_since.get_or_insert_with(Instant::now);
                     }
                 }
+            } else {
+                servers.wait_for_server(FETCH_DEADLINE).await;
             }
             tokio::time::sleep(FETCH_PAUSE.max(servers.outage_pause(failing_since))).await;
         }

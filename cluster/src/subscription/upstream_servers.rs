@@ -96,6 +96,12 @@ impl UpstreamServers {
         }
     }
 
+    /// Waits until gossip has a living server, at most for `limit`.
+    pub(super) async fn wait_for_server(&self, limit: Duration) {
+        let mut alive = self.alive.subscribe();
+        let _none_yet = tokio::time::timeout(limit, alive.wait_for(|alive| !alive.is_empty())).await;
+    }
+
     /// The living servers other than `server`.
     pub(super) fn others_alive(&self, server: SocketAddr) -> Vec<SocketAddr> {
         self.alive.borrow().iter().filter(|other| **other != server).copied().collect()
