@@ -13,7 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use usher_tests::cluster::{ClusterHost, HostRole, TestCluster};
 
@@ -154,9 +155,19 @@ fn until_known(cluster: &TestCluster, before: &ResourceUsage, name: &str) -> Res
             std::thread::sleep(Duration::from_millis(100));
         }
     }
-    let mut figures = vec![figure(format!("{name}: all know it after"), "s", before.at.elapsed().as_secs_f64())];
-    figures.extend(before.figures(cluster, name, 1.0));
-    Ok(figures)
+    let (asked_for, now) = (before.at.elapsed(), Timestamp::now());
+    let costs = before.figures(cluster, name, 1.0);
+    // Asking hundreds of busy agents in turn takes seconds.
+    let known_at = running().filter_map(last_member_event).max().context("no agent has logged an event of a member")?;
+    let seconds = asked_for.as_secs_f64() - now.duration_since(known_at).as_secs_f64().max(0.0);
+    Ok([figure(format!("{name}: all know it after"), "s", seconds)].into_iter().chain(costs).collect())
+}
+
+/// The time at which the agent last logged that a member has joined or failed.
+fn last_member_event(host: &ClusterHost) -> Option<Timestamp> {
+    let log = host.log();
+    let line = log.lines().rfind(|line| line.contains("EventMemberJoin") || line.contains("EventMemberFailed"))?;
+    line.split_whitespace().next()?.parse().ok()
 }
 
 /// The number of members that the agent takes for alive.
