@@ -9,7 +9,7 @@ use std::{
 use hashbrown::HashTable;
 
 /// A value of an [`AddressMap`]. Its address must not change while it is in there.
-pub(super) trait Addressed {
+pub(super) trait HasAddress {
     fn address(&self) -> SocketAddr;
 }
 
@@ -22,7 +22,7 @@ pub(super) struct AddressMap<T> {
     hasher: RandomState,
 }
 
-impl<T: Addressed> AddressMap<T> {
+impl<T: HasAddress> AddressMap<T> {
     pub(super) fn new() -> Self {
         Self { values: Vec::new(), index: HashTable::new(), hasher: RandomState::new() }
     }
@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
 
-    impl Addressed for (SocketAddr, u32) {
+    impl HasAddress for (SocketAddr, u32) {
         fn address(&self) -> SocketAddr {
             self.0
         }

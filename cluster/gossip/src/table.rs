@@ -25,7 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{
-    address_map::{AddressMap, Addressed},
+    address_map::{AddressMap, HasAddress},
     claims::ClaimCounts,
     identity::MemberIdentity,
     leave_guard::LeaveGuard,
@@ -94,7 +94,7 @@ pub(super) struct MemberEntry {
     since_is_reported: bool,
 }
 
-impl Addressed for MemberEntry {
+impl HasAddress for MemberEntry {
     fn address(&self) -> SocketAddr {
         self.record.address
     }
