@@ -4,6 +4,7 @@
 //! there are none. `USHER_BIN` may name another implementation; behaviour that only Usher promises is then left out.
 
 mod bootstrap;
+mod changed_hosts;
 mod clients;
 mod clones;
 mod coordinates;
@@ -24,5 +25,4 @@ mod sessions;
 mod snapshots;
 mod tls;
 mod two_clusters;
-mod upgrade;
 mod zone_transfers;

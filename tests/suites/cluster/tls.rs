@@ -19,7 +19,7 @@ use usher_tests::{
     poll::eventually,
 };
 
-use crate::tls::Authority;
+use crate::security::tls::Authority;
 
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const ALL: [&str; 4] = ["s1", "s2", "s3", "c1"];

@@ -9,7 +9,7 @@ use usher_tests::{
     poll::eventually,
 };
 
-use crate::resolvers::{
+use crate::interop::resolvers::{
     secondaries::{ZoneLines, zone_at},
     signed_copies::{self, verified_zone},
 };

@@ -11,7 +11,7 @@ use usher_tests::poll::eventually;
 use usher_tests::ports::free_port;
 
 use crate::dns::kdig::has_kdig;
-use crate::tls::Authority;
+use crate::security::tls::Authority;
 
 const MANAGEMENT: &str = "11111111-2222-4333-8444-000000000000";
 /// Services and the clients that may see them, each by a token of its own: all clients, and identified ones.

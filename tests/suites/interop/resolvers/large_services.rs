@@ -8,7 +8,7 @@ use usher_tests::{
     poll::eventually,
 };
 
-use crate::resolvers::{bind, expected_answers, unbound};
+use crate::interop::resolvers::{bind, expected_answers, unbound};
 
 /// One instance more than BIND keeps records of a type, and more than a TCP answer holds.
 const SERVICES: [(&str, u16); 2] = [("large", 101), ("huge", 5000)];

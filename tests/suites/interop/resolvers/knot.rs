@@ -5,7 +5,7 @@ use usher_tests::{
     dns_frontend::{DnsFrontend, ProgramPlace, find_program},
 };
 
-use crate::resolvers::{documented_configs, expected_answers};
+use crate::interop::resolvers::{documented_configs, expected_answers};
 
 fn arrange(place: &ProgramPlace<'_>, zones: &str) -> Vec<String> {
     let text = format!(

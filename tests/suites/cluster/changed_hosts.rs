@@ -8,7 +8,7 @@ use usher_tests::{
     poll::eventually,
 };
 
-use crate::tls::Authority;
+use crate::security::tls::Authority;
 
 /// TTL of the sessions.
 const TTL: Duration = Duration::from_secs(3);

@@ -11,7 +11,7 @@ use usher_tests::{
     poll::{MAX_WAIT, eventually},
 };
 
-use crate::resolvers::{unbound, validators};
+use crate::interop::resolvers::{unbound, validators};
 
 /// Prints the first address of a host, or the error.
 const PROGRAM: &str = r#"

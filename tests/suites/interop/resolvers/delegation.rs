@@ -9,7 +9,7 @@ use usher_tests::{
     ports::{Ports, free_port},
 };
 
-use crate::resolvers::{bind, documented_configs, expected_answers, unbound};
+use crate::interop::resolvers::{bind, documented_configs, expected_answers, unbound};
 
 /// The domain that Usher serves.
 const DOMAIN: &str = "corp.example";

@@ -16,7 +16,7 @@ use usher_tests::{
     poll::{MAX_WAIT, eventually},
 };
 
-use crate::resolvers::documented_configs;
+use crate::interop::resolvers::documented_configs;
 
 /// Number of instances. Their records exceed the default size of UDP messages to other hosts.
 const MANY: u16 = 60;

@@ -11,7 +11,7 @@ use usher_tests::{
     ports::Ports,
 };
 
-use crate::resolvers::{delegation::Tree, expected_answers};
+use crate::interop::resolvers::{delegation::Tree, expected_answers};
 
 /// The default port of DNS, which the addresses of name servers imply.
 const DNS: u16 = 53;

@@ -12,7 +12,7 @@ use usher_tests::{
     dns_frontend::{DnsFrontend, ProgramPlace, find_program, skip_or_fail},
 };
 
-use crate::resolvers::{documented_configs, expected_answers};
+use crate::interop::resolvers::{documented_configs, expected_answers};
 
 /// The user it runs as.
 const USER: &str = "systemd-resolve";

@@ -13,7 +13,7 @@ use usher_tests::{
     ports::Ports,
 };
 
-use crate::resolvers::{bind, expected_answers, unbound};
+use crate::interop::resolvers::{bind, expected_answers, unbound};
 
 /// An agent that signs, and the data of its DNSKEY record: flags, protocol, algorithm, key.
 pub(super) fn signing(algorithm: &str, builder: AgentBuilder, address: Ipv4Addr) -> (TestAgent, String) {

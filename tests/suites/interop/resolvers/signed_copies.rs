@@ -11,7 +11,7 @@ use usher_tests::{
     poll::eventually,
 };
 
-use crate::resolvers::{
+use crate::interop::resolvers::{
     expected_answers,
     secondaries::{self, SECRET, dig_at},
     unbound,

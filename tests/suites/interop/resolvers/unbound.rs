@@ -9,7 +9,7 @@ use usher_tests::backends::dns::DnsBackend;
 use usher_tests::dns;
 use usher_tests::dns_frontend::{DnsFrontend, ProgramPlace, find_program};
 
-use crate::resolvers::{documented_configs, expected_answers};
+use crate::interop::resolvers::{documented_configs, expected_answers};
 
 /// Starts Unbound with these zones and additional settings.
 fn unbound(more: &str, zones: &str) -> Option<DnsFrontend> {

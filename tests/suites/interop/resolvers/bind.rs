@@ -7,7 +7,7 @@ use usher_tests::{
     ports::Ports,
 };
 
-use crate::resolvers::{documented_configs, expected_answers};
+use crate::interop::resolvers::{documented_configs, expected_answers};
 
 /// Names with a missing parent. BIND queries for the parent alone and then omits its SOA from the response.
 const TWO_LABELS_DOWN: [&str; 2] = ["web.service.dc2.consul A", "x.y.consul A"];

@@ -76,7 +76,7 @@ fn certificates_by_acme_are_proven() {
     if find_program("dig").is_some() {
         let line = format!("{name}. 0 IN TXT \"first\"");
         eventually("it is in copies", || {
-            let zone = crate::resolvers::secondaries::zone_at((Ipv4Addr::LOCALHOST, agent.ports.dns).into());
+            let zone = crate::interop::resolvers::secondaries::zone_at((Ipv4Addr::LOCALHOST, agent.ports.dns).into());
             if zone.0.contains(&line) { Ok(()) } else { Err(zone.1) }
         });
     }

@@ -17,7 +17,7 @@ use usher_tests::{
     seed,
 };
 
-use crate::resolvers::{bind, documented_configs};
+use crate::interop::resolvers::{bind, documented_configs};
 
 pub(crate) const SECRET: &str = "bmV2ZXIgdG8gYmUgdG9sZCB0byBhbnlib2R5ISEhISE=";
 /// Operations per transaction.

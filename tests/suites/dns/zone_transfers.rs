@@ -14,7 +14,7 @@ use usher_tests::{
     ports::free_port,
 };
 
-use crate::resolvers::secondaries::{ZoneLines, zone_at};
+use crate::interop::resolvers::secondaries::{ZoneLines, zone_at};
 
 fn primary(more: Value) -> TestAgent {
     let copied = json!({"dns_config": {"transfers": {"consul": ["127.0.0.0/8"]}}});

@@ -1,0 +1,8 @@
+//! Access control: what tokens permit over the API, in commands and in a whole cluster; logins; the audit log.
+
+mod api_permissions;
+mod audit_log;
+mod catalog_permissions;
+mod command_permissions;
+mod jwt_issuers;
+mod whole_cluster;

@@ -1,0 +1,9 @@
+//! The HTTP API and the web page, as programs and browsers use them.
+
+mod blocking_queries;
+mod browser;
+mod client_programs;
+mod conditional_writes;
+mod consul_clients;
+mod diagnostic_pages;
+mod web_page;

@@ -1,0 +1,9 @@
+//! Programs of other projects with Usher: resolvers, secondaries, monitoring, containers, and Consul itself.
+
+mod dashboards;
+mod eureka;
+mod migration;
+mod podman;
+mod prometheus;
+pub(crate) mod resolvers;
+mod zone_files;

@@ -1,0 +1,4 @@
+//! The files of a release, installed and run.
+
+mod debian_settings;
+mod release_files;

@@ -1,4 +1,0 @@
-//! Services registered without Consul's API: containers, and clients of Eureka.
-
-mod containers;
-mod eureka;

@@ -1,0 +1,8 @@
+//! TLS and secured clusters: certificates, tickets, rotation of secrets.
+
+mod certificate_files;
+mod rotation;
+mod secure_check;
+mod secured_agents;
+mod tickets;
+pub(crate) mod tls;

@@ -1,0 +1,4 @@
+//! Released versions: their data opens, their interface stays, and their agents work with ours.
+
+mod rolling;
+mod stored_data;
