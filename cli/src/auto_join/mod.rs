@@ -7,8 +7,6 @@
 mod aws;
 mod azure;
 mod cloud_api;
-#[cfg(test)]
-mod cloud_tests;
 mod digitalocean;
 mod exec;
 mod gce;
@@ -92,63 +90,4 @@ fn parse_args(text: &str) -> Result<ProviderArgs, String> {
         rest = after.get(end..).unwrap_or_default().trim_start();
     }
     Ok(args)
-}
-
-#[cfg(test)]
-mod entry_tests {
-    use super::*;
-
-    fn describe(entry: &str) -> String {
-        match parse_entry_in(entry, &|_| None) {
-            Ok(JoinEntry::Address) => "address".to_owned(),
-            Ok(JoinEntry::Provider(address_provider)) => address_provider.name().to_owned(),
-            Ok(JoinEntry::UnknownProvider(provider)) => format!("unknown {provider}"),
-            Err(problem) => problem,
-        }
-    }
-
-    #[test]
-    fn entries() {
-        for (entry, expected) in [
-            ("10.0.0.1:8301", "address"),
-            ("exec=/usr/bin/find-agents --secret x", "exec=/usr/bin/find-agents"),
-            ("exec= ", "exec= needs a command that prints addresses"),
-            ("provider=k8s label_selector=\"app=usher,component=server\"", "provider=k8s"),
-            ("provider=digitalocean region=fra1 tag_name=usher api_token=SECRET", "provider=digitalocean"),
-            ("api_token=SECRET provider=linode", "provider=linode"),
-            ("provider=digitalocean tag_name=usher", "provider=digitalocean: api_token is missing"),
-            ("provider=k8s colour=red", "provider=k8s has no parameter \"colour\""),
-            ("provider=k8s host_network=T", "provider=k8s"),
-            ("provider=k8s host_network=on", "provider=k8s: host_network is \"on\": true or false is expected"),
-            (
-                "provider=linode tag_name=usher",
-                "provider=linode: api_token is missing, and LINODE_TOKEN is not set in the environment",
-            ),
-            ("provider=aws tag_key=x tag_value=y region=eu-central-1", "provider=aws"),
-            ("provider=aws tag_key=x", "provider=aws: tag_value is missing"),
-            ("provider=aws service=ecs", "provider=aws: service is \"ecs\": only \"ec2\" is supported"),
-            ("provider=aws access_key_id=x", "provider=aws: access_key_id needs secret_access_key"),
-            (
-                "provider=azure tag_name=x tag_value=y vm_scale_set=z",
-                "provider=azure: either tag_name and tag_value or resource_group and vm_scale_set are needed",
-            ),
-            ("provider=gce tag_value=x project_name=shop zone_pattern=europe-.*", "provider=gce"),
-            (
-                "provider=gce tag_value=x zone_pattern=(",
-                "provider=gce: zone_pattern is \"(\": a regular expression is expected",
-            ),
-            ("provider=aliyun tag_key=x", "unknown aliyun"),
-            ("provider=k8s SECRET", "a parameter has no value: expected key=value"),
-            ("provider=k8s namespace=\"a", "the quotation mark of namespace is not closed"),
-        ] {
-            assert_eq!(describe(entry), expected, "{entry}");
-        }
-    }
-
-    #[test]
-    fn values_may_have_blanks() {
-        let args = parse_args("  a=\"b c\"  d=e\\f g=\"h\\\"i\" j=").unwrap();
-        let pairs: Vec<_> = args.iter().map(|(key, value)| format!("{key}:{value}")).collect();
-        assert_eq!(pairs, ["a:b c", "d:e\\f", "g:h\"i", "j:"]);
-    }
 }

@@ -18,8 +18,6 @@ mod cluster;
 mod debug;
 mod definitions;
 mod dns;
-#[cfg(test)]
-mod docs_tests;
 mod files;
 pub mod flags;
 mod forward;
@@ -39,8 +37,6 @@ mod tests;
 mod tls;
 mod unbuilt_protection;
 mod watches;
-#[cfg(test)]
-mod wrong_type_tests;
 
 use std::{
     fmt, io,

@@ -32,8 +32,6 @@ pub(crate) mod snapshot_rpc;
 mod subscribers;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod trust_tests;
 mod wire;
 
 use std::net::SocketAddr;

@@ -130,6 +130,21 @@ fn a_module_with_a_folder_is_in_it() {
     });
 }
 
+#[test]
+fn unit_tests_are_in_a_module_named_tests() {
+    let other_module = Regex::new(r"^\s*(pub\S* )?mod (\w+_tests?|tests?_\w+|test)\b|^#\[path = .*test").unwrap();
+    rule("the unit tests of a module are its child `tests`, in the place where Rust looks for it", |source| {
+        let path = source.path.to_string_lossy();
+        let is_unit = path.contains("/src/");
+        let is_in_module = path.contains("/tests/") || path.ends_with("/tests.rs");
+        let before_module = source.text.split("mod tests {").next().unwrap();
+        let has_loose_test = before_module.lines().any(|line| line == "#[test]" || line.starts_with("#[tokio::test"));
+        let mut places = lines_where(source, |line| is_unit && other_module.is_match(line));
+        places.extend((is_unit && has_loose_test && !is_in_module).then(String::new));
+        places
+    });
+}
+
 /// Whether a file is a crate root: by cargo's conventions, or a fuzz target in a manifest.
 fn is_crate_root(path: &Path) -> bool {
     let folder = path.parent().and_then(Path::file_name).unwrap_or_default();

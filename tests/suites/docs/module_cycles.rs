@@ -49,9 +49,7 @@ fn product_code(source: &str) -> String {
 fn is_test(path: &Path) -> bool {
     let name = path.file_stem().unwrap().to_string_lossy().into_owned();
     let is_one = |part: &str| matches!(part, "tests" | "testing" | "simulation" | "simulated" | "fuzzing");
-    is_one(&name)
-        || name.ends_with("_tests")
-        || path.components().any(|part| is_one(&part.as_os_str().to_string_lossy()))
+    is_one(&name) || path.components().any(|part| is_one(&part.as_os_str().to_string_lossy()))
 }
 
 /// Parses the use tree at the start of `text`, such as `a::{b, c::d as e}`. Adds each path with `prefix` and the name

@@ -19,8 +19,6 @@ mod body_limit;
 mod catalog;
 mod catalog_write;
 mod check_definition;
-#[cfg(test)]
-mod client_tests;
 mod cluster_secrets;
 mod context;
 mod coordinate;
@@ -44,8 +42,6 @@ mod operator;
 mod options;
 mod origin_check;
 mod params;
-#[cfg(test)]
-mod permission_tests;
 mod pinned_subscription;
 mod prepared;
 mod query;
@@ -59,8 +55,6 @@ mod routes;
 mod secrets;
 mod security;
 mod selectors;
-#[cfg(test)]
-mod selectors_tests;
 mod serve;
 mod session;
 mod snapshot;

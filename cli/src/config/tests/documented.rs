@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-use super::{
+use crate::config::{
     key::{KeyEffect, KeyTable, Reload, SettingKey, ValueType},
     keys::AGENT_TABLE,
 };

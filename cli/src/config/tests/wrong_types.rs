@@ -7,7 +7,7 @@ use usher_api::schema::{
     normalise,
 };
 
-use super::AGENT_TABLE;
+use crate::config::AGENT_TABLE;
 
 /// A value that does not fit `kind`.
 fn wrong_value(kind: ValueType) -> Value {

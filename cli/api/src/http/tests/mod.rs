@@ -1,5 +1,9 @@
 //! Tests the API over a socket, with a whole agent in this process.
 
+mod client_agent;
+mod filters;
+mod permissions;
+
 use std::{net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;

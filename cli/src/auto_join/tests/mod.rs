@@ -1,5 +1,8 @@
 //! Tests of auto-join against a server that responds as the documents of each cloud's API describe.
 
+mod clouds;
+mod entries;
+
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};

@@ -1,5 +1,7 @@
 //! Calls over real sockets: responses, cancellation, refusals, and misbehaving peers.
 
+mod trust;
+
 use std::{
     sync::{
         Arc,

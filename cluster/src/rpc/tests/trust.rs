@@ -6,7 +6,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use tempfile::TempDir;
 use usher_tls::{CertificateAuthorities, Options, TlsConfig, TlsConfigurator, certificate::CertificateFiles};
 
-use super::{message::RpcRequest, tests::Served, *};
+use crate::rpc::{message::RpcRequest, tests::Served, *};
 use usher_transport::{
     AgentTransport,
     handshake::{self, Handshake, RpcType},

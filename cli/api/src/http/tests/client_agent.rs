@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use usher_cluster::agent::{self, Agent};
 
-use super::{
+use crate::http::{
     Options,
     tests::{TestResponse, TestServer, agent_options, serve_agent, start_server},
 };

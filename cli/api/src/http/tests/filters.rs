@@ -11,8 +11,8 @@ use usher_catalog::{
     model::{Check, HealthStatus, Service, ServiceAddress, Weights},
 };
 
-use super::{selectors, views};
 use crate::filter::{FieldTable, Filter};
+use crate::http::{selectors, views};
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::tests::{assert_sent, cloud, found_with};
+use super::{assert_sent, cloud, found_with};
 
 fn instances(next: &str) -> Value {
     let instance = "<privateIpAddress>10.0.0.1</privateIpAddress><ipAddress>3.0.0.1</ipAddress><ipv6Address>x</ipv6Address>\

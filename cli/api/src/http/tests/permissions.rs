@@ -12,7 +12,7 @@ use tokio::{
 use usher_catalog::authz::AclSettings;
 use usher_cluster::agent::{self, Agent};
 
-use super::{
+use crate::http::{
     Control, Options, UiOptions,
     routes::ROUTES,
     tests::{TestServer, agent_options, serve_agent},

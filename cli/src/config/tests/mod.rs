@@ -1,5 +1,8 @@
 //! Tests of the configuration as a whole. `testdata/config` has files that were recorded with Consul.
 
+mod documented;
+mod wrong_types;
+
 use std::{collections::BTreeSet, fs, num::NonZeroU8, path::Path, path::PathBuf};
 
 use proptest::prelude::*;
