@@ -117,7 +117,7 @@ impl AgentBuilder {
         let mut command = match self.open_files {
             None => Command::new(binary::usher()),
             Some(limit) => {
-                let mut shell = Command::new("sh");
+                let mut shell = Command::new("/bin/sh");
                 shell.args(["-c", "ulimit -Sn \"$0\" && exec \"$@\"", &limit.to_string()]).arg(binary::usher());
                 shell
             }
@@ -326,9 +326,6 @@ impl Drop for TestAgent {
 /// Clears the environment, so that the developer's own settings do not affect the command.
 pub(crate) fn set_environment(command: &mut Command, folder: &Path) {
     command.current_dir(folder).env_clear().env("HOME", folder).env("LANG", "C.UTF-8");
-    if let Some(path) = std::env::var_os("PATH") {
-        command.env("PATH", path);
-    }
 }
 
 /// Merges `over` into `base`, recursively for objects; `null` removes a key.

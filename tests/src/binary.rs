@@ -3,7 +3,6 @@
 //! `USHER_BIN` selects one, such as a release build or another implementation. The default is the workspace's own: the
 //! suites are tests of its package, so cargo builds it with them and passes its path.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -19,7 +18,7 @@ static BINARY: OnceLock<PathBuf> = OnceLock::new();
 
 /// The path of the binary under test.
 pub fn usher() -> &'static Path {
-    BINARY.get_or_init(|| std::env::var_os(USHER_BIN).map_or_else(built, named))
+    BINARY.get_or_init(|| if std::env::var_os(USHER_BIN).is_some() { other_build(USHER_BIN) } else { built() })
 }
 
 /// Whether the binary is Usher and not another implementation. Tests of behaviour that only Usher promises depend on
@@ -32,10 +31,15 @@ pub fn is_ours() -> bool {
     })
 }
 
-fn named(name: OsString) -> PathBuf {
+/// The path of a further build of Usher, which this variable names.
+///
+/// # Panics
+/// If there is none.
+pub fn other_build(variable: &str) -> PathBuf {
+    let name = std::env::var_os(variable).unwrap_or_else(|| panic!("this test needs a build in {variable}"));
     // Tests run in the folder of their package, but the path is most likely relative to the workspace.
     let path = workspace().join(name);
-    assert!(path.is_file(), "{USHER_BIN}: no such file: {}", path.display());
+    assert!(path.is_file(), "{variable}: no such file: {}", path.display());
     path
 }
 

@@ -1,7 +1,4 @@
 //! Drives headless Chromium over WebDriver, with a temporary profile.
-//!
-//! If chromedriver is not installed, [`Browser::start`] prints that and returns `None`; with `USHER_NEED_TOOLS=1` (as
-//! in CI) it panics.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -14,6 +11,7 @@ use crate::{
     poll::{MAX_WAIT, eventually, within},
     ports::free_port,
     process::ChildProcess,
+    programs::find_program,
     workspace,
 };
 
@@ -34,19 +32,12 @@ pub struct Browser {
 
 impl Browser {
     /// Starts a browser that resolves `*.example` to 127.0.0.1.
-    pub fn start() -> Option<Self> {
+    pub fn start() -> Self {
         let profile = tempfile::Builder::new().prefix("usher-browser-").tempdir().expect("a folder can be made");
         let port = free_port();
-        let mut command = Command::new("chromedriver");
+        let mut command = Command::new(find_program("chromedriver"));
         command.arg(format!("--port={port}")).env("HOME", profile.path());
-        let driver = match ChildProcess::spawn(&mut command, &profile.path().join("driver.log")) {
-            Ok(driver) => driver,
-            Err(error) => {
-                assert!(std::env::var_os("USHER_NEED_TOOLS").is_none(), "chromedriver is not installed: {error}");
-                eprintln!("skipped: chromedriver is not installed (packages chromium and chromium-driver)");
-                return None;
-            }
-        };
+        let driver = ChildProcess::spawn(&mut command, &profile.path().join("driver.log")).expect("chromedriver runs");
         let http = HttpClient::local(port);
         eventually("the browser's driver", || match http.get("/status") {
             Ok(status) if status.json()["value"]["ready"] == true => Ok(()),
@@ -64,7 +55,7 @@ impl Browser {
         let mut browser = Self { http, session: String::new(), _driver: driver, _profile: profile };
         let session = browser.call("POST", "/session", &wanted).unwrap_or_else(|error| panic!("a browser: {error}"));
         browser.session = session["sessionId"].as_str().expect("a session has an id").to_owned();
-        Some(browser)
+        browser
     }
 
     /// Opens a URL.

@@ -1,14 +1,12 @@
 //! Runs a resolver, forwarder or load balancer in front of Usher's DNS: finds the program on this machine, starts it in
 //! the foreground with its configuration in a temporary folder, waits until it is ready and ends it with the test.
 //!
-//! If a program is not installed, [`find_program`] says so and its tests are skipped; with [`USHER_NEED_RESOLVERS`]
-//! set, as in CI, they fail. The suites write the configuration for each program.
+//! The suites write the configuration for each program.
 
 use std::{
-    env,
     ffi::OsString,
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, ExitStatus},
     thread,
     time::Duration,
@@ -26,11 +24,6 @@ use crate::{
     process::ChildProcess,
 };
 
-/// Environment variable that makes a missing program a failure.
-pub const USHER_NEED_RESOLVERS: &str = "USHER_NEED_RESOLVERS";
-
-/// Folders with server programs that may not be in `PATH`.
-const SERVERS: [&str; 3] = ["/usr/sbin", "/usr/local/sbin", "/usr/lib/systemd"];
 /// Attempts to start a program if another process takes its port.
 const TRIES: usize = 3;
 /// Lines of output that a failed test prints.
@@ -40,36 +33,18 @@ const LOOK: Duration = Duration::from_millis(500);
 /// A query that any DNS server answers by itself, with whatever response code.
 const ANY_QUESTION: &str = "version.bind TXT CH";
 
-/// The path of a program. If it is not installed, the test is skipped or fails ([`skip_or_fail`]).
-pub fn find_program(name: &str) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let folders = env::split_paths(&path).chain(SERVERS.map(PathBuf::from));
-    let found = folders.map(|folder| folder.join(name)).find(|path| path.is_file());
-    if found.is_none() {
-        skip_or_fail(&format!("{name} is not installed"));
-    }
-    found
-}
-
-/// Prints why a test is skipped. Panics if [`USHER_NEED_RESOLVERS`] is set.
-pub fn skip_or_fail(reason: &str) {
-    assert!(env::var_os(USHER_NEED_RESOLVERS).is_none(), "{USHER_NEED_RESOLVERS} is set, but {reason}");
-    eprintln!("skipped: {reason}");
-}
-
-/// A loopback address other than 127.0.0.1 on which this port is free; `None`, with a message, if there is none.
-/// Delegations contain only addresses, so all name servers below one need the same port, usually 53.
-pub fn address_with_port(port: u16) -> Option<Ipv4Addr> {
+/// A loopback address other than 127.0.0.1 on which this port is free. Delegations contain only addresses, so all
+/// name servers below one need the same port, usually 53.
+pub fn address_with_port(port: u16) -> Ipv4Addr {
     let mut reason = String::new();
     for _ in 0..TRIES * 10 {
         let address = Ipv4Addr::new(127, rand::rng().random_range(64..250), rand::rng().random_range(1..250), 1);
         match UdpSocket::bind((address, port)).and_then(|_| TcpListener::bind((address, port))) {
-            Ok(_) => return Some(address),
+            Ok(_) => return address,
             Err(error) => reason = error.to_string(),
         }
     }
-    skip_or_fail(&format!("port {port} cannot be listened on, on any address of loopback that was tried: {reason}"));
-    None
+    panic!("port {port} cannot be listened on, on any address of loopback that was tried: {reason}")
 }
 
 /// Folder and address for a program's configuration.

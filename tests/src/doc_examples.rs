@@ -15,7 +15,7 @@
 //! parallel.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::{self, File},
     io::Write as _,
     path::{Path, PathBuf},
@@ -33,6 +33,7 @@ use crate::{
     poll::{MAX_WAIT, eventually, within},
     ports::free_port,
     process::{ChildProcess, isolate, kill_group},
+    programs::find_program,
 };
 
 /// Marks the end of a command's output.
@@ -101,28 +102,8 @@ fn is_whole(command: &str) -> bool {
     if command.trim_end().ends_with('\\') {
         return false;
     }
-    let judged = Command::new("bash").args(["-n", "-c", command]).output().expect("bash can be run");
+    let judged = Command::new(find_program("bash")).args(["-n", "-c", command]).output().expect("bash can be run");
     !String::from_utf8_lossy(&judged.stderr).contains("unexpected end of file")
-}
-
-/// The programs that these steps need and this machine does not have.
-pub fn missing(steps: &[DocStep]) -> BTreeSet<String> {
-    let programs = steps.iter().filter_map(|step| program(&step.command)).filter(|program| program != "usher");
-    let found = |program: &String| {
-        let look = Command::new("bash").args(["-c", "type \"$1\"", "bash", program]).output();
-        look.is_ok_and(|look| look.status.success())
-    };
-    programs.filter(|program| !found(program)).collect()
-}
-
-/// The program that a command runs, also after `NAME=value` and in `NAME=$(...)`.
-fn program(command: &str) -> Option<String> {
-    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    let mut words = command.split_whitespace();
-    words.find_map(|word| match word.split_once('=').filter(|(name, _)| is_name(name)) {
-        Some((_, value)) => value.strip_prefix("$(").map(str::to_owned),
-        None => Some(word.to_owned()),
-    })
 }
 
 /// A shell that runs the steps of a document.
@@ -155,7 +136,7 @@ impl Terminal {
         fs::create_dir(&bin).expect("a folder can be made");
         write_wrapper(&bin.join("usher"), &config);
         let output = File::create(folder.path().join("output")).expect("a file can be made");
-        let mut command = Command::new("bash");
+        let mut command = Command::new(find_program("bash"));
         set_environment(&mut command, folder.path());
         let path = std::env::var("PATH").unwrap_or_default();
         command.env("PATH", format!("{}:{path}", bin.display()));
@@ -199,6 +180,10 @@ impl Terminal {
         let mut start = self.enter(&command);
         let seen = within(MAX_WAIT, || {
             let seen = self.printed_since(start).ok_or_else(|| vec!["it has not ended".to_owned()])?;
+            assert!(
+                !seen.iter().any(|line| line.ends_with(": command not found")),
+                "this test needs a program: {seen:?}"
+            );
             if silent || alike(&seen, &promised, sorted) {
                 return Ok(());
             }
@@ -244,7 +229,7 @@ impl Terminal {
     /// Starts a command that does not end, and waits until it has printed the expected lines.
     fn another_terminal(&mut self, command: &str, promised: &[String]) -> ChildProcess {
         self.terminals += 1;
-        let mut shell = Command::new("bash");
+        let mut shell = Command::new(find_program("bash"));
         self.surround(&mut shell);
         shell.args(["--norc", "--noprofile", "-c", &format!("exec {command}")]);
         let output = self.folder.path().join(format!("output{}", self.terminals));
@@ -353,6 +338,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs bash"]
     fn a_document_has_sections_with_steps() {
         let document = "# Title\n\n    no command\n\n## A\n\n    $ true\n\n## Words\n\n### Smaller\n\n## B\n\nWords.\n\n    \
                         $ echo a \\\n           b\n    a b\n\nMore:\n\n    $ for i in 1 2; do\n        echo $i\n      \
@@ -364,19 +350,6 @@ mod tests {
         assert_eq!((steps[0].command.as_str(), &steps[0].promised), ("echo a \\\nb", &vec!["a b".to_owned()]));
         assert_eq!(steps[1].promised, ["1", "2"]);
         Terminal::open().type_all(steps);
-    }
-
-    #[test]
-    fn programs_are_found_behind_names() {
-        for (command, expected) in [
-            ("dig x", Some("dig")),
-            ("SERVER=$!", None),
-            ("ID=$(curl -s x | jq .)", Some("curl")),
-            ("A=1 B=2 env", Some("env")),
-            ("echo a=b", Some("echo")),
-        ] {
-            assert_eq!(program(command).as_deref(), expected, "{command}");
-        }
     }
 
     #[test]
@@ -400,6 +373,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs bash"]
     fn a_shell_that_does_other_things_meanwhile() {
         let step = |command: &str, promised: &[&str]| DocStep {
             command: command.to_owned(),
@@ -414,6 +388,5 @@ mod tests {
             step("wait; echo 8500 9999", &["8500 9999"]),
         ];
         Terminal::open().type_all(&steps);
-        assert_eq!(Vec::from_iter(missing(&[step("no-such-program -x", &[])])), ["no-such-program"]);
     }
 }

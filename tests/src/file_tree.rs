@@ -19,6 +19,19 @@ pub fn list_files(root: &Path) -> Vec<PathBuf> {
     read_tree(root).into_iter().filter(|(_, content)| content.is_some()).map(|(path, _)| path).collect()
 }
 
+/// Copies a folder with all that is in it, and the permissions of its files.
+pub fn copy_tree(from: &Path, to: &Path) {
+    for (path, content) in read_tree(from) {
+        let copy = to.join(path.strip_prefix(from).expect("it is below the root"));
+        match content {
+            Some(content) => fs::write(&copy, content),
+            None => fs::create_dir_all(&copy),
+        }
+        .and_then(|()| fs::set_permissions(&copy, path.metadata()?.permissions()))
+        .unwrap_or_else(|error| panic!("{}: {error}", copy.display()));
+    }
+}
+
 fn walk(path: &Path, found: &mut FileTree) {
     if !path.is_dir() {
         let content = fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

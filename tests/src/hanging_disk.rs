@@ -1,13 +1,14 @@
 //! A disk for an agent's data that a test can let hang: writes do not return, as on a network disk without its server.
 //!
-//! It is an ext4 file system in a file, and needs root and a loop device. Many containers have none: [`HangingDisk::at`]
-//! then prints the reason and returns `None`.
+//! It is an ext4 file system in a file, and needs root and a loop device.
 
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
+
+use crate::programs::require_root;
 
 /// Size of the disk in bytes.
 const SIZE: u64 = 128 * 1024 * 1024;
@@ -18,20 +19,14 @@ pub struct HangingDisk(PathBuf);
 
 impl HangingDisk {
     /// Mounts a new disk at `path`, from a file beside it.
-    pub fn at(path: &Path) -> Option<Self> {
-        Self::mount(path).inspect_err(|reason| eprintln!("skipped: {reason}")).ok()
-    }
-
-    fn mount(path: &Path) -> Result<Self, String> {
-        if !rustix::process::geteuid().is_root() {
-            return Err("mounting a disk needs root".to_owned());
-        }
+    pub fn at(path: &Path) -> Self {
+        require_root();
         let image = path.with_extension("ext4");
-        fs::create_dir_all(path).map_err(|error| error.to_string())?;
-        File::create(&image).and_then(|file| file.set_len(SIZE)).map_err(|error| error.to_string())?;
-        run(Command::new("mkfs.ext4").arg("-q").arg(&image))?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(path))?;
-        Ok(Self(path.to_path_buf()))
+        fs::create_dir_all(path).expect("a folder can be made");
+        File::create(&image).and_then(|file| file.set_len(SIZE)).expect("a file can be made");
+        run(Command::new("mkfs.ext4").arg("-q").arg(&image)).expect("a file system can be made");
+        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(path)).expect("this test needs a loop device");
+        Self(path.to_path_buf())
     }
 
     /// Lets every write from here on wait.

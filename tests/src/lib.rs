@@ -8,7 +8,7 @@
 //! [`agent::TestAgent`] ends the process. [`conformance`] replays the recorded cases. [`cluster`] starts several
 //! agents, each on its own address. [`linearizability`] checks the responses that concurrent clients received.
 //!
-//! Helpers panic if the environment fails them (no free port, no temporary folder): a panic is a failed test.
+//! Helpers panic if the environment fails them (no free port, a missing program): a panic is a failed test.
 
 pub mod agent;
 pub mod backends;
@@ -28,6 +28,7 @@ pub mod podman;
 pub mod poll;
 pub mod ports;
 pub mod process;
+pub mod programs;
 mod secrets;
 pub mod seed;
 pub mod small_disk;

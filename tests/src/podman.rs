@@ -1,37 +1,36 @@
 //! Runs containers with Podman. Its whole store is in one folder, and its containers are removed on drop.
 //!
-//! Needs root, `podman`, `buildah`, `runc` and `strip`. With `USHER_NEED_TOOLS=1` (as in CI) a missing one is a
-//! failure.
+//! Needs root, `podman`, `buildah` and `runc`.
 
 use std::{path::Path, process::Command};
 
-use crate::command::{Finished, RunOptions, run};
+use crate::{
+    command::{Finished, RunOptions, run},
+    programs::{find_program, require_root},
+};
 
 /// Limits on open files and processes of a container. Higher ones are refused if this process may not set them.
 const LIMITS: [&str; 4] = ["--ulimit", "nofile=1024:1024", "--ulimit", "nproc=1000:1000"];
+
+/// Flags of `podman` that let it run without systemd.
+const RUNTIME: [&str; 4] = ["--runtime", "runc", "--cgroup-manager", "cgroupfs"];
 
 /// Podman with its own store, in this folder.
 pub struct Podman<'a>(&'a Path);
 
 impl<'a> Podman<'a> {
-    /// Uses this folder as the store. Returns `None`, with a message, if a tool or root is missing.
-    pub fn new(folder: &'a Path) -> Option<Self> {
-        let runs =
-            |program| Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
-        if rustix::process::geteuid().is_root() && ["podman", "buildah", "runc", "strip"].into_iter().all(runs) {
-            return Some(Self(folder));
-        }
-        assert!(std::env::var_os("USHER_NEED_TOOLS").is_none(), "podman, buildah, runc or strip is not installed");
-        eprintln!("left out: needs root, podman, buildah, runc and strip");
-        None
+    /// Uses this folder as the store.
+    pub fn new(folder: &'a Path) -> Self {
+        require_root();
+        Self(folder)
     }
 
     /// A `podman` or `buildah` command with the flags that select the store.
     pub fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
+        let mut command = Command::new(find_program(program));
         command.args(self.flags());
         if program == "podman" {
-            command.args(["--runtime", "runc", "--cgroup-manager", "cgroupfs"]);
+            command.args(RUNTIME);
         }
         command
     }
@@ -63,6 +62,10 @@ impl<'a> Podman<'a> {
 
 impl Drop for Podman<'_> {
     fn drop(&mut self) {
-        let _gone = self.command("podman").args(["rm", "--all", "--force", "--time", "0"]).output();
+        let _gone = Command::new("podman")
+            .args(self.flags())
+            .args(RUNTIME)
+            .args(["rm", "--all", "--force", "--time", "0"])
+            .output();
     }
 }

@@ -3,8 +3,9 @@
 //! Dropping kills the whole group. If the test itself is killed, the kernel kills the process. That signal is tied to
 //! the thread that started the process, so start long-lived processes from the test's main thread.
 
-use std::fs::File;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, PipeReader, PipeWriter};
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, set_parent_process_death_signal};
 
-use crate::{poll::within, secrets};
+use crate::{poll::within, programs::search_path, secrets};
 
 /// A running process and its log file.
 #[derive(Debug)]
@@ -71,7 +72,7 @@ impl ChildProcess {
 
     /// The output so far.
     pub fn output(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 }
 
@@ -89,14 +90,48 @@ impl Drop for ChildProcess {
     }
 }
 
-/// Puts the command into its own process group and has the kernel kill it when this thread ends.
+/// Puts the command into its own process group and has the kernel kill it when this thread ends. Unless it has a `PATH` of
+/// its own, it gets [`search_path`].
 pub fn isolate(command: &mut Command) -> &mut Command {
+    if !command.get_envs().any(|(name, _)| name == "PATH") {
+        command.env("PATH", search_path());
+    }
     command.process_group(0);
     // SAFETY: between fork and exec only async-signal-safe calls are allowed; this is the one system call prctl.
     unsafe {
         command.pre_exec(|| set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from));
     }
     command
+}
+
+/// Tells when a file or socket that this process has closed is really closed.
+///
+/// While another thread starts a process, that one has copies of all descriptors until it executes its program. So long a
+/// closed listener still accepts and keeps its port, and a file that was written cannot be run ("Text file busy").
+#[derive(Debug)]
+pub struct CloseBarrier(PipeReader, PipeWriter);
+
+impl CloseBarrier {
+    /// To be called before the descriptor is opened: each process that gets a copy of that gets one of this pipe, too.
+    pub fn before_open() -> Self {
+        let (reader, writer) = io::pipe().expect("a pipe can be made");
+        Self(reader, writer)
+    }
+
+    /// To be called after the descriptor is closed. Returns once no other process has a copy.
+    pub fn wait(self) {
+        let Self(mut reader, writer) = self;
+        drop(writer);
+        io::copy(&mut reader, &mut io::sink()).expect("a pipe can be read");
+    }
+}
+
+/// Writes a script that can be run at once.
+pub fn write_script(path: &Path, text: &str) {
+    let barrier = CloseBarrier::before_open();
+    fs::write(path, text).expect("a file can be written");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("a file can be made a program");
+    barrier.wait();
 }
 
 /// Sends a signal to a child that has not been waited for.
@@ -120,6 +155,6 @@ fn pid(child: &Child) -> Pid {
 
 /// Whether a process runs. Zombies do not count.
 pub fn is_running(id: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
+    let status = fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
     !status.is_empty() && !status.contains(") Z ")
 }

@@ -1,7 +1,6 @@
 //! A small tmpfs for an agent's data, which a test can fill to cause "no space left" errors.
 //!
-//! Needs root. If mounting fails, [`SmallDisk::at`] prints the reason and returns `None`; with `USHER_NEED_NETWORK=1`
-//! (as in CI, where root runs the tests) it panics. Mounts left by killed tests are removed by the next test.
+//! Needs root. Mounts left by killed tests are removed by the next test.
 
 use std::{
     fs::{self, File},
@@ -9,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
+
+use crate::programs::require_root;
 
 /// Prefix of the mounts' source names; the process id of the test follows.
 const PREFIX: &str = "usher-test-disk-";
@@ -21,34 +22,16 @@ pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     /// Creates `path` and mounts a disk of this size there.
-    ///
-    /// # Panics
-    /// If mounting fails and `USHER_NEED_NETWORK` is set.
-    pub fn at(path: &Path, mebibytes: u32) -> Option<Self> {
-        match Self::mount(path, mebibytes) {
-            Ok(disk) => Some(disk),
-            Err(reason) if std::env::var_os("USHER_NEED_NETWORK").is_some() => panic!("no disk to fill: {reason}"),
-            Err(reason) => {
-                eprintln!("skipped: {reason}");
-                None
-            }
-        }
-    }
-
-    fn mount(path: &Path, mebibytes: u32) -> Result<Self, String> {
-        if !rustix::process::geteuid().is_root() {
-            return Err("small disks need root".to_owned());
-        }
+    pub fn at(path: &Path, mebibytes: u32) -> Self {
+        require_root();
         unmount_leftovers();
-        fs::create_dir_all(path).map_err(|error| error.to_string())?;
+        fs::create_dir_all(path).expect("a folder can be made");
         let (name, size) = (format!("{PREFIX}{}", std::process::id()), format!("size={mebibytes}m"));
         let mut command = Command::new("mount");
         command.args(["-t", "tmpfs", "-o", &size, &name]).arg(path).stdin(Stdio::null());
-        let output = command.output().map_err(|error| format!("cannot run mount: {error}"))?;
-        match output.status.success() {
-            true => Ok(Self(path.to_path_buf())),
-            false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        }
+        let output = command.output().expect("mount runs");
+        assert!(output.status.success(), "no disk to fill: {}", String::from_utf8_lossy(&output.stderr));
+        Self(path.to_path_buf())
     }
 
     /// The mount point.

@@ -10,7 +10,6 @@ use std::{
     ffi::OsString,
     fs,
     io::{self, BufRead as _, BufReader},
-    iter,
     path::{Path, PathBuf},
     process::{ChildStdout, Command, ExitStatus, Stdio},
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
@@ -91,14 +90,15 @@ impl TestProgram {
     }
 
     fn test_names(&self) -> io::Result<Vec<String>> {
-        let output = Command::new(&self.path).args(["--list", "--format=terse"]).output()?;
+        let output = Command::new(&self.path).args(&self.args).args(["--list", "--format=terse"]).output()?;
         let text = String::from_utf8_lossy(&output.stdout);
         Ok(text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 
     fn run_exactly(&self, names: &[String]) -> io::Result<TestRun> {
-        let args: Vec<OsString> =
-            iter::once("--exact").chain(names.iter().map(String::as_str)).map(Into::into).collect();
+        // Without its flag an ignored test would pass for not being run.
+        let ignored = self.args.iter().filter(|arg| *arg == "--ignored" || *arg == "--include-ignored").cloned();
+        let args: Vec<OsString> = ignored.chain(["--exact".into()]).chain(names.iter().map(Into::into)).collect();
         self.run(&args)
     }
 
@@ -180,9 +180,8 @@ fn keep_output(folder: &Path, name: &str, output: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::{env, os::unix::fs::PermissionsExt as _};
-
     use super::*;
+    use crate::{process::write_script, programs::find_program};
 
     /// Tests that pass, pass at the second time, never pass, take the program down once, or hang.
     const PROGRAM: &str = r#"
@@ -192,6 +191,7 @@ mod tests {
         #[test] fn steady() {}
         #[test] fn flaky() { assert!(!is_first("flaky"), "the first time"); }
         #[cfg(broken)] #[test] fn broken() { panic!("always"); }
+        #[cfg(ignored)] #[test] #[ignore] fn ignored() { panic!("always"); }
         #[cfg(crash)] #[test] fn crash() { if is_first("crash") { std::process::abort() } }
         #[cfg(hang)] #[test] fn hang() { loop { std::thread::park() } }
     "#;
@@ -201,16 +201,15 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         fs::write(at("program.rs"), PROGRAM).unwrap();
-        let compiler = env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-        let mut compile = Command::new(compiler);
+        let mut compile = Command::new(find_program("rustc"));
         compile.args(["--test", "--edition=2024", "-Aunexpected_cfgs", "--cfg", test, "-o"]);
         assert!(compile.args([at("program"), at("program.rs")]).status().unwrap().success());
         fs::create_dir(at("runs")).unwrap();
         // A shell sets the variable for this program alone.
         let script = format!("#!/bin/sh\nRUNS={} exec {} \"$@\"\n", at("runs").display(), at("program").display());
-        fs::write(at("run"), script).unwrap();
-        fs::set_permissions(at("run"), fs::Permissions::from_mode(0o700)).unwrap();
-        let program = TestProgram { path: at("run"), args: Vec::new(), stall_limit: Duration::from_secs(3) };
+        write_script(&at("run"), &script);
+        let stall_limit = if test == "hang" { Duration::from_secs(3) } else { crate::poll::MAX_WAIT };
+        let program = TestProgram { path: at("run"), args: vec!["--include-ignored".into()], stall_limit };
         let passed = program.run_with_retries(&at("flaky")).unwrap();
         let files = fs::read_dir(at("flaky")).into_iter().flatten().map(|entry| entry.unwrap().path());
         let name = |path: &Path| path.file_name().unwrap().to_string_lossy().into_owned();
@@ -218,6 +217,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs rustc and cc"]
     fn a_test_that_passes_alone_is_reported_as_flaky() {
         let (passed, flaky) = run_with("nothing_else");
         assert!(passed);
@@ -226,6 +226,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs rustc and cc"]
     fn a_test_that_fails_again_fails_the_run() {
         let (passed, flaky) = run_with("broken");
         assert!(!passed);
@@ -233,6 +234,13 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs rustc and cc"]
+    fn an_ignored_test_that_fails_is_not_ignored_when_it_is_run_again() {
+        assert!(!run_with("ignored").0);
+    }
+
+    #[test]
+    #[ignore = "needs rustc and cc"]
     fn tests_that_a_crash_kept_from_finishing_are_run_again() {
         let (passed, flaky) = run_with("crash");
         assert!(passed, "{flaky:?}");
@@ -240,6 +248,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs rustc and cc"]
     fn a_program_that_hangs_is_killed_and_fails() {
         assert!(!run_with("hang").0);
     }

@@ -137,19 +137,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_gets_the_json_and_the_index() {
-        let shell = ChildCommand::Shell("cat; echo $CONSUL_INDEX >&2".into());
+        let shell = ChildCommand::Shell("/bin/cat; echo $CONSUL_INDEX >&2".into());
         let captured = run_command(&shell, &change(), HandlerOutput::Capture).await.unwrap();
         let mut lines: Vec<&str> = captured.lines().collect();
         lines.sort_unstable();
         assert_eq!(lines, ["7", "[1,2]"]);
-        let program = ChildCommand::Program(vec!["cat".into()]);
+        let program = ChildCommand::Program(vec!["/bin/cat".into()]);
         assert_eq!(run_command(&program, &change(), HandlerOutput::Capture).await.unwrap(), "[1,2]");
     }
 
     #[tokio::test]
     async fn a_command_that_does_not_read_or_fails() {
         let large = WatchUpdate { index: 1, json: "x".repeat(1 << 20) };
-        let program = ChildCommand::Program(vec!["true".into()]);
+        let program = ChildCommand::Program(vec!["/bin/sh".into(), "-c".into(), ":".into()]);
         assert_eq!(run_command(&program, &large, HandlerOutput::Capture).await.unwrap(), "");
         let failing = ChildCommand::Shell("exit 3".into());
         let error = run_command(&failing, &change(), HandlerOutput::Capture).await.unwrap_err();
@@ -161,7 +161,7 @@ mod tests {
 
     #[tokio::test]
     async fn processes_left_running_do_not_block_the_watch() {
-        let shell = ChildCommand::Shell("sleep 600 & echo $!".into());
+        let shell = ChildCommand::Shell("/bin/sleep 600 & echo $!".into());
         let left = run_command(&shell, &change(), HandlerOutput::Capture).await.unwrap();
         let left = Pid::from_raw(left.parse().unwrap()).unwrap();
         rustix::process::kill_process(left, Signal::KILL).expect("it still runs");

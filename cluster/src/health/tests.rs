@@ -529,7 +529,9 @@ async fn hanging_checks_do_not_hold_up_others() {
     let stuck = |number| CheckSpec {
         id: format!("s{number}"),
         name: "s".to_owned(),
-        args: ["sh", "-c", "touch $0/$$; exec sleep 600", started.path().to_str().unwrap()].map(str::to_owned).into(),
+        args: ["/bin/sh", "-c", ": >$0/$$; exec /bin/sleep 600", started.path().to_str().unwrap()]
+            .map(str::to_owned)
+            .into(),
         interval: Some(Duration::from_secs(1)),
         timeout: Some(Duration::from_secs(600)),
         ..CheckSpec::default()
@@ -547,7 +549,7 @@ async fn hanging_checks_do_not_hold_up_others() {
     let program = CheckSpec {
         id: "p".to_owned(),
         name: "p".to_owned(),
-        args: vec!["true".to_owned()],
+        args: ["/bin/sh", "-c", ":"].map(str::to_owned).into(),
         interval: Some(Duration::from_millis(100)),
         ..CheckSpec::default()
     };

@@ -41,7 +41,7 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 }
 
 fn two(binary: &Path) -> Result<TestCluster> {
-    let mut cluster = cluster::plain(TestCluster::namespaces().map_err(|error| anyhow!(error))?, binary);
+    let mut cluster = cluster::plain(TestCluster::try_namespaces().map_err(|error| anyhow!(error))?, binary);
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({ "retry_join": null }));
     let here = cluster.address("s1").to_string();
     let there = json!({"retry_join": null, "datacenter": "dc2", "retry_join_wan": [here]});

@@ -94,11 +94,12 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+    use crate::process::isolate;
 
     #[test]
     fn does_what_it_is_told() {
         let script = CheckScript::new(PASS);
-        let run = || Command::new(script.path()).output().unwrap();
+        let run = || isolate(&mut Command::new(script.path())).output().unwrap();
         let ended = run();
         assert_eq!((ended.status.code(), ended.stdout), (Some(0), b"all is well\n".to_vec()));
         script.set(WARN);

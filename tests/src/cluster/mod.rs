@@ -64,8 +64,13 @@ impl TestCluster {
         Self::on(free_net(), HostNetwork::Loopback)
     }
 
-    /// An empty cluster in network namespaces. `Err` has the reason if this machine does not support them.
-    pub fn namespaces() -> Result<Self, String> {
+    /// An empty cluster in network namespaces. Needs root, `ip` and `nft`.
+    pub fn namespaces() -> Self {
+        Self::try_namespaces().unwrap_or_else(|reason| panic!("no network to break: {reason}"))
+    }
+
+    /// Like [`Self::namespaces`]. `Err` has the reason if this machine does not support them.
+    pub fn try_namespaces() -> Result<Self, String> {
         let network = NamespaceNetwork::new()?;
         Ok(Self::on(network.net(), HostNetwork::Bridged(network)))
     }

@@ -348,7 +348,7 @@ impl Sandbox {
     /// The complete environment of a command.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         vec![
-            ("PATH", std::env::var("PATH").unwrap_or_default()),
+            ("PATH", crate::programs::search_path().to_string_lossy().into_owned()),
             ("HOME", self.folder().display().to_string()),
             ("LANG", "C.UTF-8".to_owned()),
             (ADDR, format!("127.0.0.1:{}", self.port("http"))),

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{self, RunOptions},
-    dns_frontend::find_program,
     http::Request,
     poll::eventually,
+    programs::find_program,
 };
 
 /// An agent that writes its audit log to a file and accepts DNS updates from this host.
@@ -59,8 +59,9 @@ fn changes_and_refusals_are_in_the_file_of_the_settings() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn dns_updates_are_recorded() {
-    let Some(nsupdate) = find_program("nsupdate") else { return };
+    let nsupdate = find_program("nsupdate");
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("audit.json");
     let agent = start(&log);

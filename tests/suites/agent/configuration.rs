@@ -11,6 +11,7 @@ use usher_tests::agent::{AgentBuilder, TestAgent};
 use usher_tests::binary::usher;
 use usher_tests::command::{RunOptions, run};
 use usher_tests::poll::eventually;
+use usher_tests::programs::{find_program, require_root};
 
 #[test]
 fn an_agent_that_would_be_open_where_it_should_be_closed_does_not_start() {
@@ -81,18 +82,14 @@ fn a_value_is_stored_as_it_is_and_its_mark_is_told_of() {
     assert_eq!(agent.get("/v1/kv/port?raw").body, bytes);
 }
 
-/// Runs a shell script as root in a new, empty network namespace; `None` if that is not possible.
-fn in_a_network(script: &str, arguments: &[&str], input: &str) -> Option<String> {
-    let mut command = Command::new("unshare");
+/// Runs a shell script as root in a new, empty network namespace.
+fn in_a_network(script: &str, arguments: &[&str], input: &str) -> String {
+    require_root();
+    let mut command = Command::new(find_program("unshare"));
     command.args(["-n", "sh", "-euc", script, "sh"]).args(arguments);
-    if !rustix::process::geteuid().is_root() {
-        assert!(std::env::var_os("USHER_NEED_NETWORK").is_none(), "networks of their own need root");
-        eprintln!("left out: networks of their own need root");
-        return None;
-    }
     let ended = run(&mut command, &RunOptions { stdin: input.into(), ..RunOptions::default() }).unwrap();
     assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
-    Some(ended.out())
+    ended.out()
 }
 
 /// Starts an agent and prints its advertised address.
@@ -110,14 +107,16 @@ const ADVERTISED: &str = "
 ";
 
 #[test]
+#[ignore = "needs root, unshare and ip"]
 fn a_host_that_nobody_reaches_tells_its_loopback_address() {
     let script = format!("{ADVERTISED} told \"$1\" -server -bootstrap-expect=1 -data-dir=data");
-    let Some(told) = in_a_network(&script, &[&usher().display().to_string()], "") else { return };
+    let told = in_a_network(&script, &[&usher().display().to_string()], "");
     assert_eq!(told.trim(), "127.0.0.1");
 }
 
 /// The table has the results of the reference in the same network.
 #[test]
+#[ignore = "needs root, unshare and ip"]
 fn address_templates_are_consul_s() {
     let table = [
         ("{{ GetPrivateIP }}", "192.168.1.9"),
@@ -144,7 +143,7 @@ fn address_templates_are_consul_s() {
         while read -r template; do told \"$1\" -dev \"-bind=$template\" < /dev/null; done"
     );
     let templates: String = table.iter().map(|(template, _)| format!("{template}\n")).collect();
-    let Some(told) = in_a_network(&script, &[&usher().display().to_string()], &templates) else { return };
+    let told = in_a_network(&script, &[&usher().display().to_string()], &templates);
     let told: Vec<&str> = told.lines().collect();
     assert_eq!(told, table.map(|(_, address)| address));
 }

@@ -58,9 +58,10 @@ fn only_the_owner_reads_what_is_kept() {
 }
 
 #[test]
+#[ignore = "needs root and mount"]
 fn a_full_disk_refuses_registrations_whole_and_ends_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::at(&folder.path().join("disk"), 64) else { return };
+    let disk = SmallDisk::at(&folder.path().join("disk"), 64);
     let builder = AgentBuilder::server(&disk.path().join("data")).ports(Ports::free());
     let mut agent = builder.start();
     agent.wait_for_output("MiB are free on the disk of the data directory");
@@ -103,6 +104,7 @@ fn write_until_refused(cluster: &TestCluster, through: &str, prefix: &str) -> Op
 }
 
 #[test]
+#[ignore = "needs root and mount"]
 fn a_leader_with_a_full_disk_has_another_one_lead() {
     let mut cluster = TestCluster::loopback();
     let mut disks = Vec::new();
@@ -112,7 +114,7 @@ fn a_leader_with_a_full_disk_has_another_one_lead() {
             HostRole::Server { bootstrap_expect: 3 },
             json!({"limits": {"kv_max_value_size": 600_000}}),
         );
-        let Some(disk) = SmallDisk::at(&host.data_dir(), 96) else { return };
+        let disk = SmallDisk::at(&host.data_dir(), 96);
         disks.push((name, disk));
         host.start();
     }
@@ -138,12 +140,13 @@ fn a_leader_with_a_full_disk_has_another_one_lead() {
 }
 
 #[test]
+#[ignore = "needs root, a loop device, mkfs.ext4 and fsfreeze"]
 fn a_server_whose_disk_hangs_leaves_answering_to_the_others() {
     let mut cluster = TestCluster::loopback();
     let mut disks = Vec::new();
     for name in ["s1", "s2", "s3"] {
         let host = cluster.prepare(name, HostRole::Server { bootstrap_expect: 3 }, json!({}));
-        let Some(disk) = HangingDisk::at(&host.data_dir()) else { return };
+        let disk = HangingDisk::at(&host.data_dir());
         disks.push((name, disk));
         host.start();
     }

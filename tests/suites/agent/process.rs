@@ -198,10 +198,14 @@ fn the_log_is_json_where_asked() {
 fn what_an_agent_does_is_recorded() {
     let agent = AgentBuilder::dev().start();
     let read = |archive: &str| {
-        let listed =
-            run(Command::new("tar").current_dir(agent.folder()).args(["xzvf", archive]), &RunOptions::default());
-        let listed = listed.unwrap().out();
-        listed.lines().filter_map(|line| line.split_once('/')).map(|(_, name)| name.to_owned()).collect::<Vec<_>>()
+        let packed = fs::File::open(agent.folder().join(archive)).unwrap();
+        let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(packed));
+        let unpack = |mut entry: tar::Entry<'_, _>| {
+            assert!(entry.unpack_in(agent.folder()).unwrap());
+            let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+            path.split_once('/').map(|(_, name)| name.to_owned())
+        };
+        archive.entries().unwrap().map(Result::unwrap).filter_map(unpack).collect::<Vec<_>>()
     };
     let saved = |flags: &[&str]| {
         let words = [&["debug", "-duration=2s", "-interval=1s", "-output=it/"], flags].concat();

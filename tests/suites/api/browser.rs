@@ -21,8 +21,9 @@ fn register(agent: &TestAgent, id: &str, status: &str) {
 }
 
 #[test]
+#[ignore = "needs chromium and chromedriver"]
 fn a_person_finds_a_broken_service_sees_why_and_takes_it_out() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let agent = AgentBuilder::dev().config(json!({"node_name": "one"})).start();
     register(&agent, "w1", "passing");
     register(&agent, "w2", "passing");
@@ -57,8 +58,9 @@ fn a_person_finds_a_broken_service_sees_why_and_takes_it_out() {
 }
 
 #[test]
+#[ignore = "needs chromium and chromedriver"]
 fn an_instance_is_taken_out_by_the_agent_that_registered_it() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let mut cluster = TestCluster::loopback().servers(1);
     cluster.add("c1", HostRole::Client, json!({"ui": true}));
     cluster.add("c2", HostRole::Client, json!({}));
@@ -78,8 +80,9 @@ fn an_instance_is_taken_out_by_the_agent_that_registered_it() {
 }
 
 #[test]
+#[ignore = "needs chromium and chromedriver"]
 fn a_key_that_somebody_else_changed_is_not_overwritten_unseen() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let agent = AgentBuilder::dev().start();
     browser.open(&url(&agent, "/ui/dc1/kv/config%2F"));
     browser.fill("key", "config/a b/ü");
@@ -110,8 +113,9 @@ fn a_key_that_somebody_else_changed_is_not_overwritten_unseen() {
 }
 
 #[test]
+#[ignore = "needs chromium and chromedriver"]
 fn in_a_closed_cluster_a_person_logs_in() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let secret = "11111111-2222-4333-8444-555555555555";
     let tokens = json!({"initial_management": secret, "agent": secret});
     let acl = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
@@ -150,8 +154,9 @@ fn in_a_closed_cluster_a_person_logs_in() {
 }
 
 #[test]
+#[ignore = "needs chromium and chromedriver"]
 fn a_site_that_was_pointed_here_can_neither_read_nor_change_anything() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let agent = AgentBuilder::dev().config(json!({"http_config": {"host_names": ["good.example"]}})).start();
     let port = url(&agent, "").rsplit_once(':').unwrap().1.to_owned();
     browser.open(&format!("http://evil.example:{port}/v1/agent/self"));
@@ -171,8 +176,9 @@ fn a_site_that_was_pointed_here_can_neither_read_nor_change_anything() {
 }
 
 #[test]
+#[ignore = "needs chromium and chromedriver"]
 fn every_view_is_for_everybody() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let agent = AgentBuilder::dev().config(json!({"node_name": "one"})).start();
     register(&agent, "w1", "passing");
     register(&agent, "w2", "critical");

@@ -2,7 +2,7 @@
 //! to them.
 
 use serde_json::{Value, json};
-use usher_tests::{binary, cluster::TestCluster, dns, poll::eventually};
+use usher_tests::{cluster::TestCluster, dns, poll::eventually};
 
 #[test]
 fn a_client_registers_and_everybody_finds_it() {
@@ -175,9 +175,6 @@ fn a_registration_without_a_leader_is_kept_and_comes_later() {
 /// The API names the agents whose answers leave out an instance that was taken out of service, including client agents.
 #[test]
 fn who_still_answers_an_instance_is_known() {
-    if !binary::is_ours() {
-        return;
-    }
     let cluster = TestCluster::loopback().servers(1).clients(2);
     cluster.wait_until_formed();
     cluster["c1"].register("web", 80);

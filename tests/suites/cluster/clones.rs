@@ -5,6 +5,7 @@ use std::{fs, path::Path, process::Command};
 use serde_json::json;
 use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
+    file_tree::copy_tree,
     poll::eventually,
 };
 
@@ -23,13 +24,8 @@ fn cluster() -> TestCluster {
 fn clone_of(cluster: &mut TestCluster, original: &str, name: &str) {
     let from = cluster[original].data_dir();
     let to = cluster.prepare(name, HostRole::Server { bootstrap_expect: 0 }, json!({})).data_dir();
-    copy(&from, &to);
+    copy_tree(&from, &to);
     fs::remove_file(to.join("node-id")).unwrap();
-}
-
-fn copy(from: &Path, to: &Path) {
-    let status = Command::new("cp").arg("-a").args([from, to]).status().unwrap();
-    assert!(status.success());
 }
 
 /// Writes twenty keys through this server and returns the acknowledged ones.
@@ -89,7 +85,7 @@ fn a_copy_at_the_address_of_its_original_is_refused() {
     ["s1", "s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
     let folder = cluster["s2"].data_dir().join("raft");
     fs::remove_dir_all(&folder).unwrap();
-    copy(&cluster["s1"].data_dir().join("raft"), &folder);
+    copy_tree(&cluster["s1"].data_dir().join("raft"), &folder);
     (cluster["s1"].address, cluster["s2"].address) = (cluster.address("s2"), cluster.address("s1"));
     cluster["s2"].start();
     let log = ended(&mut cluster, "s2");
@@ -212,7 +208,7 @@ fn a_server_may_be_set_back() {
     let mut acknowledged = write(&cluster[&leader], "before");
     cluster[&server].kill();
     let (data, older) = (cluster[&server].data_dir(), cluster[&server].folder().join("older"));
-    copy(&data, &older);
+    copy_tree(&data, &older);
     cluster[&server].start();
     cluster.wait_until_formed();
     acknowledged.extend(write(&cluster[&leader], "after"));

@@ -29,9 +29,6 @@ fn kept(host: &ClusterHost) -> FileTree {
 
 #[test]
 fn a_torn_log_is_refused_and_the_others_go_on() {
-    if !binary::is_ours() {
-        return;
-    }
     let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();

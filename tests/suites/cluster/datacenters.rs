@@ -11,8 +11,6 @@ use usher_tests::{
     poll::eventually,
 };
 
-use super::faults::cluster;
-
 /// Time limit until a request to an unreachable datacenter fails, plus a margin for a loaded machine.
 const REFUSED_WITHIN: Duration = Duration::from_secs(7 + 5);
 
@@ -23,8 +21,8 @@ fn joining(servers: &[String]) -> Value {
 
 /// A server and a client agent here, and a server in another datacenter at a distance of 100 ms. The client agent
 /// cannot reach the other datacenter.
-fn two_datacenters(settings: Value) -> Option<TestCluster> {
-    let mut cluster = cluster()?.with(settings);
+fn two_datacenters(settings: Value) -> TestCluster {
+    let mut cluster = TestCluster::namespaces().with(settings);
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, joining(&[]));
     let here = cluster.address("s1").to_string();
     cluster.add("c1", HostRole::Client, joining(std::slice::from_ref(&here)));
@@ -40,7 +38,7 @@ fn two_datacenters(settings: Value) -> Option<TestCluster> {
             known => Err(known.to_string()),
         });
     }
-    Some(cluster)
+    cluster
 }
 
 /// Cuts the client agent off from the other datacenter.
@@ -74,9 +72,10 @@ fn with_reason(host: &ClusterHost, question: &str) -> Result<(usize, u16, u32), 
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, vde_switch and wirefilter"]
 fn a_cut_link_is_no_outage() {
     let settings = json!({"dns_config": {"service_ttl": {"*": "60s"}}});
-    let Some(cluster) = two_datacenters(settings) else { return };
+    let cluster = two_datacenters(settings);
     cluster["s1"].put("/v1/catalog/register?dc=dc2", &instance("web", "10.2.0.1"));
     for host in ["s1", "c1"] {
         answered(&cluster[host], "web.service.dc2.consul A", &["10.2.0.1"]);
@@ -119,8 +118,9 @@ fn a_cut_link_is_no_outage() {
 
 /// The server that is cut off still has the old instance. Each client agent asks one of the two servers at random.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn client_agents_leave_a_server_that_is_cut_off_from_the_other_datacenter() {
-    let Some(mut cluster) = cluster() else { return };
+    let mut cluster = TestCluster::namespaces();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 2 }, joining(&[]));
     let here = [cluster.address("s1").to_string()];
     cluster.add("s2", HostRole::Server { bootstrap_expect: 2 }, joining(&here));
@@ -144,13 +144,14 @@ fn client_agents_leave_a_server_that_is_cut_off_from_the_other_datacenter() {
 
 /// Data replicated from the primary datacenter stays valid, and changes made meanwhile arrive later.
 #[test]
+#[ignore = "needs root, ip, nft, vde_switch and wirefilter"]
 fn tokens_outlive_a_cut_link() {
     const MANAGEMENT: &str = "11111111-2222-4333-8444-555555555555";
     let tokens = json!({
         "initial_management": MANAGEMENT, "default": MANAGEMENT, "agent": MANAGEMENT, "replication": MANAGEMENT,
     });
     let access = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
-    let Some(cluster) = two_datacenters(json!({"primary_datacenter": "dc1", "acl": access})) else { return };
+    let cluster = two_datacenters(json!({"primary_datacenter": "dc1", "acl": access}));
     let made = |description: &str| {
         let token = cluster["s1"].send("PUT", "/v1/acl/token", &json!({"Description": description}));
         ["AccessorID", "SecretID"].map(|key| token[key].as_str().unwrap().to_owned())
@@ -173,9 +174,10 @@ fn tokens_outlive_a_cut_link() {
 
 /// No local instance is left: another datacenter answers, by the settings or by a prepared query, unless it is cut off.
 #[test]
+#[ignore = "needs root, ip, nft, vde_switch and wirefilter"]
 fn another_datacenter_answers_where_nobody_is_left() {
     let settings = json!({"dns_config": {"failover": {"web*": ["dc2"]}}});
-    let Some(cluster) = two_datacenters(settings) else { return };
+    let cluster = two_datacenters(settings);
     let query = json!({"Name": "any", "Service": {"Service": "web-a", "Failover": {"NearestN": 1}}});
     cluster["s1"].try_send("POST", "/v1/query", &query).unwrap();
     cluster["s1"].put("/v1/catalog/register", &instance("web-a", "10.1.0.1"));
@@ -199,8 +201,9 @@ fn another_datacenter_answers_where_nobody_is_left() {
 /// A server whose bind address is not reachable from elsewhere is reached at its advertised address, and so are
 /// instances.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_server_behind_a_router_is_reached() {
-    let Some(mut cluster) = cluster() else { return };
+    let mut cluster = TestCluster::namespaces();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, joining(&[]));
     let here = cluster.address("s1");
     let [a, b, c, _] = here.octets();

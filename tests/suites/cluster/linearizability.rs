@@ -196,8 +196,9 @@ fn keys_and_locks_are_linearizable_while_leaders_are_killed_and_stand_still() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn keys_and_locks_are_linearizable_while_leaders_are_cut_off() {
-    let Some(cluster) = super::faults::cluster() else { return };
+    let cluster = TestCluster::namespaces();
     let mut cluster = cluster.with(json!({"autopilot": {"cleanup_dead_servers": false}})).servers(3);
     judge(&mut cluster, |cluster| {
         let leader = cluster.wait_for_leader();

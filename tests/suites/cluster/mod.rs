@@ -1,7 +1,6 @@
 //! Clusters of the built binary: bootstrap, loss and return of servers, client agents, keys, and operator commands.
 //!
-//! Every test starts its own agents on its own loopback addresses. `faults` needs network namespaces and says so if
-//! there are none. `USHER_BIN` may name another implementation; behaviour that only Usher promises is then left out.
+//! Every test starts its own agents on its own loopback addresses. `faults` needs network namespaces.
 
 mod bootstrap;
 mod changed_hosts;

@@ -3,11 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use usher_tests::{
-    cluster::TestCluster,
-    dns_frontend::{DnsFrontend, find_program},
-    poll::eventually,
-};
+use usher_tests::{cluster::TestCluster, dns_frontend::DnsFrontend, poll::eventually, programs::find_program};
 
 use crate::interop::resolvers::{
     secondaries::{ZoneLines, zone_at},
@@ -29,10 +25,8 @@ fn ask_all(cluster: &TestCluster, seen: &mut BTreeMap<u32, ZoneLines>) -> Vec<Op
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn every_server_has_the_same_versions_also_after_a_snapshot_was_restored() {
-    if find_program("dig").is_none() {
-        return;
-    }
     let copied = json!({"dns_config": {"transfers": {"consul": ["127.0.0.0/8"]}}});
     let cluster = TestCluster::loopback().with(copied).servers(3).clients(1);
     cluster.wait_until_formed();
@@ -60,9 +54,9 @@ fn every_server_has_the_same_versions_also_after_a_snapshot_was_restored() {
 /// A secondary that has a version from one server gets the changes since then from another. They name the signatures
 /// that it has, so all servers have to make the same ones.
 #[test]
+#[ignore = "needs knotd, dig and dnssec-verify"]
 fn a_signed_copy_follows_the_servers_that_are_left() {
-    let programs = ["knotd", "dig", "dnssec-verify"].map(find_program);
-    let [Some(knotd), Some(_), Some(_)] = programs else { return };
+    let knotd = find_program("knotd");
     let mut cluster = TestCluster::loopback().with(signed_copies::settings()).servers(3);
     cluster.wait_until_formed();
     for number in 0..20 {

@@ -7,23 +7,14 @@ use serde_json::{Value, json};
 use usher_tests::agent::{AgentBuilder, TestAgent};
 use usher_tests::backends::tls::TestCa;
 use usher_tests::dns::{self, QuestionOptions, TIMEOUT};
-use usher_tests::dns_frontend::skip_or_fail;
 
 use crate::dns::encrypted_clients::{Doh, Doq, Dot, Files, Secure, question, register};
+use crate::dns::io_uring::has_ring;
 
 const V4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// An address of this host that no program selects by default. Responses must come from the address that was queried.
 const OTHER_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 77));
 const V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
-
-/// Whether this host has IPv6 addresses.
-fn has_ipv6() -> bool {
-    let has = std::net::UdpSocket::bind((V6, 0)).is_ok();
-    if !has {
-        skip_or_fail("this host has no IPv6");
-    }
-    has
-}
 
 fn answers(agent: &TestAgent, address: IpAddr, tcp: bool) -> Result<Vec<String>, String> {
     let options = QuestionOptions { tcp, edns: Some(1232), ..QuestionOptions::default() };
@@ -57,30 +48,35 @@ fn start(config: Value) -> TestAgent {
     agent
 }
 
-#[test]
-fn dns_and_http_are_reached_over_both() {
-    if !has_ipv6() {
-        return;
+fn dns_and_http_are_reached_over_both(io_uring: bool) {
+    let agent = start(json!({"client_addr": "::", "dns_config": {"io_uring": io_uring}}));
+    reached(&agent, &[V4, OTHER_V4, V6]);
+    assert_eq!(has_ring(&agent), io_uring);
+    for address in [V4, V6] {
+        let reply = http(SocketAddr::from((address, agent.ports.http)));
+        assert!(reply.starts_with("HTTP/1.1 200 "), "{address}: {reply}");
     }
-    for io_uring in [true, false] {
-        let agent = start(json!({"client_addr": "::", "dns_config": {"io_uring": io_uring}}));
-        reached(&agent, &[V4, OTHER_V4, V6]);
-        for address in [V4, V6] {
-            let reply = http(SocketAddr::from((address, agent.ports.http)));
-            assert!(reply.starts_with("HTTP/1.1 200 "), "{address}: {reply}");
-        }
-        for client in ["client=127.0.0.1 ", "client=::1 "] {
-            agent.wait_for_output(client);
-        }
-        assert!(!agent.output().contains("client=::ffff"), "{}", agent.output());
+    for client in ["client=127.0.0.1 ", "client=::1 "] {
+        agent.wait_for_output(client);
     }
+    assert!(!agent.output().contains("client=::ffff"), "{}", agent.output());
 }
 
 #[test]
+#[ignore = "needs IPv6"]
+fn dns_by_recvmmsg_and_http_are_reached_over_both() {
+    dns_and_http_are_reached_over_both(false);
+}
+
+#[test]
+#[ignore = "needs IPv6 and io_uring"]
+fn dns_by_io_uring_and_http_are_reached_over_both() {
+    dns_and_http_are_reached_over_both(true);
+}
+
+#[test]
+#[ignore = "needs IPv6"]
 fn what_is_listed_for_one_family_leaves_the_other_as_it_is() {
-    if !has_ipv6() {
-        return;
-    }
     let agent = start(json!({"client_addr": "0.0.0.0 ::"}));
     reached(&agent, &[V4, OTHER_V4, V6]);
     let agent = start(json!({"client_addr": "127.0.0.1 ::"}));
@@ -91,10 +87,8 @@ fn what_is_listed_for_one_family_leaves_the_other_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs IPv6"]
 async fn encrypted_dns_is_reached_over_both() {
-    if !has_ipv6() {
-        return;
-    }
     let (authority, ports) = (TestCa::new(), Secure::free());
     let files = Files::of(&authority);
     let agent = AgentBuilder::dev()

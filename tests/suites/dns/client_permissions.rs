@@ -9,8 +9,8 @@ use usher_tests::command::{RunOptions, run};
 use usher_tests::dns::extended_error;
 use usher_tests::poll::eventually;
 use usher_tests::ports::free_port;
+use usher_tests::programs::find_program;
 
-use crate::dns::kdig::has_kdig;
 use crate::security::tls::Authority;
 
 const MANAGEMENT: &str = "11111111-2222-4333-8444-000000000000";
@@ -73,7 +73,7 @@ fn told(arguments: &[&str]) -> Vec<&'static str> {
 }
 
 fn kdig(arguments: &[&str]) -> String {
-    let mut kdig = Command::new("kdig");
+    let mut kdig = Command::new(find_program("kdig"));
     kdig.arg("@127.0.0.1").args(arguments).args(["+timeout=20", "+retry=0"]);
     let ended = run(&mut kdig, &RunOptions::default()).unwrap();
     let printed = ended.out() + &ended.err();
@@ -82,10 +82,8 @@ fn kdig(arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs kdig"]
 fn clients_are_told_what_the_token_for_them_may_read() {
-    if !has_kdig() {
-        return;
-    }
     let (authority, port) = (Authority::new(), free_port());
     let agent = agent(&authority, port);
     authority.usher(&["tls", "cert", "create", "-client"]);
@@ -116,15 +114,13 @@ fn clients_are_told_what_the_token_for_them_may_read() {
 }
 
 #[test]
+#[ignore = "needs kdig"]
 fn a_wrong_signature_is_refused_with_its_reason() {
-    if !has_kdig() {
-        return;
-    }
     let agent =
         AgentBuilder::dev().config(json!({"dns_config": {"keys": {"Laptop.": KEY.replace(":laptop", "")}}})).start();
     let port = agent.ports.dns.to_string();
     let ask = |key: &str| {
-        let mut kdig = Command::new("kdig");
+        let mut kdig = Command::new(find_program("kdig"));
         kdig.args(["@127.0.0.1", "-p", &port, "-y", key, "consul", "SOA", "+edns", "+timeout=20", "+retry=0"]);
         run(&mut kdig, &RunOptions::default()).unwrap().out()
     };

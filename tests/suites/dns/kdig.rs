@@ -1,7 +1,4 @@
 //! Encrypted DNS with `kdig` (Knot DNS), an independent client with its own TLS and QUIC.
-//!
-//! If `kdig` is missing or was built without a protocol, the tests say so and pass; with `USHER_NEED_TOOLS=1` (as in
-//! CI) they fail.
 
 use std::process::Command;
 
@@ -11,31 +8,20 @@ use usher_tests::{
     backends::tls::TestCa,
     command::{RunOptions, run},
     poll::eventually,
+    programs::find_program,
 };
 
 use crate::dns::encrypted_clients::{Files, Secure, register};
 
-/// Whether `kdig` is installed.
-pub(crate) fn has_kdig() -> bool {
-    if Command::new("kdig").arg("--version").output().is_ok_and(|output| output.status.success()) {
-        return true;
-    }
-    assert!(std::env::var_os("USHER_NEED_TOOLS").is_none(), "kdig is not installed (package knot-dnsutils)");
-    eprintln!("left out: kdig is not installed (package knot-dnsutils)");
-    false
-}
-
 #[test]
+#[ignore = "needs kdig"]
 fn kdig_is_answered_over_tls_https_and_quic() {
-    if !has_kdig() {
-        return;
-    }
     let (authority, ports) = (TestCa::new(), Secure::free());
     let agent = ports.agent(&Files::of(&authority));
     register(&agent, "web", 60);
     let ways = [(ports.tls, "+tls"), (ports.https, "+https"), (ports.https, "+https-get"), (ports.quic, "+quic")];
     for (port, way) in ways {
-        let mut kdig = Command::new("kdig");
+        let mut kdig = Command::new(find_program("kdig"));
         // Options for TLS imply +tls, unless a later option selects another transport.
         kdig.args(["@127.0.0.1", "-p", &port.to_string(), "web.service.consul", "SRV", "+timeout=20"])
             .arg(format!("+tls-ca={}", authority.file().display()))
@@ -50,13 +36,11 @@ fn kdig_is_answered_over_tls_https_and_quic() {
 }
 
 #[test]
+#[ignore = "needs kdig"]
 fn kdig_refuses_a_certificate_it_does_not_trust() {
-    if !has_kdig() {
-        return;
-    }
     let (authority, stranger, ports) = (TestCa::new(), TestCa::new(), Secure::free());
     let _agent = ports.agent(&Files::of(&authority));
-    let mut kdig = Command::new("kdig");
+    let mut kdig = Command::new(find_program("kdig"));
     kdig.args(["@127.0.0.1", "-p", &ports.tls.to_string(), "consul", "SOA", "+tls", "+timeout=5", "+retry=0"])
         .arg(format!("+tls-ca={}", stranger.file().display()))
         .arg("+tls-hostname=localhost");
@@ -66,17 +50,15 @@ fn kdig_refuses_a_certificate_it_does_not_trust() {
 
 /// Zone transfers over TLS (RFC 9103).
 #[test]
+#[ignore = "needs kdig"]
 fn a_zone_is_copied_over_tls() {
-    if !has_kdig() {
-        return;
-    }
     let (authority, ports) = (TestCa::new(), Secure::free());
     let files = Files::of(&authority);
     let copied = json!({"dns_config": {"transfers": {"consul": ["127.0.0.1"]}}});
     let agent = AgentBuilder::dev().config(ports.config(&files.certificate(), &files.key())).config(copied).start();
     register(&agent, "web", 3);
     let zone = eventually("the zone with what is registered", || {
-        let mut kdig = Command::new("kdig");
+        let mut kdig = Command::new(find_program("kdig"));
         kdig.args(["@127.0.0.1", "-p", &ports.tls.to_string(), "consul", "AXFR", "+tls", "+timeout=20"]);
         kdig.arg(format!("+tls-ca={}", authority.file().display())).arg("+tls-hostname=localhost");
         let printed = run(&mut kdig, &RunOptions::default()).unwrap().out();

@@ -11,8 +11,8 @@ use usher_tests::{
     cluster::{HostRole, TestCluster},
     command::{self, RunOptions},
     dns,
-    dns_frontend::find_program,
     poll::eventually,
+    programs::find_program,
 };
 
 const SECRETS: [(&str, &str); 2] =
@@ -25,10 +25,9 @@ fn settings() -> Value {
     json!({"dns_config": dns})
 }
 
-/// An agent that accepts updates with either key; `None` without `nsupdate`.
-fn agent() -> Option<TestAgent> {
-    find_program("nsupdate")?;
-    Some(AgentBuilder::dev().config(json!({"node_name": "s1"})).config(settings()).start())
+/// An agent that accepts updates with either key.
+fn agent() -> TestAgent {
+    AgentBuilder::dev().config(json!({"node_name": "s1"})).config(settings()).start()
 }
 
 /// Sends an update of a zone and returns the output of `nsupdate`.
@@ -38,7 +37,7 @@ fn update(agent: &TestAgent, key: &str, zone: &str, lines: &[&str]) -> String {
 
 fn update_at(agent: SocketAddr, key: &str, zone: &str, lines: &[&str]) -> String {
     let secret = SECRETS.iter().find(|(name, _)| *name == key).unwrap().1;
-    let mut command = Command::new(find_program("nsupdate").unwrap());
+    let mut command = Command::new(find_program("nsupdate"));
     command.args(["-y", &format!("hmac-sha256:{key}:{secret}")]);
     let text = format!("server {} {}\nzone {zone}\n{}\nsend\n", agent.ip(), agent.port(), lines.join("\n"));
     let ended = command::run(&mut command, &RunOptions { stdin: text.into_bytes(), ..RunOptions::default() }).unwrap();
@@ -51,8 +50,9 @@ fn code(agent: &TestAgent, question: &str) -> String {
 
 /// Two ACME challenges for one name at once, as for a wildcard certificate.
 #[test]
+#[ignore = "needs nsupdate and dig"]
 fn certificates_by_acme_are_proven() {
-    let Some(agent) = agent() else { return };
+    let agent = agent();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.0.0.1", "Meta": {"v": "1"}}));
     let name = "_acme-challenge.web.service.consul";
     assert_eq!(code(&agent, &format!("{name} TXT")), "NXDOMAIN");
@@ -73,13 +73,11 @@ fn certificates_by_acme_are_proven() {
     }
     assert_eq!(code(&agent, &format!("{name} A")), "NOERROR", "the name exists for every type");
     assert_eq!(update(&agent, "two", "consul", &[&format!("update delete {name} TXT")]), "update failed: REFUSED");
-    if find_program("dig").is_some() {
-        let line = format!("{name}. 0 IN TXT \"first\"");
-        eventually("it is in copies", || {
-            let zone = crate::interop::resolvers::secondaries::zone_at((Ipv4Addr::LOCALHOST, agent.ports.dns).into());
-            if zone.0.contains(&line) { Ok(()) } else { Err(zone.1) }
-        });
-    }
+    let line = format!("{name}. 0 IN TXT \"first\"");
+    eventually("it is in copies", || {
+        let zone = crate::interop::resolvers::secondaries::zone_at((Ipv4Addr::LOCALHOST, agent.ports.dns).into());
+        if zone.0.contains(&line) { Ok(()) } else { Err(zone.1) }
+    });
     assert_eq!(update(&agent, "one", "consul", &[&format!("update delete {name} TXT \"first\"")]), "");
     assert_eq!(texts(&format!("{name} TXT")), [format!("{name}. 0 TXT \"second\"")]);
     assert_eq!(update(&agent, "one", "consul", &[&format!("update delete {name} TXT")]), "");
@@ -95,8 +93,9 @@ fn certificates_by_acme_are_proven() {
 
 /// ISC's DHCP server marks its names with TXT records, and writes reverse names at every lease.
 #[test]
+#[ignore = "needs nsupdate"]
 fn hosts_are_registered_as_isc_dhcpd_does() {
-    let Some(agent) = agent() else { return };
+    let agent = agent();
     let name = "laptop.node.consul";
     let forward = |condition: &str, lines: &[String]| {
         let lines: Vec<&str> = std::iter::once(condition).chain(lines.iter().map(String::as_str)).collect();
@@ -131,8 +130,9 @@ fn hosts_are_registered_as_isc_dhcpd_does() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn what_is_still_answered_is_not_said_to_be_removed() {
-    let Some(agent) = agent() else { return };
+    let agent = agent();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "db", "Address": "10.0.0.1"}));
     let one = |line: &str| update(&agent, "one", "consul", &[line]);
     assert_eq!(one("update add api.service.consul 60 SRV 1 1 80 0a000008.addr.consul."), "");
@@ -153,10 +153,8 @@ fn what_is_still_answered_is_not_said_to_be_removed() {
 
 /// `nsupdate` verifies the signature of the response. The client agent knows none of the keys.
 #[test]
+#[ignore = "needs nsupdate"]
 fn client_agents_pass_updates_on_to_a_server() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let mut cluster = TestCluster::loopback();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, settings());
     cluster.add("c1", HostRole::Client, json!({}));
@@ -180,16 +178,14 @@ fn client_agents_pass_updates_on_to_a_server() {
         client.dns_address().port()
     );
     let options = RunOptions { stdin: unsigned.into_bytes(), ..RunOptions::default() };
-    let ended = command::run(&mut Command::new(find_program("nsupdate").unwrap()), &options).unwrap();
+    let ended = command::run(&mut Command::new(find_program("nsupdate")), &options).unwrap();
     assert!(ended.err().contains("update failed: NOTIMP"), "{}", ended.err());
 }
 
 /// A resolver that minimises names asks for addresses first, and after NXDOMAIN for nothing at or below that name.
 #[test]
+#[ignore = "needs nsupdate"]
 fn client_agents_do_not_deny_names_of_txt_records() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let mut cluster = TestCluster::loopback();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, settings());
     cluster.add("c1", HostRole::Client, json!({}));

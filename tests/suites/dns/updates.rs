@@ -8,8 +8,8 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{self, RunOptions},
     dns,
-    dns_frontend::find_program,
     poll::eventually,
+    programs::find_program,
 };
 
 const SECRETS: [(&str, &str); 2] =
@@ -22,7 +22,7 @@ fn settings() -> serde_json::Value {
 
 /// Sends an update, signed if a key is given, and returns the output of `nsupdate`.
 fn update(agent: &TestAgent, key: Option<&str>, more: &[&str], lines: &[&str]) -> String {
-    let mut command = Command::new(find_program("nsupdate").unwrap());
+    let mut command = Command::new(find_program("nsupdate"));
     if let Some((name, secret)) = SECRETS.iter().find(|(name, _)| Some(*name) == key) {
         command.args(["-y", &format!("hmac-sha256:{name}:{secret}")]);
     }
@@ -33,10 +33,8 @@ fn update(agent: &TestAgent, key: Option<&str>, more: &[&str], lines: &[&str]) -
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn instances_come_and_go() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let agent = AgentBuilder::dev().config(settings()).start();
     let one = |lines: &[&str]| update(&agent, Some("one"), &[], lines);
     assert_eq!(
@@ -65,10 +63,8 @@ fn instances_come_and_go() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn nobody_changes_what_is_another_s() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let agent = AgentBuilder::dev().config(settings()).start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "db", "Address": "10.0.0.1"}));
     let add = "update add web.service.consul 60 A 10.0.0.7";
@@ -93,10 +89,8 @@ fn nobody_changes_what_is_another_s() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn the_token_of_a_key_says_what_may_be_registered_with_it() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let secret = |number: u32| format!("11111111-2222-4333-8444-{number:012}");
     let tokens = json!({"initial_management": secret(0), "default": secret(0),
         "dns_clients": {"key:one": secret(1), "key:two": secret(2)}});
@@ -121,10 +115,8 @@ fn the_token_of_a_key_says_what_may_be_registered_with_it() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn a_name_that_leads_to_others_exists() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     // No recursor listens there, and none is needed.
     let agent = AgentBuilder::dev().config(settings()).config(json!({"recursors": ["127.0.0.1:9"]})).start();
     let add = "update add shop.service.consul 60 SRV 1 1 80 printer.example.";
@@ -135,10 +127,8 @@ fn a_name_that_leads_to_others_exists() {
 
 /// Kea's procedure (RFC 4703): a client gets a name if it is free or already its own.
 #[test]
+#[ignore = "needs nsupdate"]
 fn names_of_hosts_are_kept_apart_as_dhcp_servers_do() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let agent = AgentBuilder::dev().config(settings()).start();
     let name = "laptop.node.consul";
     let first = |id: &str, address: &str| {
@@ -173,10 +163,8 @@ fn names_of_hosts_are_kept_apart_as_dhcp_servers_do() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn of_many_who_want_a_name_first_one_gets_it() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let agent = AgentBuilder::dev().config(settings()).start();
     let won: Vec<usize> = std::thread::scope(|scope| {
         let wanting = (0..8).map(|number| {
@@ -195,10 +183,8 @@ fn of_many_who_want_a_name_first_one_gets_it() {
 }
 
 #[test]
+#[ignore = "needs nsupdate"]
 fn what_is_registered_outlives_the_agent_and_a_lease_does_not_last() {
-    if find_program("nsupdate").is_none() {
-        return;
-    }
     let folder = TempDir::new().unwrap();
     let mut agent = AgentBuilder::server(folder.path()).config(settings()).start();
     // A client without a key is identified by its address.

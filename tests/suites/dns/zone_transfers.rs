@@ -8,10 +8,10 @@ use std::{
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    dns_frontend::find_program,
     http::Request,
     poll::eventually,
     ports::free_port,
+    programs::find_program,
 };
 
 use crate::interop::resolvers::secondaries::{ZoneLines, zone_at};
@@ -34,10 +34,8 @@ fn zone_with(agent: &TestAgent, line: &str) -> ZoneLines {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn a_server_whose_name_has_a_domain_has_a_zone() {
-    if find_program("dig").is_none() {
-        return;
-    }
     for (node, server) in [("ns1.corp.example", "ns1.corp.example.node.dc1.consul."), ("vm_1", "ns.consul.")] {
         let agent = primary(json!({"node_name": node}));
         let zone = zone_with(&agent, &format!("consul. 0 IN NS {server}"));
@@ -46,11 +44,9 @@ fn a_server_whose_name_has_a_domain_has_a_zone() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn no_zone_is_sent_once_the_token_of_dns_is_deleted() {
     const MANAGEMENT: &str = "11111111-2222-4333-8444-555555555555";
-    if find_program("dig").is_none() {
-        return;
-    }
     let acl = json!({"enabled": true, "default_policy": "deny",
         "tokens": {"initial_management": MANAGEMENT, "agent": MANAGEMENT}});
     let transfers = json!({"transfers": {"consul": ["127.0.0.0/8"]}});
@@ -78,10 +74,8 @@ fn no_zone_is_sent_once_the_token_of_dns_is_deleted() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn no_name_is_a_wildcard() {
-    if find_program("dig").is_none() {
-        return;
-    }
     let agent = primary(json!({}));
     register(&agent, "n1", "10.0.0.1", &json!({"Service": "web", "Port": 80, "Tags": ["*", "a.*", "v1"]}));
     let zone = zone_with(&agent, "v1.web.service.consul. 0 IN A 10.0.0.1");
@@ -90,10 +84,8 @@ fn no_name_is_a_wildcard() {
 
 /// BIND accepts at most 100 records of one type at a name.
 #[test]
+#[ignore = "needs dig"]
 fn no_rrset_is_larger_than_secondaries_take() {
-    if find_program("dig").is_none() {
-        return;
-    }
     let agent = primary(json!({}));
     let add = |number: usize, service: &str| {
         let (node, address) = (format!("n{number}"), format!("10.0.{}.{}", number / 200, number % 200 + 1));
@@ -122,8 +114,9 @@ fn no_rrset_is_larger_than_secondaries_take() {
 /// `master.db` is the tag of one service and the name of another. If either is removed, the name stays in the zone as
 /// long as DNS answers it.
 #[test]
+#[ignore = "needs dig and knotd"]
 fn a_name_that_two_services_have_stays_until_both_are_gone() {
-    let (Some(_), Some(knotd)) = (find_program("dig"), find_program("knotd")) else { return };
+    let knotd = find_program("knotd");
     let agent = primary(json!({}));
     register(&agent, "n1", "10.0.0.1", &json!({"Service": "db", "ID": "one", "Port": 1, "Tags": ["master"]}));
     register(&agent, "n2", "10.0.0.2", &json!({"Service": "master.db", "ID": "two", "Port": 2}));

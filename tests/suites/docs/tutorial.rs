@@ -204,6 +204,7 @@ fn the_reader_finds_help_and_the_version() {
 
 /// Runs all shell examples of the documentation.
 #[test]
+#[ignore = "needs bash, curl, jq, python3, openssl, dig, kdig, delv and nsupdate"]
 fn the_documentation_is_typed_as_it_stands() {
     let docs = fs::read_dir(workspace().join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
@@ -225,12 +226,5 @@ fn type_page(page: &Path) {
     if !first.command.starts_with("usher agent") {
         terminal.type_in(&DocStep { command: "usher agent -dev".to_owned(), promised: Vec::new() });
     }
-    for (heading, steps) in &sections {
-        let missing = doc_examples::missing(steps);
-        if missing.is_empty() {
-            terminal.type_all(steps);
-        } else {
-            eprintln!("{}: \"{heading}\" is not typed here: there is no {missing:?}", page.display());
-        }
-    }
+    sections.iter().for_each(|(_, steps)| terminal.type_all(steps));
 }

@@ -1,8 +1,6 @@
 //! PostgreSQL, Redis and nginx behind a forwarded port, while instances come on new ports, drain, and are killed.
 //!
 //! Clients connect anew for each request. A request may fail only if its instance is killed under it.
-//!
-//! If a program is missing, its test says so and passes; with `USHER_NEED_TOOLS=1` (as in CI) it fails.
 
 use std::{
     fs,
@@ -26,6 +24,7 @@ use usher_tests::{
     poll::{MAX_WAIT, SetOnDrop, eventually},
     ports::free_port,
     process::ChildProcess,
+    programs::find_program,
 };
 
 use super::{forwarding, register};
@@ -44,19 +43,6 @@ trait ServerProgram: Sync {
 
     /// Sends a request to the port and checks the response.
     fn request(&self, port: u16) -> Result<(), String>;
-}
-
-/// The path of a program; `None`, with a message, if it is not installed.
-pub(super) fn find_program(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let postgres = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|it| it.path().join("bin"));
-    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]).chain(postgres);
-    let found = folders.map(|folder| folder.join(name)).find(|path| path.is_file());
-    if found.is_none() {
-        assert!(std::env::var_os("USHER_NEED_TOOLS").is_none(), "{name} is not installed");
-        eprintln!("left out: {name} is not installed");
-    }
-    found
 }
 
 /// Starts an instance on a new port, waits until it responds, and registers it.
@@ -149,10 +135,9 @@ impl ServerProgram for Redis {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn redis() {
-    if let Some(server) = find_program("redis-server") {
-        changes_under_load(&Redis(server));
-    }
+    changes_under_load(&Redis(find_program("redis-server")));
 }
 
 /// nginx, with a page that is large enough to be sent in several pieces.
@@ -191,10 +176,9 @@ impl ServerProgram for Nginx {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx() {
-    if let Some(server) = find_program("nginx") {
-        changes_under_load(&Nginx(server));
-    }
+    changes_under_load(&Nginx(find_program("nginx")));
 }
 
 /// PostgreSQL. Each instance gets a copy of the same new database.
@@ -244,9 +228,9 @@ impl ServerProgram for PostgreSql {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn postgresql() {
-    let programs = ["postgres", "initdb", "psql"].map(find_program);
-    let [Some(server), Some(initdb), Some(client)] = programs else { return };
+    let [server, initdb, client] = ["postgres", "initdb", "psql"].map(find_program);
     let folder = tempfile::tempdir().unwrap();
     if rustix::process::getuid().is_root() {
         chown(folder.path(), Some(NOBODY), Some(NOBODY)).unwrap();

@@ -28,6 +28,7 @@ use usher_tests::{
     poll::{MAX_WAIT, eventually},
     ports::free_port,
     process::ChildProcess,
+    programs::find_program,
 };
 
 /// Above the numbers that the next process gets its sockets at.
@@ -53,7 +54,7 @@ fn stored_sockets(manager: &UnixDatagram, count: usize) -> Vec<OwnedFd> {
 /// A command that runs the binary with these sockets.
 fn with_sockets(sockets: Vec<OwnedFd>) -> Command {
     let moves = (3..).zip(&sockets).map(|(to, socket)| format!(" {to}<&{}-", socket.as_raw_fd()));
-    let mut command = Command::new("bash");
+    let mut command = Command::new(find_program("bash"));
     command
         .arg("-c")
         .arg(format!("LISTEN_PID=$$ exec \"$0\" \"$@\"{}", moves.collect::<String>()))
@@ -67,6 +68,7 @@ fn with_sockets(sockets: Vec<OwnedFd>) -> Command {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn clients_that_come_during_a_restart_are_served_by_the_next_process() {
     let folder = tempfile::tempdir().unwrap();
     let [manager_path, path, output] = ["manager", "web.sock", "output"].map(|name| folder.path().join(name));

@@ -14,12 +14,10 @@ use usher_tests::{
     backends::tls::TestCa,
     poll::{MAX_WAIT, eventually},
     ports::free_port,
+    programs::find_program,
 };
 
-use super::{
-    programs::{find_program, start_nginx},
-    register, wait_for_instances,
-};
+use super::{programs::start_nginx, register, wait_for_instances};
 
 fn connect(address: &str) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();
@@ -36,8 +34,9 @@ fn get(mut stream: impl Read + Write) -> String {
 }
 
 #[test]
+#[ignore = "needs nginx and IPv6"]
 fn nginx_learns_the_client_by_the_proxy_protocol_also_before_tls() {
-    let Some(nginx) = find_program("nginx") else { return };
+    let nginx = find_program("nginx");
     let (folder, authority) = (tempfile::tempdir().unwrap(), TestCa::new());
     let [plain, encrypted, v1, v2, tls] = [(); 5].map(|()| free_port());
     let [certificate, key] = authority.leaf_files().map(|path| path.display().to_string());
@@ -79,6 +78,7 @@ fn nginx_learns_the_client_by_the_proxy_protocol_also_before_tls() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn either_address_family_leads_to_the_other() {
     let [to_ipv4, to_ipv6] = [(); 2].map(|()| free_port());
     let forwards = json!({format!("[::1]:{to_ipv4}"): "four", format!("127.0.0.1:{to_ipv6}"): "six"});

@@ -39,6 +39,7 @@ fn becomes(client: &UdpSocket, name: &str) {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn sessions_of_both_families_follow_health_and_refusals() {
     let port = free_port();
     let forwards = json!({format!("udp://[::]:{port}"): "log", port.to_string(): "log"});

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::script::is_running,
-    binary::{is_ours, usher},
+    binary::usher,
     poll::{MAX_WAIT, eventually},
     ports::Ports,
     process::ChildProcess,
@@ -68,9 +68,6 @@ fn register(agent: &TestAgent, words: &[&str]) -> Command {
 
 #[test]
 fn a_lease_lasts_as_long_as_it_is_renewed() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let registered = agent.cli(&["services", "register", "-name=web", "-port=80", "-lease=2s"]);
     assert_eq!((registered.code, registered.out().trim()), (0, "Registered service: web"), "{}", registered.err());
@@ -97,9 +94,6 @@ fn a_lease_lasts_as_long_as_it_is_renewed() {
 
 #[test]
 fn a_service_lives_as_long_as_its_program() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let mut exec = Exec::start(&agent, "2s", TELLING);
     answered(&agent, "web");
@@ -118,9 +112,6 @@ fn a_service_lives_as_long_as_its_program() {
 
 #[test]
 fn a_lease_that_others_removed_is_registered_again() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let mut exec = Exec::start(&agent, "1s", TELLING);
     exec.program();
@@ -135,9 +126,6 @@ fn a_lease_that_others_removed_is_registered_again() {
 
 #[test]
 fn signals_reach_the_program() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let mut exec = Exec::start(&agent, "10s", TELLING);
     exec.program();
@@ -173,9 +161,6 @@ fn signals_reach_the_program() {
 
 #[test]
 fn a_program_that_cannot_be_started_leaves_nothing_behind() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let folder = agent.folder().to_path_buf();
     fs::write(folder.join("data"), "no program").unwrap();
@@ -199,9 +184,6 @@ fn a_program_that_cannot_be_started_leaves_nothing_behind() {
 
 #[test]
 fn when_the_command_is_killed_the_lease_runs_out() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let mut exec = Exec::start(&agent, "1s", TELLING);
     let program = exec.program();
@@ -220,9 +202,6 @@ fn when_the_command_is_killed_the_lease_runs_out() {
 /// back.
 #[test]
 fn an_agent_that_comes_back_is_told_again() {
-    if !is_ours() {
-        return;
-    }
     let builder = AgentBuilder::dev().ports(Ports::free());
     let mut agent = builder.start();
     let mut exec = Exec::start(&agent, "3s", TELLING);
@@ -247,9 +226,6 @@ fn an_agent_that_comes_back_is_told_again() {
 /// A stored service continues with its lease after kill -9 of the agent.
 #[test]
 fn a_lease_outlives_its_agent() {
-    if !is_ours() {
-        return;
-    }
     let data = tempfile::tempdir().unwrap();
     let builder = AgentBuilder::server(data.path());
     let mut agent = builder.start();

@@ -4,15 +4,12 @@ use std::net::TcpListener;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::json;
-use usher_tests::{agent::AgentBuilder, binary::is_ours, poll::eventually};
+use usher_tests::{agent::AgentBuilder, poll::eventually};
 
 use crate::health::checks::{answered, not_answered, register};
 
 #[test]
 fn what_cannot_be_looked_at_stays_what_it_is() {
-    if !is_ours() {
-        return;
-    }
     let agent = AgentBuilder::dev().start();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = listener.local_addr().expect("bound").to_string();

@@ -3,16 +3,13 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
-use usher_tests::{agent::AgentBuilder, backends::http::HttpBackend, binary::is_ours, poll::eventually};
+use usher_tests::{agent::AgentBuilder, backends::http::HttpBackend, poll::eventually};
 
 use crate::health::checks::{answered, becomes, check, id, long_ttl, moved_by, not_answered, register, report};
 
 /// Waits until this result is on disk. Results that no client waits for are written soon after, and lost if the agent
 /// dies before.
 fn kept(data: &Path, service: &str, status: &str) {
-    if !is_ours() {
-        return; // Consul writes immediately
-    }
     eventually(&format!("{service} is kept as {status}"), || {
         let text = std::fs::read_to_string(data.join("check-results")).unwrap_or_default();
         let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line.split_once(' ')?.1).ok());

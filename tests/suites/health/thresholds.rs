@@ -4,7 +4,6 @@ use serde_json::json;
 use usher_tests::{
     agent::AgentBuilder,
     backends::http::{HttpBackend, HttpBehavior},
-    binary::is_ours,
     poll::eventually,
 };
 
@@ -58,9 +57,6 @@ fn a_few_good_results_do_not_count() {
 
 #[test]
 fn a_warning_may_come_before() {
-    if !is_ours() {
-        return; // Consul has this since 1.11
-    }
     let agent = AgentBuilder::dev().start();
     let server = HttpBackend::start();
     let check = json!({
@@ -75,9 +71,6 @@ fn a_warning_may_come_before() {
 
 #[test]
 fn what_stays_critical_is_removed() {
-    if !is_ours() {
-        return; // Consul's minimum is one minute
-    }
     let agent = AgentBuilder::dev().start();
     let (dead, alive) = (HttpBackend::start(), HttpBackend::start());
     for (name, server) in [("dead", &dead), ("alive", &alive)] {
@@ -94,9 +87,6 @@ fn what_stays_critical_is_removed() {
 /// A check that changes with every report writes at most a few log entries per second.
 #[test]
 fn flapping_does_not_flood_the_log() {
-    if !is_ours() {
-        return;
-    }
     const REPORTS: u64 = 400;
     let agent = AgentBuilder::dev().start();
     register(&agent, "web", long_ttl());

@@ -3,7 +3,6 @@
 use serde_json::json;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    binary::is_ours,
     http::Request,
     poll::eventually,
 };
@@ -52,9 +51,6 @@ fn reports_for_what_is_no_such_check_are_refused() {
 /// After a machine was suspended or overloaded, its TTL checks do not expire at once, since programs could not report.
 #[test]
 fn an_agent_that_was_held_gives_everybody_time_to_report() {
-    if !is_ours() {
-        return;
-    }
     let (mut held, clock) = (AgentBuilder::dev().start(), AgentBuilder::dev().start());
     for agent in [&held, &clock] {
         register(agent, "web", json!({"TTL": "2s"}));

@@ -1,6 +1,4 @@
 //! Registration of running containers, with Podman, which has Docker's API.
-//!
-//! Without Podman the test says so and passes; with `USHER_NEED_TOOLS=1` (as in CI) it fails.
 
 use std::{fs, process::Command};
 
@@ -14,6 +12,7 @@ use usher_tests::{
     poll::eventually,
     ports::free_port,
     process::ChildProcess,
+    programs::find_program,
 };
 
 /// A program that waits, for an image that contains nothing else.
@@ -21,14 +20,15 @@ const WAITS: &str = "#include <unistd.h>\nint main(void) { for (;;) pause(); }\n
 const IMAGE: &str = "FROM scratch\nCOPY waits /waits\nEXPOSE 80\nENTRYPOINT [\"/waits\"]\n";
 
 #[test]
+#[ignore = "needs root, podman, buildah, runc and cc"]
 fn containers_are_services_while_they_run() {
     let folder = TempDir::new().unwrap();
-    let Some(podman) = Podman::new(folder.path()) else { return };
+    let podman = Podman::new(folder.path());
     let image = folder.path().join("image");
     fs::create_dir(&image).unwrap();
     fs::write(image.join("waits.c"), WAITS).unwrap();
     fs::write(image.join("Containerfile"), IMAGE).unwrap();
-    let mut compiler = Command::new("cc");
+    let mut compiler = Command::new(find_program("cc"));
     compiler.arg("-static").arg("-o").arg(image.join("waits")).arg(image.join("waits.c"));
     assert!(compiler.status().unwrap().success());
     let mut build = podman.command("buildah");

@@ -1,6 +1,4 @@
 //! The alert rules and the Grafana board of `docs/monitoring`, checked with Prometheus.
-//!
-//! Without Prometheus the tests say so and pass; with `USHER_NEED_TOOLS=1` (as in CI) they fail.
 
 use std::{
     collections::BTreeSet,
@@ -19,28 +17,17 @@ use usher_tests::{
     poll::eventually,
     ports::free_port,
     process::ChildProcess,
+    programs::find_program,
     workspace,
 };
 
 /// A metric that exists only with TLS certificates.
 const WITH_TLS: &str = "consul_agent_tls_cert_expiry";
 
-fn has_prometheus() -> bool {
-    let runs = |program| Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
-    if runs("promtool") && runs("prometheus") {
-        return true;
-    }
-    assert!(std::env::var_os("USHER_NEED_TOOLS").is_none(), "prometheus is not installed");
-    eprintln!("left out: prometheus is not installed");
-    false
-}
-
 #[test]
+#[ignore = "needs promtool"]
 fn alerts_come_when_they_are_to_and_only_then() {
-    if !has_prometheus() {
-        return;
-    }
-    let mut promtool = Command::new("promtool");
+    let mut promtool = Command::new(find_program("promtool"));
     let ended =
         run(promtool.args(["test", "rules"]).arg(workspace().join("testdata/alerts.yml")), &RunOptions::default());
     let ended = ended.unwrap();
@@ -48,10 +35,8 @@ fn alerts_come_when_they_are_to_and_only_then() {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn an_agent_tells_what_alerts_and_board_read() {
-    if !has_prometheus() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let agent = AgentBuilder::server(&folder.path().join("data")).start();
     let alerts = workspace().join("docs/monitoring/alerts.yml");
@@ -76,7 +61,7 @@ fn an_agent_tells_what_alerts_and_board_read() {
     fs::write(folder.path().join("prometheus.yml"), config.to_string()).unwrap();
 
     let port = free_port();
-    let mut command = Command::new("prometheus");
+    let mut command = Command::new(find_program("prometheus"));
     command
         .arg(format!("--config.file={}", folder.path().join("prometheus.yml").display()))
         .arg(format!("--storage.tsdb.path={}", folder.path().join("series").display()))

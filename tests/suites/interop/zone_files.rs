@@ -1,7 +1,6 @@
 //! Zone files of other programs: Usher serves the same records as BIND from the same files (`testdata/zones`).
 //!
-//! `named-compilezone` lists the names of each file, and both servers are queried for all records of each name. Without
-//! BIND the tests say so and pass; with `USHER_NEED_RESOLVERS=1` (as in CI) they fail.
+//! `named-compilezone` lists the names of each file, and both servers are queried for all records of each name.
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
@@ -12,7 +11,8 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
     dns::{QuestionOptions, ask_with, code_text, lines},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
+    programs::find_program,
     workspace,
 };
 
@@ -85,9 +85,9 @@ fn summary(reply: &Message) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs named, named-compilezone and dig"]
 fn usher_has_the_records_that_bind_reads() {
-    let programs = ["named", "named-compilezone", "dig"].map(find_program);
-    let [Some(program), Some(compile), Some(dig)] = programs else { return };
+    let [program, compile, dig] = ["named", "named-compilezone", "dig"].map(find_program);
     let folder = workspace().join("testdata/zones");
     let named = DnsFrontend::start(&program, |place| named(place, &folder));
     // The output of `dig axfr` is a valid zone file, too.

@@ -1,7 +1,5 @@
 //! The files of a release: a Debian package, installed, run and removed on a copy of this system, a container image, and all
 //! files together.
-//!
-//! If the tools for them are missing, the tests say so and pass; with `USHER_NEED_TOOLS=1` (as in CI) they fail.
 
 use std::{
     env,
@@ -14,10 +12,11 @@ use std::{
 
 use tempfile::TempDir;
 use usher_tests::{
-    binary::usher,
+    binary::{other_build, usher},
     command::{RunOptions, run},
     podman::Podman,
     poll::{MAX_WAIT, eventually},
+    programs::{find_program, require_root},
     workspace,
 };
 
@@ -183,11 +182,19 @@ fn package(script: &str, arguments: &[&Path], environment: &[(&str, OsString)]) 
     assert_eq!(built.code, 0, "{}{}", built.out(), built.err());
 }
 
-/// The binary under test without its debug information, which makes it large.
-fn stripped(folder: &Path) -> PathBuf {
-    let program = folder.join("usher");
-    let status = Command::new("strip").arg("-o").arg(&program).arg(usher()).status().unwrap();
+/// A copy of a program without its symbols, which make it large.
+fn stripped(program: &Path, folder: &Path) -> PathBuf {
+    let copy = folder.join("usher");
+    let status = Command::new(find_program("strip")).arg("-o").arg(&copy).arg(program).status().unwrap();
     assert!(status.success(), "{status}");
+    copy
+}
+
+/// A build that is linked as those of a release are: without any library of the host.
+fn static_build() -> PathBuf {
+    let program = other_build("USHER_STATIC");
+    let libraries = Command::new(find_program("ldd")).arg(&program).output().unwrap();
+    assert!(!String::from_utf8_lossy(&libraries.stdout).contains("=>"), "{} is linked dynamically", program.display());
     program
 }
 
@@ -196,26 +203,15 @@ fn patient() -> RunOptions {
     RunOptions { timeout: Some(MAX_WAIT), ..RunOptions::default() }
 }
 
-fn has_tools() -> bool {
-    let runs = |program| Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
-    if rustix::process::geteuid().is_root() && ["dpkg-deb", "strip", "unshare"].into_iter().all(runs) {
-        return true;
-    }
-    assert!(std::env::var_os("USHER_NEED_TOOLS").is_none(), "dpkg-deb, strip or unshare is not there");
-    eprintln!("left out: needs root, dpkg-deb, strip and unshare");
-    false
-}
-
 #[test]
+#[ignore = "needs root, dpkg-deb, strip, unshare and ip"]
 fn a_debian_package_is_installed_run_and_removed() {
-    if !has_tools() {
-        return;
-    }
+    require_root();
     let folder = TempDir::new().unwrap();
     let packages = folder.path().join("packages");
-    package("deb", &[&stripped(folder.path()), &packages], &[]);
+    package("deb", &[&stripped(usher(), folder.path()), &packages], &[]);
     let built = packages.read_dir().unwrap().next().unwrap().unwrap().path();
-    let mut copy = Command::new("unshare");
+    let mut copy = Command::new(find_program("unshare"));
     copy.args(["--mount", "--net", "sh", "-c", ON_A_COPY, "sh"]).arg(built).arg(AS_A_USER_DOES);
     let ended = run(&mut copy, &patient()).unwrap();
     let out = ended.out();
@@ -230,10 +226,21 @@ fn buildah(podman: &Podman<'_>) -> (&'static str, OsString) {
 }
 
 #[test]
+#[ignore = "needs root, podman, buildah, runc and strip"]
 fn an_image_holds_all_it_needs_and_tells_its_health() {
+    runs_in_an_image(usher());
+}
+
+#[test]
+#[ignore = "needs root, podman, buildah, runc, strip, and a statically linked build in USHER_STATIC"]
+fn an_image_of_a_static_program_holds_all_it_needs() {
+    runs_in_an_image(&static_build());
+}
+
+fn runs_in_an_image(program: &Path) {
     let folder = TempDir::new().unwrap();
-    let Some(podman) = Podman::new(folder.path()) else { return };
-    package("image", &[&stripped(folder.path())], &[buildah(&podman)]);
+    let podman = Podman::new(folder.path());
+    package("image", &[&stripped(program, folder.path())], &[buildah(&podman)]);
     podman.start("agent", &["usher", "agent", "-server", "-bootstrap-expect=1", "-data-dir=/usher/data"]);
     eventually("it says that it is healthy", || {
         let asked = podman.ask(&["healthcheck", "run", "agent"]);
@@ -253,15 +260,11 @@ fn an_image_holds_all_it_needs_and_tells_its_health() {
 
 /// A statically linked program must not use the sources of names that a host has: their modules would crash it.
 #[test]
+#[ignore = "needs root, podman, buildah, runc, strip, and a statically linked build in USHER_STATIC"]
 fn an_image_finds_names_without_the_sources_of_its_host() {
     let folder = TempDir::new().unwrap();
-    let Some(podman) = Podman::new(folder.path()) else { return };
-    let libraries = Command::new("ldd").arg(usher()).output().unwrap();
-    if String::from_utf8_lossy(&libraries.stdout).contains("=>") {
-        eprintln!("left out: the program is linked dynamically");
-        return;
-    }
-    package("image", &[&stripped(folder.path())], &[buildah(&podman)]);
+    let podman = Podman::new(folder.path());
+    package("image", &[&stripped(&static_build(), folder.path())], &[buildah(&podman)]);
     let sources = folder.path().join("nsswitch.conf");
     fs::write(&sources, "hosts: another-source\n").unwrap();
     let volume = format!("--volume={}:/etc/nsswitch.conf", sources.display());
@@ -272,15 +275,11 @@ fn an_image_finds_names_without_the_sources_of_its_host() {
     assert!(output.contains("refused"), "{output}");
 }
 
-/// Boots a copy of this host that has the package as `/usher.deb`. `None` where systemd is missing.
-fn boot_host(podman: &Podman<'_>, folder: &Path) -> Option<()> {
-    if !Path::new(SYSTEMD).exists() {
-        assert!(env::var_os("USHER_NEED_TOOLS").is_none(), "{SYSTEMD} is not there");
-        eprintln!("left out: needs systemd");
-        return None;
-    }
+/// Boots a copy of this host that has the package as `/usher.deb`.
+fn boot_host(podman: &Podman<'_>, folder: &Path) {
+    assert!(Path::new(SYSTEMD).exists(), "this test needs {SYSTEMD}");
     let packages = folder.join("packages");
-    package("deb", &[&stripped(folder), &packages], &[]);
+    package("deb", &[&stripped(usher(), folder), &packages], &[]);
     let built = packages.read_dir().unwrap().next().unwrap().unwrap().path();
     podman.start("host", &BOOTED_HOST);
     podman.run(&["cp", &built.display().to_string(), "host:/usher.deb"]);
@@ -288,7 +287,6 @@ fn boot_host(podman: &Podman<'_>, folder: &Path) -> Option<()> {
         let asked = podman.ask(&["exec", "host", "systemctl", "is-system-running"]);
         if asked.code == 0 { Ok(()) } else { Err(asked.out()) }
     });
-    Some(())
 }
 
 /// Runs a script on the booted host. Returns its output and its errors.
@@ -302,10 +300,11 @@ fn run_on_host(podman: &Podman<'_>, script: &str) -> (String, String) {
 }
 
 #[test]
+#[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd and dig"]
 fn an_upgrade_leaves_no_dns_query_unanswered() {
     let folder = TempDir::new().unwrap();
-    let Some(podman) = Podman::new(folder.path()) else { return };
-    let Some(()) = boot_host(&podman, folder.path()) else { return };
+    let podman = Podman::new(folder.path());
+    boot_host(&podman, folder.path());
     let (out, errors) = run_on_host(&podman, UPGRADE);
     assert_eq!(out, "answers: 10.0.0.1\nthe port is free\n", "{errors}");
     let (out, errors) = run_on_host(&podman, CLIENT_UPGRADE);
@@ -313,10 +312,11 @@ fn an_upgrade_leaves_no_dns_query_unanswered() {
 }
 
 #[test]
+#[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd and dig"]
 fn a_secured_agent_runs_under_systemd_as_the_manual_says() {
     let folder = TempDir::new().unwrap();
-    let Some(podman) = Podman::new(folder.path()) else { return };
-    let Some(()) = boot_host(&podman, folder.path()) else { return };
+    let podman = Podman::new(folder.path());
+    boot_host(&podman, folder.path());
     let manual = fs::read_to_string(workspace().join("docs/security.md")).unwrap();
     let section = manual.split("\n## ").find(|section| section.starts_with("Under systemd")).unwrap();
     // The examples are indented. In order these are a server's settings, one more line, a client's settings, and commands.
@@ -335,9 +335,10 @@ fn a_secured_agent_runs_under_systemd_as_the_manual_says() {
 }
 
 #[test]
+#[ignore = "needs root, podman, buildah, runc, dpkg-deb and strip"]
 fn a_release_has_all_files_with_their_checksums() {
     let folder = TempDir::new().unwrap();
-    let Some(podman) = Podman::new(folder.path()) else { return };
+    let podman = Podman::new(folder.path());
     let tools = folder.path().join("tools");
     fs::create_dir(&tools).unwrap();
     let lister = tools.join("cargo-cyclonedx");
@@ -346,7 +347,7 @@ fn a_release_has_all_files_with_their_checksums() {
     // An installed one is used.
     let path = env::join_paths(env::split_paths(&env::var_os("PATH").unwrap()).chain([tools])).unwrap();
     let files = folder.path().join("release");
-    package("release", &[&files, &stripped(folder.path())], &[buildah(&podman), ("PATH", path)]);
+    package("release", &[&files, &stripped(usher(), folder.path())], &[buildah(&podman), ("PATH", path)]);
 
     let mut script = Command::new("sh");
     script

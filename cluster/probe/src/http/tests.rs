@@ -261,6 +261,7 @@ async fn a_body_without_end_is_cut_and_the_connection_is_gone() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn every_address_of_a_name_is_tried() {
     let listener = tokio::net::TcpListener::bind("[::1]:0").await.expect("a port is free");
     let port = listener.local_addr().expect("bound").port();

@@ -13,8 +13,9 @@ fn spec(args: &[&str]) -> CheckSpec {
     CheckSpec { args: args.iter().map(ToString::to_string).collect(), ..CheckSpec::default() }
 }
 
+/// A command that finds the programs of the base system, whatever `PATH` is.
 fn shell(command: &str) -> CheckSpec {
-    spec(&["/bin/sh", "-c", command])
+    spec(&["/bin/sh", "-c", &format!("PATH=$PATH:/bin:/usr/bin; {command}")])
 }
 
 #[tokio::test]
@@ -118,7 +119,7 @@ async fn a_child_outside_the_group_delays_nothing() {
 #[tokio::test]
 async fn a_flood_is_read_slowly_and_ends_in_time() {
     let outcome =
-        run(CheckSpec { timeout: Some(Duration::from_secs(1)), output_max_size: Some(4), ..spec(&["yes"]) }).await;
+        run(CheckSpec { timeout: Some(Duration::from_secs(1)), output_max_size: Some(4), ..shell("exec yes") }).await;
     let text = outcome.output;
     let total: u64 = text
         .strip_prefix("Timed out (1s) running check\n\nCaptured 4 of ")

@@ -18,13 +18,9 @@ const CHILD_DIRECTORY: &str = "USHER_TEST_CRASH_DIRECTORY";
 const CHILD_ABORTS: &str = "USHER_TEST_CRASH_AFTER";
 
 /// The child process: registers numbers from the first free one on and prints each that is acknowledged.
-#[tokio::test(flavor = "multi_thread")]
-async fn child_that_writes_until_it_is_killed() {
-    let Ok(directory) = std::env::var(CHILD_DIRECTORY) else {
-        return;
-    };
+async fn write_until_killed(directory: &str) {
     let options =
-        Options { snapshot_threshold: 40, trailing_logs: 10, ..Options::for_tests(Some(Path::new(&directory))) };
+        Options { snapshot_threshold: 40, trailing_logs: 10, ..Options::for_tests(Some(Path::new(directory))) };
     let server = Arc::new(Server::start(options).await.unwrap());
     let abort_after = std::env::var(CHILD_ABORTS).unwrap().parse::<u64>().unwrap();
     let count = Arc::new(std::sync::atomic::AtomicU64::new(1));
@@ -53,7 +49,7 @@ async fn child_that_writes_until_it_is_killed() {
 
 fn spawn_child(directory: &Path, abort_after: u64) -> Child {
     Process::new(std::env::current_exe().unwrap())
-        .args(["--exact", "tests::crash::child_that_writes_until_it_is_killed", "--nocapture"])
+        .args(["--exact", "tests::crash::acknowledged_writes_survive_a_killed_process", "--nocapture"])
         .env(CHILD_DIRECTORY, directory)
         .env(CHILD_ABORTS, abort_after.to_string())
         .stdout(Stdio::piped())
@@ -63,6 +59,14 @@ fn spawn_child(directory: &Path, abort_after: u64) -> Child {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_a_killed_process() {
+    match std::env::var(CHILD_DIRECTORY) {
+        Ok(directory) => write_until_killed(&directory).await,
+        Err(_) => kill_writers().await,
+    }
+}
+
+/// The parent process: starts this test again and again as a child, and opens what each has left.
+async fn kill_writers() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = Vec::new();
     for round in 0..10 {

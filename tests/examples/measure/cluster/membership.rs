@@ -65,7 +65,7 @@ fn settle(cluster: &TestCluster) {
 pub(super) fn false_alarms(binary: &Path) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for percent in [0, 10, 25] {
-        let cluster = match TestCluster::namespaces() {
+        let cluster = match TestCluster::try_namespaces() {
             Ok(cluster) => plain(cluster, binary).servers(3).clients(7),
             Err(reason) => {
                 eprintln!("false alarms are not measured: {reason}");
@@ -101,7 +101,7 @@ pub(super) fn false_alarms(binary: &Path) -> Result<Vec<Figure>> {
 
 /// CPU time and traffic of an idle client agent in a cluster of 30.
 pub(super) fn idle(binary: &Path) -> Result<Vec<Figure>> {
-    let (cluster, counted) = match TestCluster::namespaces() {
+    let (cluster, counted) = match TestCluster::try_namespaces() {
         Ok(cluster) => (cluster, true),
         Err(reason) => {
             eprintln!("bytes are not counted: {reason}");

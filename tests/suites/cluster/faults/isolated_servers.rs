@@ -14,11 +14,11 @@ use usher_tests::{
 };
 
 /// A cluster of three voters without client agents.
-fn three_servers() -> Option<TestCluster> {
+fn three_servers() -> TestCluster {
     let settings = json!({"performance": {"rpc_hold_timeout": "1s"}, "autopilot": {"cleanup_dead_servers": false}});
-    let cluster = super::cluster()?.with(settings).servers(3);
+    let cluster = TestCluster::namespaces().with(settings).servers(3);
     cluster.wait_until_formed();
-    Some(cluster)
+    cluster
 }
 
 /// The addresses of all servers except `name`.
@@ -54,8 +54,9 @@ fn says_how_old(host: &ClusterHost) {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
-    let Some(mut cluster) = three_servers() else { return };
+    let mut cluster = three_servers();
     let cut = cluster.wait_for_follower();
     cluster["s1"].try_register_external("web").unwrap();
     client_of(&mut cluster, &cut);
@@ -78,11 +79,9 @@ fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn who_reaches_only_a_server_that_is_cut_off_is_told_so() {
-    let Some(mut cluster) = three_servers() else { return };
-    if !binary::is_ours() {
-        return;
-    }
+    let mut cluster = three_servers();
     let cut = cluster.wait_for_follower();
     cluster["s1"].try_register_external("web").unwrap();
     client_of(&mut cluster, &cut);
@@ -98,8 +97,9 @@ fn who_reaches_only_a_server_that_is_cut_off_is_told_so() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_leader_that_is_cut_off_does_not_say_that_it_leads() {
-    let Some(cluster) = three_servers() else { return };
+    let cluster = three_servers();
     let cut = cluster.wait_for_leader();
     cluster.network().isolate(cluster.address(&cut));
     let rest: Vec<String> = cluster.running_servers().into_iter().filter(|name| *name != cut).collect();
@@ -128,9 +128,6 @@ fn a_leader_that_is_cut_off_does_not_say_that_it_leads() {
 /// The zone's serial is the same at a client agent as at the servers after any change.
 #[test]
 fn the_serial_of_a_client_is_that_of_its_servers() {
-    if !binary::is_ours() {
-        return;
-    }
     let cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
     // A new agent first compares its registrations, which causes many updates.

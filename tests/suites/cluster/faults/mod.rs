@@ -1,7 +1,4 @@
 //! Network faults between hosts in separate namespaces: packet loss, partitions and one-way cuts.
-//!
-//! Needs root, `ip` and `nft`. If they are missing, the tests say so and pass; with `USHER_NEED_NETWORK=1` (as in CI)
-//! they fail.
 
 mod isolated_servers;
 
@@ -12,18 +9,6 @@ use usher_tests::{
     cluster::TestCluster,
     poll::{eventually, within},
 };
-
-/// A cluster in network namespaces; `None` if they are not available.
-pub(super) fn cluster() -> Option<TestCluster> {
-    match TestCluster::namespaces() {
-        Ok(cluster) => Some(cluster),
-        Err(reason) if std::env::var_os("USHER_NEED_NETWORK").is_some() => panic!("no network to break: {reason}"),
-        Err(reason) => {
-            eprintln!("skipped: {reason}");
-            None
-        }
-    }
-}
 
 /// Checks for this time that no member is ever considered failed.
 fn nobody_fails(cluster: &TestCluster, time: Duration) {
@@ -38,8 +23,9 @@ fn nobody_fails(cluster: &TestCluster, time: Duration) {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_tenth_lost_is_no_death() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = TestCluster::namespaces();
     let cluster = cluster.servers(3).clients(3);
     cluster.wait_until_formed();
     cluster.wait_for_members(&["c3"], &["s1", "s2", "s3", "c1", "c2", "c3"].map(|name| (name, "alive")));
@@ -50,8 +36,9 @@ fn a_tenth_lost_is_no_death() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_server_cut_off_comes_back() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = TestCluster::namespaces();
     let settings = json!({"performance": {"rpc_hold_timeout": "1s"}, "autopilot": {"cleanup_dead_servers": false}});
     let cluster = cluster.with(settings).servers(3).clients(1);
     cluster.wait_until_formed();
@@ -78,8 +65,9 @@ fn a_server_cut_off_comes_back() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn a_client_cut_off_comes_back() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = TestCluster::namespaces();
     let cluster = cluster.servers(3).clients(2);
     cluster.wait_until_formed();
     for name in ["c1", "c2"] {
@@ -99,8 +87,9 @@ fn a_client_cut_off_comes_back() {
 /// Two servers cannot reach each other, but the third reaches both: the cluster keeps a leader, without repeated
 /// elections.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn half_a_cut_between_servers_leaves_a_leader() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = TestCluster::namespaces();
     let cluster = cluster.servers(3);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
@@ -137,8 +126,9 @@ fn half_a_cut_between_servers_leaves_a_leader() {
 /// The packets of one direction between two hosts are lost. Other members refute the suspicion, so nobody is declared
 /// dead.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn one_way_lost_is_no_death() {
-    let Some(cluster) = cluster() else { return };
+    let cluster = TestCluster::namespaces();
     let cluster = cluster.servers(3).clients(2);
     cluster.wait_until_formed();
     cluster.wait_for_members(&["c1", "c2"], &["s1", "s2", "s3", "c1", "c2"].map(|name| (name, "alive")));

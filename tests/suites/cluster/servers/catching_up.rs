@@ -123,10 +123,6 @@ fn a_server_that_comes_back_alone_answers_what_it_knew() {
     cluster.wait_for_answer_everywhere("last.service.consul A", &["10.9.9.9"]);
     cluster.hosts_mut().iter_mut().for_each(ClusterHost::kill);
     cluster["s2"].start();
-    if !binary::is_ours() {
-        // The reference does not answer until it knows a leader.
-        return;
-    }
     let host = &cluster["s2"];
     is_never_denied(host);
     let with_edns = QuestionOptions { edns: Some(1232), ..QuestionOptions::default() };

@@ -1,11 +1,8 @@
 //! Migrates a whole Consul cluster host by host, while every host sends DNS queries continuously.
-//!
-//! Without `consul` the test says so and passes; with `USHER_NEED_CONSUL=1` it fails.
 
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    path::PathBuf,
     process::Command,
     sync::{
         Mutex,
@@ -22,6 +19,7 @@ use usher_tests::{
     dns,
     poll::{SetOnDrop, eventually},
     process::ChildProcess,
+    programs::find_program,
 };
 
 const HOSTS: usize = 10;
@@ -29,16 +27,6 @@ const HOSTS: usize = 10;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Time without a response after which the next server is queried, as resolvers do.
 const SILENCE: Duration = Duration::from_millis(500);
-
-fn consul() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|folder| folder.join("consul")).find(|path| path.is_file());
-    if found.is_none() {
-        assert!(std::env::var_os("USHER_NEED_CONSUL").is_none(), "consul is not installed");
-        eprintln!("skipped: consul is not installed");
-    }
-    found
-}
 
 /// Registers services and returns their addresses by name: one on every host, and one for each pair of hosts.
 fn register(hosts: &[&ClusterHost]) -> BTreeMap<String, Vec<String>> {
@@ -86,8 +74,9 @@ fn ask(servers: [SocketAddr; 2], name: &str, addresses: &[String]) -> Option<Str
 }
 
 #[test]
+#[ignore = "needs consul"]
 fn every_name_is_answered_while_the_hosts_of_consul_come_over() {
-    let Some(consul) = consul() else { return };
+    let consul = find_program("consul");
     let quick = json!({"performance": {"raft_multiplier": 1, "leave_drain_time": "200ms"}});
     let mut old = TestCluster::loopback().with_binary(&consul).with(quick).servers(3).clients(HOSTS);
     let new = TestCluster::loopback().servers(3);

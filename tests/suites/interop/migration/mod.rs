@@ -12,6 +12,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary,
     conformance::case::RecordedCase,
+    file_tree::copy_tree,
     file_tree::{FileTree, read_tree},
     poll::{MAX_WAIT, eventually},
     process::ChildProcess,
@@ -69,8 +70,7 @@ fn all(folder: &Path) -> FileTree {
 fn an_agent_goes_on_where_consuls_ended() {
     let folder = TempDir::new().unwrap();
     let data = folder.path().join("data");
-    let copied = Command::new("cp").arg("-r").arg(workspace().join("testdata/consul/data")).arg(&data).status();
-    assert!(copied.unwrap().success());
+    copy_tree(&workspace().join("testdata/consul/data"), &data);
     let before = all(&data);
     let agent = AgentBuilder::server(&data).start();
 

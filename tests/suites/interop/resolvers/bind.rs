@@ -3,8 +3,9 @@
 use serde_json::json;
 use usher_tests::{
     agent::AgentBuilder,
-    dns_frontend::{DnsFrontend, ProgramPlace, address_with_port, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace, address_with_port},
     ports::Ports,
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
@@ -63,11 +64,12 @@ fn resolving(place: &ProgramPlace<'_>, port: u16, zones: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs named"]
 fn a_static_stub_answers_as_usher_does() {
-    let Some(named) = find_program("named") else { return };
+    let named = find_program("named");
     // A static-stub zone contains only addresses. BIND queries them at the port configured for DNS.
     let ports = Ports::free();
-    let Some(usher) = address_with_port(ports.dns) else { return };
+    let usher = address_with_port(ports.dns);
     let settings = json!({"addresses": {"dns": usher.to_string()}});
     let agent = expected_answers::agent(
         "consul",
@@ -91,8 +93,9 @@ fn forwarded(port: u16) -> String {
 }
 
 #[test]
+#[ignore = "needs named"]
 fn it_forwards_the_zone() {
-    let Some(named) = find_program("named") else { return };
+    let named = find_program("named");
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
     let named = DnsFrontend::start(&named, |place| resolver(place, place.port(), &forwarded(agent.ports.dns)));
     expected_answers::every_name(&named, "consul", &["consul"]);
@@ -102,16 +105,18 @@ fn it_forwards_the_zone() {
 }
 
 #[test]
+#[ignore = "needs named"]
 fn what_it_keeps_of_a_name_is_of_one_type() {
-    let Some(named) = find_program("named") else { return };
+    let named = find_program("named");
     let agent = expected_answers::kept();
     let named = DnsFrontend::start(&named, |place| resolver(place, place.port(), &forwarded(agent.ports.dns)));
     expected_answers::side_by_side(&named);
 }
 
 #[test]
+#[ignore = "needs named"]
 fn the_manual_is_right() {
-    let Some(named) = find_program("named") else { return };
+    let named = find_program("named");
     let agent = expected_answers::of_the_manual();
     let zones = documented_configs::with_port("zone \"consul\"", agent.ports.dns);
     let named = DnsFrontend::start(&named, |place| resolver(place, place.port(), &zones));

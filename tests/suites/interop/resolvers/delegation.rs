@@ -5,8 +5,9 @@ use std::{fs, net::Ipv4Addr, path::Path};
 
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    dns_frontend::{DnsFrontend, ProgramPlace, address_with_port, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace, address_with_port},
     ports::{Ports, free_port},
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{bind, documented_configs, expected_answers, unbound};
@@ -31,8 +32,8 @@ pub(crate) struct Tree {
 impl Tree {
     /// Starts both servers. Usher listens on its own address, at this port or at the parent's, where the delegation
     /// sends resolvers.
-    pub(crate) fn grow(named: &Path, port: Option<u16>) -> Option<Self> {
-        let usher = address_with_port(port.unwrap_or_else(free_port))?;
+    pub(crate) fn grow(named: &Path, port: Option<u16>) -> Self {
+        let usher = address_with_port(port.unwrap_or_else(free_port));
         let parent = DnsFrontend::start(named, |place| parent(place, usher));
         let ports = Ports { dns: port.unwrap_or(parent.address.port()), ..Ports::free() };
         let folder = tempfile::tempdir().expect("a folder can be made");
@@ -43,7 +44,7 @@ impl Tree {
         fs::write(&file, settings).expect("a file can be written");
         let flag = format!("-config-file={}", file.display());
         let agent = expected_answers::agent(DOMAIN, AgentBuilder::dev().flag(&flag).ports(ports));
-        Some(Self { parent, agent })
+        Self { parent, agent }
     }
 
     /// Checks every type of name with a resolver that knows only the parent.
@@ -75,10 +76,11 @@ fn parent(place: &ProgramPlace<'_>, usher: Ipv4Addr) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs named"]
 fn bind_finds_the_way() {
-    let Some(named) = find_program("named") else { return };
+    let named = find_program("named");
     // This resolver queries all servers at one port, which need not be 53.
-    let Some(tree) = Tree::grow(&named, None) else { return };
+    let tree = Tree::grow(&named, None);
     let stub = |name| format!("zone \"{name}\" {{ type static-stub; server-addresses {{ 127.0.0.1; }}; }};\n");
     let zones = ZONES.map(stub).concat();
     let resolver = DnsFrontend::start(&named, |place| bind::resolver(place, tree.parent.address.port(), &zones));
@@ -86,9 +88,10 @@ fn bind_finds_the_way() {
 }
 
 #[test]
+#[ignore = "needs root, named and unbound"]
 fn unbound_finds_the_way() {
-    let (Some(named), Some(unbound)) = (find_program("named"), find_program("unbound")) else { return };
-    let Some(tree) = Tree::grow(&named, Some(53)) else { return };
+    let (named, unbound) = (find_program("named"), find_program("unbound"));
+    let tree = Tree::grow(&named, Some(53));
     let parent = tree.parent.address.port();
     let stub = |name| format!("stub-zone:\n name: {name}\n stub-addr: 127.0.0.1@{parent}\n stub-prime: no\n");
     let zones = ZONES.map(stub).concat();

@@ -9,7 +9,8 @@ use usher_tests::{
     agent::AgentBuilder,
     backends::udp::UdpBackend,
     dns::{self, QuestionOptions},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
@@ -32,8 +33,9 @@ fn zones(usher: u16) -> String {
 }
 
 #[test]
+#[ignore = "needs dnsmasq"]
 fn it_forwards_the_zone() {
-    let Some(dnsmasq) = find_program("dnsmasq") else { return };
+    let dnsmasq = find_program("dnsmasq");
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
     let dnsmasq = DnsFrontend::start(&dnsmasq, |place| arrange(place, &zones(agent.ports.dns)));
     expected_answers::every_name(&dnsmasq, "consul", &["consul"]);
@@ -46,8 +48,9 @@ fn it_forwards_the_zone() {
 }
 
 #[test]
+#[ignore = "needs dnsmasq"]
 fn what_it_keeps_of_a_name_is_of_one_type() {
-    let Some(dnsmasq) = find_program("dnsmasq") else { return };
+    let dnsmasq = find_program("dnsmasq");
     let agent = expected_answers::kept();
     let dnsmasq = DnsFrontend::start(&dnsmasq, |place| arrange(place, &zones(agent.ports.dns)));
     expected_answers::side_by_side(&dnsmasq);
@@ -68,8 +71,9 @@ fn denier() -> UdpBackend {
 }
 
 #[test]
+#[ignore = "needs dnsmasq"]
 fn no_name_vanishes_because_its_signer_was_asked_for() {
-    let Some(dnsmasq) = find_program("dnsmasq") else { return };
+    let dnsmasq = find_program("dnsmasq");
     let recursor = denier();
     let recursors = json!({"recursors": [recursor.address().to_string()]});
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(recursors));
@@ -83,8 +87,9 @@ fn no_name_vanishes_because_its_signer_was_asked_for() {
 }
 
 #[test]
+#[ignore = "needs dnsmasq"]
 fn the_manual_is_right() {
-    let Some(dnsmasq) = find_program("dnsmasq") else { return };
+    let dnsmasq = find_program("dnsmasq");
     let agent = expected_answers::of_the_manual();
     let settings = documented_configs::with_port("server=/consul/", agent.ports.dns);
     let dnsmasq = DnsFrontend::start(&dnsmasq, |place| arrange(place, &settings));

@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::AgentBuilder,
     command::{self, RunOptions},
-    dns_frontend::{address_with_port, find_program},
+    dns_frontend::address_with_port,
     poll::MAX_WAIT,
     ports::Ports,
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{delegation::Tree, expected_answers};
@@ -57,9 +58,10 @@ fn run<'w>(dnsviz: &Path, words: impl Iterator<Item = &'w str>, stdin: String) -
 }
 
 #[test]
+#[ignore = "needs root and dnsviz"]
 fn the_zone_is_without_fault() {
-    let Some(dnsviz) = find_program("dnsviz") else { return };
-    let Some(address) = address_with_port(DNS) else { return };
+    let dnsviz = find_program("dnsviz");
+    let address = address_with_port(DNS);
     let settings = json!({
         "bind_addr": address.to_string(),
         "addresses": {"dns": address.to_string()},
@@ -86,9 +88,10 @@ fn the_zone_is_without_fault() {
 }
 
 #[test]
+#[ignore = "needs root, dnsviz and named"]
 fn its_delegation_is_without_fault() {
-    let (Some(dnsviz), Some(named)) = (find_program("dnsviz"), find_program("named")) else { return };
-    let Some(tree) = Tree::grow(&named, Some(DNS)) else { return };
+    let (dnsviz, named) = (find_program("dnsviz"), find_program("named"));
+    let tree = Tree::grow(&named, Some(DNS));
     let names = [
         "service.corp.example",
         "dc1.corp.example",

@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::http::{HttpBackend as Backend, HttpBehavior},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
     http::HttpClient,
     poll::{MAX_WAIT, eventually},
+    programs::find_program,
 };
 
 use crate::interop::resolvers::documented_configs;
@@ -114,8 +115,9 @@ fn served(front: &DnsFrontend) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn backends_come_and_go_with_their_health() {
-    let Some(program) = find_program("haproxy") else { return };
+    let program = find_program("haproxy");
     let agent = AgentBuilder::dev().start();
     let one = instance(&agent, "one", WEIGHT);
     let front = haproxy(&program, "", agent.ports.dns);
@@ -142,7 +144,7 @@ fn backends_come_and_go_with_their_health() {
 
 /// Checks that HAProxy finds [`MANY`] instances with these DNS settings of the agent and `scheme` before its address.
 fn many(scheme: &str, dns_config: &Value) {
-    let Some(program) = find_program("haproxy") else { return };
+    let program = find_program("haproxy");
     let agent = AgentBuilder::dev().config(json!({"dns_config": dns_config})).start();
     for number in 1..=MANY {
         let mut instance = of(&format!("i{number}"), 1000 + number, WEIGHT);
@@ -157,12 +159,14 @@ fn many(scheme: &str, dns_config: &Value) {
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn many_backends_are_found_over_tcp() {
     // Over UDP HAProxy treats a truncated response as complete.
     many("tcp@", &json!({"udp_payload_size": 1232}));
 }
 
 #[test]
+#[ignore = "needs haproxy"]
 fn many_backends_are_found_in_large_messages() {
     many("", &json!({"udp_payload_size": 8192}));
 }

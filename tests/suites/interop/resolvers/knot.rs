@@ -2,7 +2,8 @@
 
 use usher_tests::{
     agent::AgentBuilder,
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
@@ -28,8 +29,9 @@ fn zones(usher: u16) -> String {
 }
 
 #[test]
+#[ignore = "needs kresd"]
 fn a_stub_answers_as_usher_does() {
-    let Some(kresd) = find_program("kresd") else { return };
+    let kresd = find_program("kresd");
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
     let kresd = DnsFrontend::start(&kresd, |place| arrange(place, &zones(agent.ports.dns)));
     expected_answers::every_name(&kresd, "consul", &["consul"]);
@@ -39,16 +41,18 @@ fn a_stub_answers_as_usher_does() {
 }
 
 #[test]
+#[ignore = "needs kresd"]
 fn what_it_keeps_of_a_name_is_of_one_type() {
-    let Some(kresd) = find_program("kresd") else { return };
+    let kresd = find_program("kresd");
     let agent = expected_answers::kept();
     let kresd = DnsFrontend::start(&kresd, |place| arrange(place, &zones(agent.ports.dns)));
     expected_answers::side_by_side(&kresd);
 }
 
 #[test]
+#[ignore = "needs kresd"]
 fn the_manual_is_right() {
-    let Some(kresd) = find_program("kresd") else { return };
+    let kresd = find_program("kresd");
     let agent = expected_answers::of_the_manual();
     let settings = documented_configs::with_port("policy.add", agent.ports.dns);
     let kresd = DnsFrontend::start(&kresd, |place| arrange(place, &settings));

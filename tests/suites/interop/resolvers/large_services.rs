@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     dns::QuestionOptions,
-    dns_frontend::{DnsFrontend, find_program},
+    dns_frontend::DnsFrontend,
     poll::eventually,
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{bind, expected_answers, unbound};
@@ -30,8 +31,9 @@ fn register(agent: &TestAgent, service: &str, count: u16) {
 }
 
 #[test]
+#[ignore = "needs named and unbound"]
 fn bind_and_unbound_answer_with_a_hundred_instances() {
-    let (Some(named), Some(unbound)) = (find_program("named"), find_program("unbound")) else { return };
+    let (named, unbound) = (find_program("named"), find_program("unbound"));
     let agent = AgentBuilder::dev().start();
     for (service, count) in SERVICES {
         register(&agent, service, count);

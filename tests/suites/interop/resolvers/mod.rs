@@ -1,6 +1,4 @@
 //! Resolvers, forwarders and load balancers in front of Usher's DNS, with the configuration that a user would write.
-//!
-//! If a program is not installed, its tests say so and pass; with `USHER_NEED_RESOLVERS=1` (as in CI) they fail.
 
 mod bind;
 mod delegation;

@@ -7,8 +7,9 @@ use usher_tests::{
     agent::AgentBuilder,
     command::{RunOptions, run},
     dns::QuestionOptions,
-    dns_frontend::{DnsFrontend, address_with_port, find_program},
+    dns_frontend::{DnsFrontend, address_with_port},
     poll::{MAX_WAIT, eventually},
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{unbound, validators};
@@ -42,12 +43,11 @@ fn install(compiler: &Path, root: &Path, resolver: Ipv4Addr) {
 }
 
 #[test]
+#[ignore = "needs root, unbound, musl-gcc and chroot"]
 fn the_search_goes_on_after_a_signed_denial() {
-    let [Some(unbound), Some(compiler), Some(chroot)] = ["unbound", "musl-gcc", "chroot"].map(find_program) else {
-        return;
-    };
+    let [unbound, compiler, chroot] = ["unbound", "musl-gcc", "chroot"].map(find_program);
     // musl queries no other port.
-    let Some(address) = address_with_port(53) else { return };
+    let address = address_with_port(53);
     let root = tempfile::tempdir().unwrap();
     install(&compiler, root.path(), address);
     let (agent, key) = validators::signing("ecdsap256sha256", AgentBuilder::dev(), Ipv4Addr::LOCALHOST);

@@ -2,7 +2,8 @@
 
 use usher_tests::{
     agent::AgentBuilder,
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
@@ -24,8 +25,9 @@ fn zones(usher: u16) -> String {
 }
 
 #[test]
+#[ignore = "needs pdns_recursor"]
 fn a_forward_zone_answers_as_usher_does() {
-    let Some(recursor) = find_program("pdns_recursor") else { return };
+    let recursor = find_program("pdns_recursor");
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
     let recursor = DnsFrontend::start(&recursor, |place| arrange(place, &zones(agent.ports.dns)));
     expected_answers::every_name(&recursor, "consul", &["consul"]);
@@ -35,16 +37,18 @@ fn a_forward_zone_answers_as_usher_does() {
 }
 
 #[test]
+#[ignore = "needs pdns_recursor"]
 fn what_it_keeps_of_a_name_is_of_one_type() {
-    let Some(recursor) = find_program("pdns_recursor") else { return };
+    let recursor = find_program("pdns_recursor");
     let agent = expected_answers::kept();
     let recursor = DnsFrontend::start(&recursor, |place| arrange(place, &zones(agent.ports.dns)));
     expected_answers::side_by_side(&recursor);
 }
 
 #[test]
+#[ignore = "needs pdns_recursor"]
 fn the_manual_is_right() {
-    let Some(recursor) = find_program("pdns_recursor") else { return };
+    let recursor = find_program("pdns_recursor");
     let agent = expected_answers::of_the_manual();
     let settings = documented_configs::with_port("forward-zones=", agent.ports.dns);
     let recursor = DnsFrontend::start(&recursor, |place| arrange(place, &settings));

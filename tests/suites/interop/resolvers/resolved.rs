@@ -1,15 +1,11 @@
 //! systemd-resolved. It runs without systemd, but needs its own system folders, which it gets in a mount namespace.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{fs, path::Path};
 
 use usher_tests::{
     agent::AgentBuilder,
-    command::{self, RunOptions},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program, skip_or_fail},
+    dns_frontend::{DnsFrontend, ProgramPlace},
+    programs::{find_program, require_root},
 };
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
@@ -42,26 +38,11 @@ fn zones(usher: u16) -> String {
     format!("[Resolve]\nDNS=127.0.0.1:{usher}\nDomains={zones}\nDNSSEC=no\n")
 }
 
-/// The paths of the program and of `unshare`, if both are usable.
-fn found() -> Option<[PathBuf; 2]> {
-    let (resolved, unshare) = (find_program("systemd-resolved")?, find_program("unshare")?);
-    can_mount(&unshare).then_some([resolved, unshare])
-}
-
-/// Whether this process may mount folders. That needs root and is not possible in every container.
-fn can_mount(unshare: &Path) -> bool {
-    let mut command = Command::new(unshare);
-    command.args(["-m", "mount", "-t", "tmpfs", "tmpfs", "/run"]);
-    let can = command::run(&mut command, &RunOptions::default()).is_ok_and(|ended| ended.code == 0);
-    if !can {
-        skip_or_fail("nothing can be mounted in a namespace");
-    }
-    can
-}
-
 #[test]
+#[ignore = "needs root, systemd-resolved and unshare"]
 fn it_sends_the_zone_to_usher() {
-    let Some([resolved, unshare]) = found() else { return };
+    require_root();
+    let [resolved, unshare] = ["systemd-resolved", "unshare"].map(find_program);
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
     let resolved = DnsFrontend::start(&unshare, |place| arrange(place, &resolved, &zones(agent.ports.dns)));
     expected_answers::every_name(&resolved, "consul", &["consul"]);
@@ -71,8 +52,10 @@ fn it_sends_the_zone_to_usher() {
 }
 
 #[test]
+#[ignore = "needs root, systemd-resolved and unshare"]
 fn the_manual_is_right() {
-    let Some([resolved, unshare]) = found() else { return };
+    require_root();
+    let [resolved, unshare] = ["systemd-resolved", "unshare"].map(find_program);
     let agent = expected_answers::of_the_manual();
     let settings = documented_configs::with_port("[Resolve]", agent.ports.dns);
     let resolved = DnsFrontend::start(&unshare, |place| arrange(place, &resolved, &settings));

@@ -12,8 +12,9 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
     dns::{QuestionOptions, ask_at, extended_error},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
     poll::{MAX_WAIT, eventually},
+    programs::find_program,
     seed,
 };
 
@@ -90,7 +91,7 @@ fn dig(port: u16, words: &[&str]) -> String {
 }
 
 pub(crate) fn dig_at(server: SocketAddr, words: &[&str]) -> String {
-    let mut dig = Command::new("dig");
+    let mut dig = Command::new(find_program("dig"));
     dig.arg(format!("@{}", server.ip())).args(["-p", &server.port().to_string(), "+tries=1", "+time=5"]).args(words);
     run(&mut dig, &RunOptions::default()).expect("dig").out()
 }
@@ -131,11 +132,9 @@ fn change(rng: &mut StdRng) -> Value {
 }
 
 #[test]
+#[ignore = "needs dig, knotd, nsd, named and pdns_server"]
 fn other_name_servers_follow_ten_thousand_changes() {
-    let found: Vec<_> = SECONDARIES.iter().filter_map(|(name, write)| Some((find_program(name)?, write))).collect();
-    if found.is_empty() {
-        return;
-    }
+    let found = SECONDARIES.map(|(name, write)| (find_program(name), write));
     let mut agent = primary();
     for node in 0..40 {
         agent.put_ok("/v1/catalog/register", &json!({"Node": format!("n{node}"), "Address": format!("10.0.0.{node}")}));
@@ -188,6 +187,7 @@ fn other_name_servers_follow_ten_thousand_changes() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn who_may_not_copy_a_zone_is_told_so() {
     let agent = AgentBuilder::dev()
         .config(json!({"dns_config": {

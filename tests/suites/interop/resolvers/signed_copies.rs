@@ -7,8 +7,9 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
     dns::{self, QuestionOptions},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
     poll::eventually,
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{
@@ -38,7 +39,7 @@ pub(crate) fn verified_zone(server: SocketAddr) -> Result<String, String> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("consul.zone");
     std::fs::write(&file, &zone).unwrap();
-    let mut verify = Command::new("dnssec-verify");
+    let mut verify = Command::new(find_program("dnssec-verify"));
     let ended = run(verify.args(["-o", "consul"]).arg(&file), &RunOptions::default()).unwrap();
     if ended.code == 0 { Ok(zone) } else { Err(format!("{}{}", ended.out(), ended.err())) }
 }
@@ -94,13 +95,9 @@ fn register(agent: &TestAgent, node: &str, address: &str, service: &Value) {
 }
 
 #[test]
+#[ignore = "needs knotd, named, unbound, dig and dnssec-verify"]
 fn a_validating_resolver_believes_secondaries() {
-    let [knotd, bind, unbound, verify] = ["knotd", "named", "unbound", "dnssec-verify"].map(find_program);
-    let (Some(knotd), Some(bind), Some(unbound), Some(_), Some(_)) =
-        (knotd, bind, unbound, verify, find_program("dig"))
-    else {
-        return;
-    };
+    let [knotd, bind, unbound] = ["knotd", "named", "unbound"].map(find_program);
     let data = tempfile::tempdir().unwrap();
     let builder = AgentBuilder::server(data.path()).config(settings());
     let mut agent = builder.start();

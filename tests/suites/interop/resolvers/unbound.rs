@@ -7,14 +7,14 @@ use serde_json::json;
 use usher_tests::agent::AgentBuilder;
 use usher_tests::backends::dns::DnsBackend;
 use usher_tests::dns;
-use usher_tests::dns_frontend::{DnsFrontend, ProgramPlace, find_program};
+use usher_tests::dns_frontend::{DnsFrontend, ProgramPlace};
+use usher_tests::programs::find_program;
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
 
 /// Starts Unbound with these zones and additional settings.
-fn unbound(more: &str, zones: &str) -> Option<DnsFrontend> {
-    let program = find_program("unbound")?;
-    Some(DnsFrontend::start(&program, |place| arrange(place, more, zones)))
+fn unbound(more: &str, zones: &str) -> DnsFrontend {
+    DnsFrontend::start(&find_program("unbound"), |place| arrange(place, more, zones))
 }
 
 /// Writes its configuration and returns its arguments.
@@ -71,9 +71,10 @@ fn stubs(port: u16) -> String {
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn a_stub_zone_answers_as_usher_does() {
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
-    let Some(unbound) = unbound("", &stubs(agent.ports.dns)) else { return };
+    let unbound = unbound("", &stubs(agent.ports.dns));
     expected_answers::every_name(&unbound, "consul", &["consul"]);
     expected_answers::every_address(&unbound, "consul");
     expected_answers::news(&agent, &unbound, "consul");
@@ -81,10 +82,11 @@ fn a_stub_zone_answers_as_usher_does() {
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn a_forward_zone_answers_as_usher_does() {
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
     let forward = |name: &str| format!("forward-zone:\n name: {name}\n forward-addr: 127.0.0.1@{}\n", agent.ports.dns);
-    let Some(unbound) = unbound("", &expected_answers::ZONES.map(forward).concat()) else { return };
+    let unbound = unbound("", &expected_answers::ZONES.map(forward).concat());
     expected_answers::every_name(&unbound, "consul", &["consul"]);
     expected_answers::every_address(&unbound, "consul");
     expected_answers::news(&agent, &unbound, "consul");
@@ -92,14 +94,16 @@ fn a_forward_zone_answers_as_usher_does() {
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn the_manual_is_right() {
     let agent = expected_answers::of_the_manual();
-    let Some(unbound) = unbound("", &documented_configs::with_port("stub-zone:", agent.ports.dns)) else { return };
+    let unbound = unbound("", &documented_configs::with_port("stub-zone:", agent.ports.dns));
     expected_answers::is_found(&unbound);
 }
 
 /// Unbound asks for an address first, whatever the client asks for, and would follow an alias.
 #[test]
+#[ignore = "needs unbound"]
 fn services_at_external_hosts_have_all_their_records() {
     let world = DnsBackend::start();
     world.set("db.example", &[Ipv4Addr::new(192, 0, 2, 7)]);
@@ -112,7 +116,7 @@ fn services_at_external_hosts_have_all_their_records() {
     }
     let zones =
         format!("{}forward-zone:\n name: example\n forward-addr: 127.0.0.1@{world_port}\n", stubs(agent.ports.dns));
-    let Some(unbound) = unbound("", &zones) else { return };
+    let unbound = unbound("", &zones);
     let answers = |question: &str| dns::lines(&unbound.ask(question).answers);
     for _ in 0..2 {
         assert_eq!(answers("orders.service.consul SRV"), ["orders.service.consul. 0 SRV 1 1 5432 db.example."]);
@@ -127,17 +131,19 @@ fn services_at_external_hosts_have_all_their_records() {
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn a_stub_zone_asked_over_tcp_alone() {
     let agent = expected_answers::agent("consul", AgentBuilder::dev().config(expected_answers::reverse()));
-    let Some(unbound) = unbound("tcp-upstream: yes", &stubs(agent.ports.dns)) else { return };
+    let unbound = unbound("tcp-upstream: yes", &stubs(agent.ports.dns));
     expected_answers::every_name(&unbound, "consul", &["consul"]);
     expected_answers::news(&agent, &unbound, "consul");
     expected_answers::much(&unbound, "consul");
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn what_it_keeps_of_a_name_is_of_one_type() {
     let agent = expected_answers::kept();
-    let Some(unbound) = unbound("", &stubs(agent.ports.dns)) else { return };
+    let unbound = unbound("", &stubs(agent.ports.dns));
     expected_answers::side_by_side(&unbound);
 }

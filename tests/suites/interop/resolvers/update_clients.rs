@@ -11,8 +11,9 @@ use serde_json::json;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
-    dns_frontend::{DnsFrontend, ProgramPlace, find_program},
+    dns_frontend::{DnsFrontend, ProgramPlace},
     poll::{MAX_WAIT, eventually},
+    programs::find_program,
 };
 
 const SECRET: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
@@ -24,8 +25,9 @@ fn agent() -> TestAgent {
 
 /// `nsupdate` verifies the signature of the response.
 #[test]
+#[ignore = "needs dnsdist and nsupdate"]
 fn a_signed_update_passes_dnsdist() {
-    let (Some(dnsdist), Some(nsupdate)) = (find_program("dnsdist"), find_program("nsupdate")) else { return };
+    let (dnsdist, nsupdate) = (find_program("dnsdist"), find_program("nsupdate"));
     let agent = agent();
     let dnsdist = DnsFrontend::start(&dnsdist, |place| {
         // Without the empty suffix it asks its makers whether its version is safe.
@@ -80,8 +82,9 @@ fn report_lease(kea: &DnsFrontend, address: &str) {
 
 /// Kea replaces the address only after a response that it has verified has told it that the name is in use.
 #[test]
+#[ignore = "needs kea-dhcp-ddns"]
 fn kea_moves_a_laptop_to_its_new_address() {
-    let (Some(kea), Some(env)) = (find_program("kea-dhcp-ddns"), find_program("env")) else { return };
+    let (kea, env) = (find_program("kea-dhcp-ddns"), find_program("env"));
     let agent = agent();
     let arguments = |place: &ProgramPlace<'_>| {
         let folders = ["KEA_PIDFILE_DIR", "KEA_LOCKFILE_DIR"].map(|name| format!("{name}={}", place.folder.display()));

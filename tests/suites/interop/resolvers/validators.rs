@@ -8,9 +8,10 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{self, RunOptions},
     dns::{self, QuestionOptions, TIMEOUT},
-    dns_frontend::{DnsFrontend, address_with_port, find_program},
+    dns_frontend::{DnsFrontend, address_with_port},
     poll::eventually,
     ports::Ports,
+    programs::find_program,
 };
 
 use crate::interop::resolvers::{bind, expected_answers, unbound};
@@ -31,8 +32,9 @@ pub(super) fn signing(algorithm: &str, builder: AgentBuilder, address: Ipv4Addr)
 }
 
 #[test]
+#[ignore = "needs unbound"]
 fn unbound_believes_every_answer() {
-    let Some(unbound) = find_program("unbound") else { return };
+    let unbound = find_program("unbound");
     for algorithm in ["ecdsap256sha256", "ed25519"] {
         let (agent, key) = signing(algorithm, AgentBuilder::dev(), Ipv4Addr::LOCALHOST);
         let stub = format!("stub-zone:\n name: consul\n stub-addr: 127.0.0.1@{}\n stub-prime: no\n", agent.ports.dns);
@@ -48,8 +50,9 @@ fn unbound_believes_every_answer() {
 }
 
 #[test]
+#[ignore = "needs unbound and faketime"]
 fn keys_that_were_made_with_a_clock_ahead_sign_after_its_correction() {
-    let (Some(unbound), Some(_)) = (find_program("unbound"), find_program("faketime")) else { return };
+    let [unbound, _] = ["unbound", "faketime"].map(find_program);
     let folder = tempfile::tempdir().unwrap();
     let builder = AgentBuilder::server(folder.path()).ports(Ports::free());
     // The library itself, since the program `faketime` would stay as the agent's parent.
@@ -72,10 +75,11 @@ fn keys_that_were_made_with_a_clock_ahead_sign_after_its_correction() {
 }
 
 #[test]
+#[ignore = "needs named"]
 fn bind_believes_every_answer() {
-    let Some(named) = find_program("named") else { return };
+    let named = find_program("named");
     let ports = Ports::free();
-    let Some(usher) = address_with_port(ports.dns) else { return };
+    let usher = address_with_port(ports.dns);
     let listens = json!({"addresses": {"dns": usher.to_string()}});
     let (_agent, key) = signing("ecdsap256sha256", AgentBuilder::dev().config(listens).ports(ports), usher);
     let [flags, protocol, algorithm, public] = key.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{key}") };
@@ -88,8 +92,9 @@ fn bind_believes_every_answer() {
 }
 
 #[test]
+#[ignore = "needs delv"]
 fn delv_follows_a_delegation_below_the_zone() {
-    let Some(delv) = find_program("delv") else { return };
+    let delv = find_program("delv");
     let cut = json!({"dns_config": {"zone_cuts": ["service.consul"]}});
     let (agent, key) = signing("ed25519", AgentBuilder::dev().config(cut), Ipv4Addr::LOCALHOST);
     let folder = tempfile::tempdir().unwrap();

@@ -1,0 +1,83 @@
+//! Finds the programs that tests run, and fails the test if one is missing.
+//!
+//! Every test may use [`BASE_PROGRAMS`], which each Unix has. A test that needs another program, or root, is marked
+//! `#[ignore = "needs …"]`.
+
+use std::{
+    env,
+    ffi::OsString,
+    fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
+
+/// Programs that scripts of tests find whatever `PATH` is.
+pub const BASE_PROGRAMS: [&str; 12] =
+    ["cat", "dirname", "env", "false", "head", "mv", "rm", "sh", "sleep", "touch", "true", "yes"];
+const BASE_FOLDERS: [&str; 2] = ["/bin", "/usr/bin"];
+/// Folders with server programs that may not be in `PATH`.
+const SERVER_FOLDERS: [&str; 4] = ["/sbin", "/usr/sbin", "/usr/local/sbin", "/usr/lib/systemd"];
+/// Has a folder for each version of PostgreSQL.
+const POSTGRESQL_FOLDER: &str = "/usr/lib/postgresql";
+
+/// A temporary folder with links to [`BASE_PROGRAMS`], and to nothing else of their folders.
+static BASE_LINKS: LazyLock<PathBuf> = LazyLock::new(|| {
+    extern "C" fn remove_links() {
+        let _ = fs::remove_dir_all(&*BASE_LINKS);
+    }
+    let folder = tempfile::Builder::new().prefix("usher-base-").tempdir().expect("a folder can be made").keep();
+    for name in BASE_PROGRAMS {
+        // Systems with other folders have them in `PATH`.
+        if let Some(program) = find_in(BASE_FOLDERS.map(PathBuf::from), name) {
+            symlink(program, folder.join(name)).expect("a link can be made");
+        }
+    }
+    // SAFETY: the function takes no arguments and does not unwind. Statics are never dropped.
+    unsafe { libc::atexit(remove_links) };
+    folder
+});
+
+/// The `PATH` for processes of a test: the test's own, and [`BASE_PROGRAMS`].
+pub fn search_path() -> OsString {
+    env::join_paths(own_path().into_iter().chain([BASE_LINKS.clone()])).expect("no folder has a colon")
+}
+
+/// The path of a program.
+///
+/// # Panics
+/// If it is not installed.
+pub fn find_program(name: &str) -> PathBuf {
+    let mut folders = own_path();
+    // An empty `PATH` hides all programs.
+    if !folders.is_empty() {
+        let versions = fs::read_dir(POSTGRESQL_FOLDER).into_iter().flatten().flatten();
+        folders.extend(SERVER_FOLDERS.map(PathBuf::from));
+        folders.extend(versions.map(|version| version.path().join("bin")));
+    }
+    find_in(folders, name).unwrap_or_else(|| panic!("this test needs {name}, which is not installed"))
+}
+
+/// Fails the test unless root runs it.
+pub fn require_root() {
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
+}
+
+fn own_path() -> Vec<PathBuf> {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default()).filter(|folder| folder != Path::new("")).collect()
+}
+
+fn find_in(folders: impl IntoIterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
+    folders.into_iter().map(|folder| folder.join(name)).find(|path| path.is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic = "this test needs no-such-program, which is not installed"]
+    fn a_missing_program_fails_the_test() {
+        find_program("no-such-program");
+    }
+}
