@@ -3,7 +3,6 @@
 
 use std::fmt;
 use std::fs;
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::thread;
@@ -17,7 +16,7 @@ use tempfile::TempDir;
 use crate::command::{self, Finished, RunOptions};
 use crate::http::{HttpClient, Request, Response};
 use crate::poll::{MAX_WAIT, eventually, within};
-use crate::ports::Ports;
+use crate::ports::{Ports, is_free};
 use crate::process::ChildProcess;
 use crate::{binary, dns};
 
@@ -306,9 +305,9 @@ impl TestAgent {
     /// Whether another program holds one of its ports. Valid only after the agent has ended.
     fn lost_a_port(&self) -> bool {
         let ports = &self.ports;
-        [ports.dns, ports.http, ports.serf_lan, ports.serf_wan, ports.server].iter().any(|&port| {
-            UdpSocket::bind(("127.0.0.1", port)).is_err() || std::net::TcpListener::bind(("127.0.0.1", port)).is_err()
-        })
+        [ports.dns, ports.http, ports.serf_lan, ports.serf_wan, ports.server]
+            .iter()
+            .any(|&port| !is_free(([127, 0, 0, 1], port).into()))
     }
 }
 

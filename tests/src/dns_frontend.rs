@@ -5,7 +5,7 @@
 
 use std::{
     ffi::OsString,
-    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, SocketAddr},
     path::Path,
     process::{Command, ExitStatus},
     thread,
@@ -20,7 +20,7 @@ use crate::{
     agent::set_environment,
     dns::{self, QuestionOptions},
     poll::{MAX_WAIT, within},
-    ports::free_port,
+    ports::{free_port, is_free},
     process::ChildProcess,
 };
 
@@ -36,15 +36,9 @@ const ANY_QUESTION: &str = "version.bind TXT CH";
 /// A loopback address other than 127.0.0.1 on which this port is free. Delegations contain only addresses, so all
 /// name servers below one need the same port, usually 53.
 pub fn address_with_port(port: u16) -> Ipv4Addr {
-    let mut reason = String::new();
-    for _ in 0..TRIES * 10 {
-        let address = Ipv4Addr::new(127, rand::rng().random_range(64..250), rand::rng().random_range(1..250), 1);
-        match UdpSocket::bind((address, port)).and_then(|_| TcpListener::bind((address, port))) {
-            Ok(_) => return address,
-            Err(error) => reason = error.to_string(),
-        }
-    }
-    panic!("port {port} cannot be listened on, on any address of loopback that was tried: {reason}")
+    let random = |_| Ipv4Addr::new(127, rand::rng().random_range(64..250), rand::rng().random_range(1..250), 1);
+    let found = (0..TRIES * 10).map(random).find(|address| is_free((*address, port).into()));
+    found.unwrap_or_else(|| panic!("port {port} cannot be listened on; below 1024 this test needs root"))
 }
 
 /// Folder and address for a program's configuration.
@@ -106,7 +100,7 @@ impl DnsFrontend {
             let address = (Ipv4Addr::LOCALHOST, free_port()).into();
             match Self::try_start(program, address, &arrange, &ready) {
                 Ok(front) => return front,
-                Err(_) if left > 0 && taken(address) => {}
+                Err(_) if left > 0 && !is_free(address) => {}
                 Err(reason) => panic!("{reason}"),
             }
         }
@@ -177,9 +171,4 @@ impl Drop for DnsFrontend {
             eprintln!("the end of the output of {}:\n{}", self.name, self.tail());
         }
     }
-}
-
-/// Whether another process listens on this address.
-fn taken(address: SocketAddr) -> bool {
-    UdpSocket::bind(address).is_err() || TcpListener::bind(address).is_err()
 }

@@ -32,7 +32,7 @@ use crate::{
     binary,
     poll::{MAX_WAIT, eventually, within},
     ports::free_port,
-    process::{ChildProcess, isolate, kill_group},
+    process::{ChildProcess, isolate, kill_group, write_script},
     programs::find_program,
 };
 
@@ -281,14 +281,12 @@ impl Drop for Terminal {
 
 /// Writes a wrapper script that runs the binary under test, with free ports for agents.
 fn write_wrapper(path: &Path, config: &Path) {
-    use std::os::unix::fs::PermissionsExt as _;
     let binary: PathBuf = binary::usher().to_path_buf();
     let (binary, config) = (binary.display(), config.display());
     let text = format!(
         "#!/bin/sh\nif [ \"$1\" = agent ]; then\n  exec '{binary}' \"$@\" -config-file='{config}'\nfi\nexec '{binary}' \"$@\"\n"
     );
-    fs::write(path, text).expect("a file can be written");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("a file can be made a program");
+    write_script(path, &text);
 }
 
 /// Whether a command is read-only and may be repeated.

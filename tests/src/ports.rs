@@ -5,10 +5,12 @@
 //! program may still take one, so callers that start an agent retry with other ports.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 
 use rand::RngExt as _;
+
+use crate::process::CloseBarrier;
 
 const RANGE: std::ops::Range<u16> = 20_100..31_900;
 const TRIES: usize = 1_000;
@@ -23,14 +25,20 @@ pub fn free_port() -> u16 {
         if taken.contains(&port) {
             continue;
         }
-        let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-        let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
-        if tcp.is_ok() && udp.is_ok() {
+        if is_free((Ipv4Addr::LOCALHOST, port).into()) {
             taken.insert(port);
             return port;
         }
     }
     panic!("no free port in {TRIES} tries between {} and {}", RANGE.start, RANGE.end)
+}
+
+/// Whether both TCP and UDP can be bound at this address, also right after this call.
+pub fn is_free(address: SocketAddr) -> bool {
+    let barrier = CloseBarrier::before_open();
+    let is_free = TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok();
+    barrier.wait();
+    is_free
 }
 
 /// The ports of one agent.

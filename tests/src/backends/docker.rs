@@ -14,9 +14,9 @@ use hyper::{Request, Response, body::Incoming, server::conn::http1, service::ser
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::{net::UnixListener, task::JoinHandle, task::JoinSet};
+use tokio::{net::UnixListener, task::JoinSet};
 
-use super::{end, lock, response_body::BackendBody, runtime};
+use super::{BackendTask, lock, response_body::BackendBody, runtime};
 use crate::binary::is_ours;
 
 /// The only API version it supports.
@@ -43,7 +43,7 @@ struct State {
 pub struct DockerBackend {
     state: Arc<Mutex<State>>,
     folder: TempDir,
-    task: Option<JoinHandle<()>>,
+    task: Option<BackendTask>,
 }
 
 impl DockerBackend {
@@ -52,18 +52,20 @@ impl DockerBackend {
         let folder = tempfile::Builder::new().prefix("usher-docker-").tempdir().expect("a folder can be made");
         let state = Arc::<Mutex<State>>::default();
         let _entered = runtime().enter();
-        let listener = UnixListener::bind(folder.path().join("docker.sock")).expect("a socket can be made");
-        let shared = Arc::clone(&state);
-        let task = runtime().spawn(async move {
-            let mut connections = JoinSet::new();
-            loop {
-                let Ok((stream, _)) = listener.accept().await else { continue };
-                let shared = Arc::clone(&shared);
-                connections.spawn(async move {
-                    let answer = service_fn(move |request| answer(Arc::clone(&shared), request));
-                    // The client may disconnect at any time.
-                    let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await;
-                });
+        let task = BackendTask::spawn(|| {
+            let listener = UnixListener::bind(folder.path().join("docker.sock")).expect("a socket can be made");
+            let shared = Arc::clone(&state);
+            async move {
+                let mut connections = JoinSet::new();
+                loop {
+                    let Ok((stream, _)) = listener.accept().await else { continue };
+                    let shared = Arc::clone(&shared);
+                    connections.spawn(async move {
+                        let answer = service_fn(move |request| answer(Arc::clone(&shared), request));
+                        // The client may disconnect at any time.
+                        let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await;
+                    });
+                }
             }
         });
         Self { state, folder, task: Some(task) }
@@ -92,7 +94,7 @@ impl DockerBackend {
     /// Stops the engine. Its socket refuses connections.
     pub fn down(&mut self) {
         if let Some(task) = self.task.take() {
-            end(task);
+            task.end();
         }
     }
 }

@@ -33,7 +33,7 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-use crate::ports::free_port;
+use crate::{ports::free_port, process::CloseBarrier};
 
 /// The runtime of all servers.
 pub(crate) fn runtime() -> &'static Runtime {
@@ -50,10 +50,23 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Aborts a task and waits until its sockets are closed.
-pub(crate) fn end(task: JoinHandle<()>) {
-    task.abort();
-    let _ = runtime().block_on(task); // the error of an aborted task
+/// The task of a server, which owns its sockets.
+#[derive(Debug)]
+pub(crate) struct BackendTask(JoinHandle<()>, CloseBarrier);
+
+impl BackendTask {
+    /// Calls `open`, which opens the sockets, and runs the future that it returns.
+    pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(open: impl FnOnce() -> F) -> Self {
+        let barrier = CloseBarrier::before_open();
+        Self(runtime().spawn(open()), barrier)
+    }
+
+    /// Aborts the task and waits until its sockets are closed.
+    pub(crate) fn end(self) {
+        self.0.abort();
+        let _ = runtime().block_on(self.0); // the error of an aborted task
+        self.1.wait();
+    }
 }
 
 type Serve = Arc<dyn Fn(TcpStream) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
@@ -62,7 +75,7 @@ type Serve = Arc<dyn Fn(TcpStream) -> Pin<Box<dyn Future<Output = ()> + Send>> +
 pub struct TcpBackend {
     port: u16,
     serve: Serve,
-    task: Mutex<Option<JoinHandle<()>>>,
+    task: Mutex<Option<BackendTask>>,
 }
 
 impl TcpBackend {
@@ -83,19 +96,21 @@ impl TcpBackend {
         if task.is_some() {
             return;
         }
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port));
-        let listener = listener.unwrap_or_else(|error| panic!("port {}: {error}", self.port));
-        listener.set_nonblocking(true).expect("a listener can be made non-blocking");
-        let serve = Arc::clone(&self.serve);
-        *task = Some(runtime().spawn(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).expect("the runtime takes a listener");
-            let mut connections = JoinSet::new();
-            loop {
-                tokio::select! {
-                    accepted = listener.accept() => if let Ok((stream, _)) = accepted {
-                        connections.spawn(serve(stream));
-                    },
-                    Some(_) = connections.join_next() => {}
+        *task = Some(BackendTask::spawn(|| {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port));
+            let listener = listener.unwrap_or_else(|error| panic!("port {}: {error}", self.port));
+            listener.set_nonblocking(true).expect("a listener can be made non-blocking");
+            let serve = Arc::clone(&self.serve);
+            async move {
+                let listener = tokio::net::TcpListener::from_std(listener).expect("the runtime takes a listener");
+                let mut connections = JoinSet::new();
+                loop {
+                    tokio::select! {
+                        accepted = listener.accept() => if let Ok((stream, _)) = accepted {
+                            connections.spawn(serve(stream));
+                        },
+                        Some(_) = connections.join_next() => {}
+                    }
                 }
             }
         }));
@@ -105,7 +120,7 @@ impl TcpBackend {
     pub fn down(&self) {
         let task = lock(&self.task).take();
         if let Some(task) = task {
-            end(task);
+            task.end();
         }
     }
 
@@ -138,4 +153,40 @@ pub fn silent() -> TcpBackend {
         let _held = stream;
         std::future::pending::<()>().await;
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{self, Read as _},
+        os::unix::process::CommandExt as _,
+        process::Command,
+        thread,
+        time::Duration,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_server_that_is_down_refuses_while_another_thread_starts_a_process() {
+        let server = silent();
+        let (mut forked, notice) = io::pipe().unwrap();
+        let mut command = Command::new("/bin/sh");
+        let linger = move || {
+            rustix::io::write(&notice, b"x")?;
+            // As on a busy machine.
+            thread::sleep(Duration::from_millis(300));
+            Ok(())
+        };
+        // SAFETY: the closure makes two async-signal-safe system calls.
+        unsafe { command.args(["-c", ":"]).pre_exec(linger) };
+        thread::scope(|scope| {
+            scope.spawn(move || command.status().unwrap());
+            forked.read_exact(&mut [0]).unwrap();
+            server.down();
+            let refused = std::net::TcpStream::connect(server.address()).unwrap_err();
+            assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+            server.up();
+        });
+    }
 }

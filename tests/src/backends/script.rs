@@ -5,11 +5,12 @@
 
 use std::{
     fs,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
 use tempfile::TempDir;
+
+use crate::process::write_script;
 
 /// A script for a check.
 #[derive(Debug)]
@@ -42,8 +43,7 @@ impl CheckScript {
         script.set(does);
         let run = script.path();
         let text = "#!/bin/sh\nHERE=$(dirname \"$0\")\nexport HERE\nprintf x >> \"$HERE/runs\"\n. \"$HERE/does\"\n";
-        fs::write(&run, text).expect("a file can be written");
-        fs::set_permissions(&run, fs::Permissions::from_mode(0o755)).expect("a file can be made a program");
+        write_script(&run, text);
         script
     }
 

@@ -9,9 +9,7 @@ use std::{
     },
 };
 
-use tokio::task::JoinHandle;
-
-use super::{end, lock, runtime};
+use super::{BackendTask, lock};
 use crate::ports::free_port;
 
 type Reply = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
@@ -21,7 +19,7 @@ pub struct UdpBackend {
     port: u16,
     reply: Reply,
     count: Arc<AtomicUsize>,
-    task: Mutex<Option<JoinHandle<()>>>,
+    task: Mutex<Option<BackendTask>>,
 }
 
 impl UdpBackend {
@@ -48,17 +46,19 @@ impl UdpBackend {
         if task.is_some() {
             return;
         }
-        let socket = UdpSocket::bind(self.address()).unwrap_or_else(|error| panic!("port {}: {error}", self.port));
-        socket.set_nonblocking(true).expect("a socket can be made non-blocking");
-        let (reply, count) = (Arc::clone(&self.reply), Arc::clone(&self.count));
-        *task = Some(runtime().spawn(async move {
-            let socket = tokio::net::UdpSocket::from_std(socket).expect("the runtime takes a socket");
-            let mut buffer = vec![0; 65_535];
-            loop {
-                let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
-                count.fetch_add(1, Ordering::Relaxed);
-                if let Some(reply) = reply(&buffer[..length]) {
-                    let _ = socket.send_to(&reply, from).await; // the client may be gone
+        *task = Some(BackendTask::spawn(|| {
+            let socket = UdpSocket::bind(self.address()).unwrap_or_else(|error| panic!("port {}: {error}", self.port));
+            socket.set_nonblocking(true).expect("a socket can be made non-blocking");
+            let (reply, count) = (Arc::clone(&self.reply), Arc::clone(&self.count));
+            async move {
+                let socket = tokio::net::UdpSocket::from_std(socket).expect("the runtime takes a socket");
+                let mut buffer = vec![0; 65_535];
+                loop {
+                    let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
+                    count.fetch_add(1, Ordering::Relaxed);
+                    if let Some(reply) = reply(&buffer[..length]) {
+                        let _ = socket.send_to(&reply, from).await; // the client may be gone
+                    }
                 }
             }
         }));
@@ -68,7 +68,7 @@ impl UdpBackend {
     pub fn down(&self) {
         let task = lock(&self.task).take();
         if let Some(task) = task {
-            end(task);
+            task.end();
         }
     }
 

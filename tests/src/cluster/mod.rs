@@ -17,7 +17,7 @@ mod waiting;
 
 use std::{
     collections::BTreeSet,
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
     ops::{Index, IndexMut},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
@@ -30,7 +30,7 @@ use tempfile::TempDir;
 
 pub use self::host::{ClusterHost, HostRole};
 use self::{network::NamespaceNetwork, routed_network::RoutedNetwork};
-use crate::agent::merge;
+use crate::{agent::merge, ports::is_free};
 
 /// Lines of each log that a failed test prints.
 const LOG_LINES: usize = 40;
@@ -253,7 +253,7 @@ fn free_net() -> [u8; 3] {
     let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
     for _ in 0..TRIES {
         let (x, y) = (rand::rng().random_range(64..250), rand::rng().random_range(1..250));
-        let unused = |port: u16| TcpListener::bind((Ipv4Addr::new(127, x, y, 1), port)).is_ok();
+        let unused = |port: u16| is_free((Ipv4Addr::new(127, x, y, 1), port).into());
         if !taken.contains(&(x, y)) && unused(8300) && unused(8500) && taken.insert((x, y)) {
             return [127, x, y];
         }

@@ -5,7 +5,6 @@ use std::{
     env,
     ffi::OsString,
     fs,
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -16,6 +15,7 @@ use usher_tests::{
     command::{RunOptions, run},
     podman::Podman,
     poll::{MAX_WAIT, eventually},
+    process::write_script,
     programs::{find_program, require_root},
     workspace,
 };
@@ -341,9 +341,7 @@ fn a_release_has_all_files_with_their_checksums() {
     let podman = Podman::new(folder.path());
     let tools = folder.path().join("tools");
     fs::create_dir(&tools).unwrap();
-    let lister = tools.join("cargo-cyclonedx");
-    fs::write(&lister, LISTS_NO_LIBRARIES).unwrap();
-    fs::set_permissions(&lister, fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&tools.join("cargo-cyclonedx"), LISTS_NO_LIBRARIES);
     // An installed one is used.
     let path = env::join_paths(env::split_paths(&env::var_os("PATH").unwrap()).chain([tools])).unwrap();
     let files = folder.path().join("release");
