@@ -87,13 +87,11 @@ const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// The system interface for UDP datagrams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DatagramBackend {
-    /// io_uring if the kernel supports and allows it (Linux 6.1 and newer), otherwise `recvmmsg` and `sendmmsg`.
+    /// io_uring (Linux 6.1 and newer). [`Self::Mmsg`] takes its place if the kernel does not allow it, or if it fails.
     #[default]
-    Auto,
+    IoUring,
     /// `recvmmsg` and `sendmmsg`.
     Mmsg,
-    /// io_uring, or `recvmmsg` and `sendmmsg` if it fails.
-    IoUring,
 }
 
 /// An address cannot be listened on.
@@ -138,7 +136,7 @@ pub struct DnsServer {
     stop: Arc<AtomicBool>,
     shutdown_pipe: PipeWriter,
     sockets: Vec<Arc<UdpSocket>>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<JoinHandle<DatagramBackend>>,
     tcp: tcp::TcpServer,
     quic: quic::QuicServer,
     reporter: TaskHandle<()>,
@@ -156,7 +154,7 @@ impl DnsServer {
         acl_resolver: Arc<AclResolver>,
     ) -> Result<Self, DnsListenError> {
         let listeners = DnsListeners { plain: addresses, ..DnsListeners::default() };
-        Self::start_with(DatagramBackend::Auto, listeners, policy, catalog, acl_resolver).await
+        Self::start_with(DatagramBackend::IoUring, listeners, policy, catalog, acl_resolver).await
     }
 
     /// Like [`Self::start`], with a choice of the datagram backend and of further listeners.
@@ -217,18 +215,22 @@ impl DnsServer {
         Ok(sockets)
     }
 
-    /// Stops the server. Returns when every thread has ended and every port is free.
-    pub async fn shutdown(mut self) {
+    /// Stops the server. Returns when every thread has ended and every port is free, with the backend that each UDP thread
+    /// used in the end.
+    pub async fn shutdown(mut self) -> Vec<DatagramBackend> {
         self.halt();
         self.tcp.shutdown().await;
         self.quic.shutdown().await;
         self.state.cancel_lookups().await;
         let threads = std::mem::take(&mut self.threads);
-        let ended = tokio::task::spawn_blocking(move || threads.into_iter().all(|thread| thread.join().is_ok()));
-        if !ended.await.unwrap_or(false) {
+        let count = threads.len();
+        let join = move || Vec::from_iter(threads.into_iter().filter_map(|thread| thread.join().ok()));
+        let backends = tokio::task::spawn_blocking(join).await.unwrap_or_default();
+        if backends.len() < count {
             tracing::error!("a DNS thread panicked");
         }
         self.sockets.clear();
+        backends
     }
 
     fn halt(&self) {

@@ -31,10 +31,7 @@ mod upstream;
 mod writing;
 mod zone;
 
-// These suites run twice. The file checks its module name to select the variant.
-#[allow(clippy::duplicate_mod, reason = "that is the point")]
-#[path = "serving.rs"]
-mod serving_plain;
+// This suite runs twice. The file checks its module name to select the variant.
 #[allow(clippy::duplicate_mod, reason = "that is the point")]
 #[path = "tcp.rs"]
 mod tls;

@@ -1,5 +1,5 @@
-//! The server's sockets on loopback: start, queries, reconfiguration and shutdown. The module `serving` uses io_uring
-//! for UDP if the system supports it, `serving_plain` does not.
+//! The server's sockets on loopback: start, queries, reconfiguration and shutdown. Each test runs with either
+//! backend for UDP.
 
 use std::{
     io::{Read, Write},
@@ -33,14 +33,20 @@ fn fixture() -> DnsFixture {
     fixture
 }
 
-async fn start(addresses: &[SocketAddr], policy: DnsPolicy, fixture: &DnsFixture) -> DnsServer {
+async fn start(
+    backend: DatagramBackend,
+    addresses: &[SocketAddr],
+    policy: DnsPolicy,
+    fixture: &DnsFixture,
+) -> DnsServer {
     let listeners = DnsListeners { plain: addresses, ..DnsListeners::default() };
-    DnsServer::start_with(backend(), listeners, policy, catalog(fixture), Arc::default()).await.unwrap()
+    DnsServer::start_with(backend, listeners, policy, catalog(fixture), Arc::default()).await.unwrap()
 }
 
-/// The UDP backend of this variant of the suite.
-fn backend() -> DatagramBackend {
-    if module_path!().ends_with("serving_plain") { DatagramBackend::Mmsg } else { DatagramBackend::Auto }
+/// Stops the server, and asserts that no thread has fallen back to another backend.
+async fn stop(server: DnsServer, backend: DatagramBackend) {
+    let used = server.shutdown().await;
+    assert!(!used.is_empty() && used.iter().all(|used| *used == backend), "{used:?} ran");
 }
 
 async fn udp(server: SocketAddr, packet: Vec<u8>) -> Option<Vec<u8>> {
@@ -95,11 +101,10 @@ async fn ask_tcp(server: SocketAddr, query_text: &str) -> String {
 
 const WEB: &str = "NO ERROR aa rd\nan web.service.consul. 0 A 10.0.0.1";
 
-#[tokio::test]
-async fn both_transports_answer_alike_and_stop() {
+async fn both_transports_answer_alike_and_stop(backend: DatagramBackend) {
     let address = free_address();
     let fixture = fixture();
-    let server = start(&[address], DnsPolicy::consul_defaults(), &fixture).await;
+    let server = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture).await;
     for query_text in [
         "web.service.consul A",
         "web.service.consul SRV edns=1232 ecs=10.1.2.0/24",
@@ -114,18 +119,17 @@ async fn both_transports_answer_alike_and_stop() {
         assert_eq!(one, other.replace("tcp", ""), "{query_text}");
     }
     assert_eq!(ask(address, "web.service.consul A").await, WEB);
-    server.shutdown().await;
-    let again = start(&[address], DnsPolicy::consul_defaults(), &fixture).await;
+    stop(server, backend).await;
+    let again = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture).await;
     assert_eq!(ask(address, "web.service.consul A").await, WEB, "the port was free again");
-    again.shutdown().await;
+    stop(again, backend).await;
 }
 
-#[tokio::test]
-async fn queries_between_two_processes_are_answered_by_the_second() {
+async fn queries_between_two_processes_are_answered_by_the_second(backend: DatagramBackend) {
     let address = free_address();
-    let server = start(&[address], DnsPolicy::consul_defaults(), &fixture()).await;
+    let server = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture()).await;
     let sockets = server.open_successor_sockets().unwrap();
-    server.shutdown().await;
+    stop(server, backend).await;
 
     let (packet, _) = query("web.service.consul A");
     let by_udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -138,7 +142,7 @@ async fn queries_between_two_processes_are_answered_by_the_second() {
     assert!(inherited.has(address));
     let listeners = DnsListeners { plain: &[address], inherited, ..DnsListeners::default() };
     let policy = DnsPolicy::consul_defaults();
-    let next = DnsServer::start_with(backend(), listeners, policy, catalog(&fixture()), Arc::default()).await.unwrap();
+    let next = DnsServer::start_with(backend, listeners, policy, catalog(&fixture()), Arc::default()).await.unwrap();
     let replies = tokio::task::spawn_blocking(move || {
         let (mut datagram, mut frame) = ([0; 512], [0; 512]);
         by_udp.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -150,12 +154,11 @@ async fn queries_between_two_processes_are_answered_by_the_second() {
     for reply in replies.await.unwrap() {
         assert_eq!(render(&Message::from_vec(&reply).unwrap()), WEB);
     }
-    next.shutdown().await;
+    stop(next, backend).await;
     assert!(TcpListener::bind(address).is_ok(), "no socket is left");
 }
 
-#[tokio::test]
-async fn both_transports_send_the_same_bytes() {
+async fn both_transports_send_the_same_bytes(backend: DatagramBackend) {
     let mut two_opts = query("web.service.consul SRV edns=4096").0;
     two_opts.extend_from_within(two_opts.len() - 11..);
     two_opts[11] = 2;
@@ -164,19 +167,19 @@ async fn both_transports_send_the_same_bytes() {
     for disable_compression in [false, true] {
         let address = free_address();
         let server =
-            start(&[address], DnsPolicy { disable_compression, ..DnsPolicy::consul_defaults() }, &fixture()).await;
+            start(backend, &[address], DnsPolicy { disable_compression, ..DnsPolicy::consul_defaults() }, &fixture())
+                .await;
         let by_tcp = tcp(address, packets.to_vec()).await;
         for (packet, reply) in packets.iter().zip(by_tcp) {
             assert_eq!(udp(address, packet.clone()).await, Some(reply), "{packet:02x?}");
         }
-        server.shutdown().await;
+        stop(server, backend).await;
     }
 }
 
-#[tokio::test]
-async fn requests_are_pipelined_on_one_connection() {
+async fn requests_are_pipelined_on_one_connection(backend: DatagramBackend) {
     let address = free_address();
-    let server = start(&[address], DnsPolicy::consul_defaults(), &fixture()).await;
+    let server = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture()).await;
     let packets: Vec<Vec<u8>> = (0..20_u8)
         .map(|id| {
             let (mut packet, _) = query("web.service.consul SRV");
@@ -187,50 +190,44 @@ async fn requests_are_pipelined_on_one_connection() {
     let mut ids: Vec<u8> = tcp(address, packets).await.iter().map(|reply| reply[1]).collect();
     ids.sort_unstable();
     assert_eq!(ids, (0..20).collect::<Vec<u8>>());
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
-#[tokio::test]
-async fn wildcard_replies_come_from_the_queried_address() {
+async fn wildcard_replies_come_from_the_queried_address(backend: DatagramBackend) {
     let port = free_address().port();
-    let server = start(&[(Ipv4Addr::UNSPECIFIED, port).into()], DnsPolicy::consul_defaults(), &fixture()).await;
+    let server =
+        start(backend, &[(Ipv4Addr::UNSPECIFIED, port).into()], DnsPolicy::consul_defaults(), &fixture()).await;
     // The client's socket is connected, and would not receive a response from another address.
     for last in [1, 2, 77] {
         assert_eq!(ask((Ipv4Addr::new(127, 0, 0, last), port).into(), "web.service.consul A").await, WEB);
     }
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
-#[tokio::test]
-async fn ipv6_and_several_addresses() {
+async fn ipv6_and_several_addresses(backend: DatagramBackend) {
     let port = free_address().port();
     let addresses = [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::LOCALHOST, port).into()];
-    if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        return;
-    }
-    let server = start(&addresses, DnsPolicy::consul_defaults(), &fixture()).await;
+    let server = start(backend, &addresses, DnsPolicy::consul_defaults(), &fixture()).await;
     assert_eq!(ask((Ipv6Addr::LOCALHOST, port).into(), "web.service.consul A").await, WEB);
     assert_eq!(ask(addresses[1], "web.service.consul A").await, WEB);
     assert_eq!(ask_tcp((Ipv6Addr::LOCALHOST, port).into(), "web.service.consul A").await, WEB);
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
-#[tokio::test]
-async fn an_address_in_use_starts_nothing() {
+async fn an_address_in_use_starts_nothing(backend: DatagramBackend) {
     let (taken, free) = (free_address(), free_address());
-    let first = start(&[taken], DnsPolicy::consul_defaults(), &fixture()).await;
+    let first = start(backend, &[taken], DnsPolicy::consul_defaults(), &fixture()).await;
     let error =
         DnsServer::start(&[free, taken], DnsPolicy::consul_defaults(), catalog(&fixture()), Arc::default()).await;
     let error = error.err().expect("the address is taken").to_string();
     assert!(error.starts_with(&format!("cannot listen on tcp {taken}")), "{error}");
     assert!(TcpListener::bind(free).is_ok(), "nothing is left of the other address");
-    first.shutdown().await;
+    stop(first, backend).await;
 }
 
-#[tokio::test]
-async fn settings_are_replaced_while_serving() {
+async fn settings_are_replaced_while_serving(backend: DatagramBackend) {
     let address = free_address();
-    let server = start(&[address], DnsPolicy::consul_defaults(), &fixture()).await;
+    let server = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture()).await;
     assert_eq!(ask(address, "web.service.consul A").await, WEB);
     server.reconfigure(DnsPolicy {
         service_ttl: vec![("*".into(), Duration::from_secs(9))],
@@ -239,13 +236,12 @@ async fn settings_are_replaced_while_serving() {
     assert_eq!(ask(address, "web.service.consul A").await, "NO ERROR aa rd\nan web.service.consul. 9 A 10.0.0.1");
     server.reconfigure(DnsPolicy { domain: "not..a.name".into(), ..DnsPolicy::consul_defaults() });
     assert!(ask(address, "web.service.consul A").await.contains(" 9 A "), "settings that cannot be are not taken over");
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
-#[tokio::test]
-async fn malformed_packets_are_ignored() {
+async fn malformed_packets_are_ignored(backend: DatagramBackend) {
     let address = free_address();
-    let server = start(&[address], DnsPolicy::consul_defaults(), &fixture()).await;
+    let server = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture()).await;
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     for packet in [&b""[..], b"\xab\xcd\x01", &[0x80; 600], &[0xff; 2000]] {
         socket.send_to(packet, address).unwrap();
@@ -253,7 +249,7 @@ async fn malformed_packets_are_ignored() {
     assert_eq!(ask(address, "web.service.consul A").await, WEB);
     socket.set_nonblocking(true).unwrap();
     assert!(socket.recv(&mut [0; 512]).is_err(), "no reply to any of it");
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
 /// A recursor that answers each request with the result of `reply`, over UDP and TCP. It ignores loop probes.
@@ -347,12 +343,11 @@ fn with_recursors(recursors: &[SocketAddr]) -> DnsPolicy {
     }
 }
 
-#[tokio::test]
-async fn external_names_are_forwarded() {
+async fn external_names_are_forwarded(backend: DatagramBackend) {
     let address = free_address();
     let (good, queries) = recursor(good);
     let (refusing, refused_queries) = recursor(refusing);
-    let server = start(&[address], with_recursors(&[refusing, good]), &fixture()).await;
+    let server = start(backend, &[address], with_recursors(&[refusing, good]), &fixture()).await;
     let want = "NO ERROR rd ra\nan www.example.com. 300 A 192.0.2.80";
     assert_eq!(ask(address, "www.example.com A").await, want);
     assert!(refused_queries.recv_timeout(PATIENCE).is_ok() && !queries.recv_timeout(PATIENCE).unwrap());
@@ -362,14 +357,13 @@ async fn external_names_are_forwarded() {
     assert_eq!(opt, want.replace("ra", "ra opt"));
     assert!(ask(address, "9.9.9.9.in-addr.arpa PTR").await.starts_with("NO ERROR rd ra"));
     assert_eq!(ask(address, "web.service.consul A").await, WEB.replace("rd", "rd ra"), "ours are not");
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
-#[tokio::test]
-async fn host_names_are_followed() {
+async fn host_names_are_followed(backend: DatagramBackend) {
     let address = free_address();
     let (truncating, queries) = recursor(truncating);
-    let server = start(&[address], with_recursors(&[truncating]), &fixture()).await;
+    let server = start(backend, &[address], with_recursors(&[truncating]), &fixture()).await;
     let cname = "NO ERROR aa rd ra
 an ext.service.consul. 0 CNAME www.example.com.
 an www.example.com. 0 A 192.0.2.80";
@@ -381,11 +375,10 @@ an ext.service.consul. 0 SRV 1 1 443 www.example.com.
 ad www.example.com. 0 A 192.0.2.80";
     assert_eq!(ask(address, "ext.service.consul SRV").await, srv);
     assert_eq!(ask_tcp(address, "ext.service.consul SRV").await, srv);
-    server.shutdown().await;
+    stop(server, backend).await;
 }
 
-#[tokio::test]
-async fn failing_recursors_have_their_response_codes() {
+async fn failing_recursors_have_their_response_codes(backend: DatagramBackend) {
     for (reply, want) in [
         (nxdomain as fn(Vec<u8>, bool) -> Option<Vec<u8>>, "NON-EXISTENT DOMAIN rd"),
         (refusing, "SERVER FAILURE rd ra"),
@@ -394,25 +387,52 @@ async fn failing_recursors_have_their_response_codes() {
     ] {
         let address = free_address();
         let (recursor, _queries) = recursor(reply);
-        let server = start(&[address], with_recursors(&[recursor]), &fixture()).await;
+        let server = start(backend, &[address], with_recursors(&[recursor]), &fixture()).await;
         assert_eq!(ask(address, "www.example.com A").await, want);
         assert_eq!(ask_tcp(address, "www.example.com A").await, want);
         let bare = "NO ERROR aa rd ra\nan ext.service.consul. 0 CNAME www.example.com.";
         assert_eq!(ask(address, "ext.service.consul A").await, bare);
-        server.shutdown().await;
+        stop(server, backend).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn lookups_are_cancelled_at_shutdown() {
+async fn lookups_are_cancelled_at_shutdown(backend: DatagramBackend) {
     let address = free_address();
     let (silent, queries) = recursor(silent);
     let policy = DnsPolicy { recursor_timeout: Duration::from_secs(3600), ..with_recursors(&[silent]) };
-    let server = start(&[address], policy, &fixture()).await;
+    let server = start(backend, &[address], policy, &fixture()).await;
     let (packet, _) = query("www.example.com A");
     UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().send_to(&packet, address).unwrap();
-    queries.recv_timeout(PATIENCE).unwrap();
-    tokio::time::timeout(PATIENCE, server.shutdown()).await.expect("not an hour");
+    tokio::task::spawn_blocking(move || queries.recv_timeout(PATIENCE)).await.unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, stop(server, backend)).await.expect("not an hour");
     // The port is completely free: a socket without SO_REUSEPORT can bind to it.
     UdpSocket::bind(address).unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs IPv6"]
+async fn recvmmsg_serves_ipv6_and_several_addresses() {
+    ipv6_and_several_addresses(DatagramBackend::Mmsg).await;
+}
+
+#[tokio::test]
+#[ignore = "needs IPv6 and io_uring"]
+async fn io_uring_serves_ipv6_and_several_addresses() {
+    ipv6_and_several_addresses(DatagramBackend::IoUring).await;
+}
+
+usher_tests::test_each_datagram_backend! {
+    async
+    both_transports_answer_alike_and_stop,
+    queries_between_two_processes_are_answered_by_the_second,
+    both_transports_send_the_same_bytes,
+    requests_are_pipelined_on_one_connection,
+    wildcard_replies_come_from_the_queried_address,
+    an_address_in_use_starts_nothing,
+    settings_are_replaced_while_serving,
+    malformed_packets_are_ignored,
+    external_names_are_forwarded,
+    host_names_are_followed,
+    failing_recursors_have_their_response_codes,
+    lookups_are_cancelled_at_shutdown,
 }

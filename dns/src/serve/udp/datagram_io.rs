@@ -40,15 +40,13 @@ impl DatagramIo {
     ) -> Self {
         let ring = match backend {
             DatagramBackend::Mmsg => None,
-            DatagramBackend::Auto | DatagramBackend::IoUring => {
-                match UringReceiver::new(socket, shutdown_pipe, wildcard) {
-                    Ok(ring) => Some(ring),
-                    Err(error) => {
-                        tracing::debug!(%error, "io_uring cannot be used for DNS");
-                        None
-                    }
+            DatagramBackend::IoUring => match UringReceiver::new(socket, shutdown_pipe, wildcard) {
+                Ok(ring) => Some(ring),
+                Err(error) => {
+                    tracing::debug!(%error, "io_uring cannot be used for DNS");
+                    None
                 }
-            }
+            },
         };
         tracing::debug!(io_uring = ring.is_some(), "serving DNS over UDP");
         let source = ring.map_or_else(
@@ -56,6 +54,14 @@ impl DatagramIo {
             |ring| ReceiveBackend::Uring(Box::new(ring)),
         );
         Self { source, sender: GsoSender::new(), wildcard }
+    }
+
+    /// The backend in use.
+    pub(super) fn backend(&self) -> DatagramBackend {
+        match self.source {
+            ReceiveBackend::Mmsg(_) => DatagramBackend::Mmsg,
+            ReceiveBackend::Uring(_) => DatagramBackend::IoUring,
+        }
     }
 
     /// From now on receives only datagrams that have arrived already.

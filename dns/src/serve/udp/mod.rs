@@ -82,8 +82,9 @@ pub(super) struct UdpWorker {
 }
 
 impl UdpWorker {
-    /// Answers requests until `stop` is set, and then those that have arrived already.
-    pub(super) fn run(self) {
+    /// Answers requests until `stop` is set, and then those that have arrived already. Returns the backend that it
+    /// used in the end.
+    pub(super) fn run(self) -> DatagramBackend {
         let mut io =
             DatagramIo::open(self.backend, &self.socket, &self.shutdown_pipe, self.address.ip().is_unspecified());
         let mut overload = OverloadDetector::new(self.limits);
@@ -120,6 +121,7 @@ impl UdpWorker {
                 }
             }
         }
+        io.backend()
     }
 
     fn answer(&self, io: &DatagramIo, count: usize, responder: &mut Responder, replies: &mut [Vec<u8>]) {

@@ -1,4 +1,4 @@
-//! Tests of one worker with a socket that is filled before it starts, each with both backends.
+//! Tests of one worker with a socket that is filled before it starts, each with either backend.
 
 use std::{
     collections::HashSet,
@@ -17,7 +17,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Every query that has waited is late, and dropped at once.
 const DROP_LATE: OverloadLimits = limits(Duration::from_nanos(1));
 const DROP_NONE: OverloadLimits = limits(Duration::MAX);
-const BACKENDS: [DatagramBackend; 2] = [DatagramBackend::Mmsg, DatagramBackend::IoUring];
 
 const fn limits(late: Duration) -> OverloadLimits {
     OverloadLimits { late, grace: Duration::ZERO, memory: Duration::ZERO }
@@ -48,7 +47,8 @@ struct RunningWorker {
     shutdown_pipe: io::PipeWriter,
     socket: Arc<UdpSocket>,
     counters: Arc<SharedCounters>,
-    thread: JoinHandle<()>,
+    backend: DatagramBackend,
+    thread: JoinHandle<DatagramBackend>,
     _runtime: tokio::runtime::Runtime,
 }
 
@@ -75,7 +75,7 @@ fn start(backend: DatagramBackend, socket: &Arc<UdpSocket>, limits: OverloadLimi
     };
     let (stop, counters) = (worker.stop.clone(), worker.counters.clone());
     let thread = thread::spawn(move || worker.run());
-    RunningWorker { stop, shutdown_pipe, socket: socket.clone(), counters, thread, _runtime: runtime }
+    RunningWorker { stop, shutdown_pipe, socket: socket.clone(), counters, backend, thread, _runtime: runtime }
 }
 
 impl RunningWorker {
@@ -83,7 +83,7 @@ impl RunningWorker {
         self.stop.store(true, Ordering::Relaxed);
         self.shutdown_pipe.write_all(&[0]).unwrap();
         wake(&self.socket);
-        self.thread.join().unwrap();
+        assert_eq!(self.thread.join().unwrap(), self.backend, "the backend that ran");
         self.counters.overloaded()
     }
 }
@@ -100,85 +100,73 @@ fn replies(client: &UdpSocket, count: u16) -> HashSet<u16> {
     (0..count).map(|_| reply(client)).collect()
 }
 
-#[test]
-fn late_queries_are_dropped_and_the_newest_answered() {
-    for backend in BACKENDS {
-        let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
-        let last = 2 * BATCH as u16 + 4;
-        for id in 0..=last {
-            client.send_to(&query(id, 0), server.local_addr().unwrap()).unwrap();
-        }
-        let running = start(backend, &server, DROP_LATE);
-        let mut answered = HashSet::new();
-        while !answered.contains(&last) {
-            assert!(answered.insert(reply(&client)));
-        }
-        let dropped = running.stop();
-        client.set_nonblocking(true).unwrap();
-        while client.peek(&mut [0; 1]).is_ok() {
-            assert!(answered.insert(reply(&client)));
-        }
-        assert!(dropped >= BATCH as u64 && !answered.contains(&0), "{backend:?}: {dropped} dropped, {answered:?}");
-        assert_eq!(dropped + answered.len() as u64, u64::from(last) + 1, "{backend:?}: each one or the other");
+fn late_queries_are_dropped_and_the_newest_answered(backend: DatagramBackend) {
+    let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
+    let last = 2 * BATCH as u16 + 4;
+    for id in 0..=last {
+        client.send_to(&query(id, 0), server.local_addr().unwrap()).unwrap();
     }
+    let running = start(backend, &server, DROP_LATE);
+    let mut answered = HashSet::new();
+    while !answered.contains(&last) {
+        assert!(answered.insert(reply(&client)));
+    }
+    let dropped = running.stop();
+    client.set_nonblocking(true).unwrap();
+    while client.peek(&mut [0; 1]).is_ok() {
+        assert!(answered.insert(reply(&client)));
+    }
+    assert!(dropped >= BATCH as u64 && !answered.contains(&0), "{dropped} dropped, {answered:?}");
+    assert_eq!(dropped + answered.len() as u64, u64::from(last) + 1, "each one or the other");
 }
 
-#[test]
-fn a_long_queue_that_is_in_time_is_answered_in_full() {
-    for backend in BACKENDS {
-        let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
-        // More than a ring has buffers.
-        for id in 0..200 {
-            client.send_to(&query(id, 0), server.local_addr().unwrap()).unwrap();
-        }
-        let running = start(backend, &server, DROP_NONE);
-        assert_eq!(replies(&client, 200).len(), 200, "{backend:?}");
-        assert_eq!(running.stop(), 0, "{backend:?}");
+fn a_long_queue_that_is_in_time_is_answered_in_full(backend: DatagramBackend) {
+    let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
+    // More than a ring has buffers.
+    for id in 0..200 {
+        client.send_to(&query(id, 0), server.local_addr().unwrap()).unwrap();
     }
+    let running = start(backend, &server, DROP_NONE);
+    assert_eq!(replies(&client, 200).len(), 200);
+    assert_eq!(running.stop(), 0);
 }
 
-#[test]
-fn replies_reach_their_clients() {
-    for backend in BACKENDS {
-        let server = server(Ipv4Addr::UNSPECIFIED.into());
-        let port = server.local_addr().unwrap().port();
-        // Two clients, one of which uses two server addresses, and mixed lengths. A connected socket receives only from
-        // its peer.
-        let clients: Vec<_> = [1, 1, 77].map(|last| (client(), Ipv4Addr::new(127, 0, 0, last))).into();
-        for (client, server_address) in &clients {
-            client.connect((*server_address, port)).unwrap();
-        }
-        for id in 0..40 {
-            for (number, (client, _)) in (0..).zip(&clients) {
-                client.send(&query(id * 3 + number, usize::from(id % 3))).unwrap();
-            }
-        }
-        let running = start(backend, &server, DROP_NONE);
+fn replies_reach_their_clients(backend: DatagramBackend) {
+    let server = server(Ipv4Addr::UNSPECIFIED.into());
+    let port = server.local_addr().unwrap().port();
+    // Two clients, one of which uses two server addresses, and mixed lengths. A connected socket receives only from
+    // its peer.
+    let clients: Vec<_> = [1, 1, 77].map(|last| (client(), Ipv4Addr::new(127, 0, 0, last))).into();
+    for (client, server_address) in &clients {
+        client.connect((*server_address, port)).unwrap();
+    }
+    for id in 0..40 {
         for (number, (client, _)) in (0..).zip(&clients) {
-            let want: HashSet<u16> = (0..40).map(|id| id * 3 + number).collect();
-            assert_eq!(replies(client, 40), want, "{backend:?}");
+            client.send(&query(id * 3 + number, usize::from(id % 3))).unwrap();
         }
-        running.stop();
     }
+    let running = start(backend, &server, DROP_NONE);
+    for (number, (client, _)) in (0..).zip(&clients) {
+        let want: HashSet<u16> = (0..40).map(|id| id * 3 + number).collect();
+        assert_eq!(replies(client, 40), want);
+    }
+    running.stop();
 }
 
-#[test]
-fn replies_are_sent_singly_without_segmentation() {
-    for backend in BACKENDS {
-        let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
-        without_checksums(&server);
-        let send = |ids: std::ops::Range<u16>| {
-            for id in ids {
-                client.send_to(&query(id, 0), server.local_addr().unwrap()).unwrap();
-            }
-        };
-        send(0..100);
-        let running = start(backend, &server, DROP_NONE);
-        assert_eq!(replies(&client, 100).len(), 100, "{backend:?}");
-        send(100..200);
-        assert_eq!(replies(&client, 100), (100..200).collect(), "{backend:?}: and ever after");
-        running.stop();
-    }
+fn replies_are_sent_singly_without_segmentation(backend: DatagramBackend) {
+    let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
+    without_checksums(&server);
+    let send = |ids: std::ops::Range<u16>| {
+        for id in ids {
+            client.send_to(&query(id, 0), server.local_addr().unwrap()).unwrap();
+        }
+    };
+    send(0..100);
+    let running = start(backend, &server, DROP_NONE);
+    assert_eq!(replies(&client, 100).len(), 100);
+    send(100..200);
+    assert_eq!(replies(&client, 100), (100..200).collect(), "and ever after");
+    running.stop();
 }
 
 /// Linux refuses to split messages of a socket without checksums.
@@ -193,34 +181,54 @@ fn without_checksums(socket: &UdpSocket) {
 }
 
 #[test]
+#[ignore = "needs io_uring"]
 fn a_ring_that_fails_is_replaced() {
     let (server, client) = (server(Ipv4Addr::LOCALHOST.into()), client());
     let (shutdown_reader, _shutdown_pipe) = io::pipe().unwrap();
     let mut io = DatagramIo::open(DatagramBackend::IoUring, &server, &shutdown_reader, false);
-    let mut exchange = || {
+    let mut exchange = |backend| {
         client.send_to(b"ping", server.local_addr().unwrap()).unwrap();
         while io.receive(&server).unwrap() == 0 {}
         assert_eq!(io.packet(0), b"ping");
         io.send(&server, [(0, &b"pong"[..])].into_iter());
         let mut reply = [0; 5];
         assert_eq!((client.recv(&mut reply).unwrap(), &reply[..4]), (4, &b"pong"[..]));
+        assert_eq!(io.backend(), backend);
         io.fail();
     };
-    exchange();
-    exchange();
+    exchange(DatagramBackend::IoUring);
+    exchange(DatagramBackend::Mmsg);
+}
+
+fn assert_peer_is_sender(backend: DatagramBackend, address: IpAddr) {
+    let client = UdpSocket::bind((address, 0)).unwrap();
+    let (server, (shutdown_reader, _shutdown_pipe)) = (server(address), io::pipe().unwrap());
+    client.send_to(b"x", server.local_addr().unwrap()).unwrap();
+    let mut io = DatagramIo::open(backend, &server, &shutdown_reader, false);
+    while io.receive(&server).unwrap() == 0 {}
+    assert_eq!((io.backend(), io.peer(0).unwrap().address()), (backend, Some(address)));
+}
+
+fn the_peer_is_the_sender(backend: DatagramBackend) {
+    assert_peer_is_sender(backend, Ipv4Addr::LOCALHOST.into());
 }
 
 #[test]
-fn the_peer_is_the_sender() {
-    for (address, backend) in [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
-        .into_iter()
-        .flat_map(|address: IpAddr| BACKENDS.map(|backend| (address, backend)))
-    {
-        let Ok(client) = UdpSocket::bind((address, 0)) else { continue };
-        let (server, (shutdown_reader, _shutdown_pipe)) = (server(address), io::pipe().unwrap());
-        client.send_to(b"x", server.local_addr().unwrap()).unwrap();
-        let mut io = DatagramIo::open(backend, &server, &shutdown_reader, false);
-        while io.receive(&server).unwrap() == 0 {}
-        assert_eq!(io.peer(0).unwrap().address(), Some(address), "{backend:?}");
-    }
+#[ignore = "needs IPv6"]
+fn recvmmsg_tells_the_sender_over_ipv6() {
+    assert_peer_is_sender(DatagramBackend::Mmsg, Ipv6Addr::LOCALHOST.into());
+}
+
+#[test]
+#[ignore = "needs IPv6 and io_uring"]
+fn io_uring_tells_the_sender_over_ipv6() {
+    assert_peer_is_sender(DatagramBackend::IoUring, Ipv6Addr::LOCALHOST.into());
+}
+
+usher_tests::test_each_datagram_backend! {
+    late_queries_are_dropped_and_the_newest_answered,
+    a_long_queue_that_is_in_time_is_answered_in_full,
+    replies_reach_their_clients,
+    replies_are_sent_singly_without_segmentation,
+    the_peer_is_the_sender,
 }
