@@ -16,7 +16,7 @@
 //! - [`history`]: status changes of service instances in the last hour.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
-//! - `deadline_queue`: deadlines by key. `simulation` (tests): whole clusters in one process.
+//! - `deadline_queue`: deadlines by key. `reintroduced_bugs`: for simulations.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
 
@@ -30,9 +30,9 @@ pub mod health;
 pub mod history;
 mod leader;
 pub mod local;
+#[cfg(feature = "simulation")]
+mod reintroduced_bugs;
 pub mod rpc;
-#[cfg(test)]
-mod simulation;
 pub mod subscription;
 
 pub use usher_probe::fetch;

@@ -42,6 +42,8 @@ mod name_registry;
 mod record;
 mod security_reporter;
 mod server_signature;
+#[cfg(any(test, feature = "simulation"))]
+pub mod simulation;
 mod snapshot;
 mod stream;
 mod table;

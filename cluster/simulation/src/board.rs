@@ -13,7 +13,7 @@ use std::{
 use usher_tests::linearizability::{CallHistory, CallResult, RegisterKey, RegisterOperation, RegisterValue};
 
 use super::{faults::Host, shared_names::SharedEntry};
-use crate::agent::Agent;
+use usher_cluster::agent::Agent;
 use usher_gossip::{Gossip, membership::Member};
 
 /// The shared state. Clones share it.

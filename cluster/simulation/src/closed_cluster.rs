@@ -8,8 +8,9 @@ use usher_tls::{
 };
 
 use super::board::SimulationBoard;
-use crate::agent::{Agent, Options, acl};
+use usher_catalog::authz::EntryPoint;
 use usher_catalog::authz::{AclSettings, AgentTokens};
+use usher_cluster::agent::{Agent, Datacenter, Options, acl};
 use usher_gossip::KeyringOperation;
 
 /// Secret of the token with all permissions. Clusters without access control ignore it.
@@ -99,5 +100,17 @@ impl AgentCertificates {
         options.acl = access_control();
         options.encrypt = Some(GOSSIP_KEY.to_owned());
         options.tls = if options.server { self.server.clone() } else { self.client.clone() };
+    }
+}
+
+/// Access to a datacenter with all permissions.
+pub(crate) trait AsManagement {
+    /// The agent's own datacenter; with access control by [`MANAGEMENT`].
+    fn local_datacenter(&self) -> Datacenter;
+}
+
+impl AsManagement for Agent {
+    fn local_datacenter(&self) -> Datacenter {
+        self.datacenter("", &self.acl_resolver().resolve_token_offline(MANAGEMENT, EntryPoint::Http)).unwrap()
     }
 }

@@ -29,16 +29,17 @@ use super::{
     credentials::{self, SPREADING},
     time,
 };
-use crate::{
-    agent::{Agent, ApiHandler, Options, acl},
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     Catalog, CatalogState, SubscriptionKey,
     authz::EntryPoint,
     command::{Command, Registration},
     model::Service,
     restore::{RestoreStep, SnapshotPiece},
+};
+use usher_cluster::{
+    agent::{Agent, ApiHandler, Options, acl},
+    rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_raft::{ProposeError, simulated::SimulatedDisk};
 use usher_runtime::simulation::packet_loss;

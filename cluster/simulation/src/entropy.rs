@@ -41,7 +41,7 @@ fn fill(buffer: &mut [u8]) -> bool {
     true
 }
 
-/// Replaces the C library's function of that name in the test binary of this crate.
+/// Replaces the C library's function of that name in programs that link this crate.
 ///
 /// # Safety
 /// As for the C library's function: `buffer` must have room for `length` bytes.

@@ -19,7 +19,7 @@ use super::{
     faults::Host,
     key_holder, renewals, replacement, workload,
 };
-use crate::{
+use usher_cluster::{
     agent::{Agent, Options},
     local::definition::ServiceDefinition,
 };

@@ -20,7 +20,8 @@ use super::{
     hosts,
     operators::STRANGER,
 };
-use crate::agent::Agent;
+use crate::closed_cluster::AsManagement as _;
+use usher_cluster::agent::Agent;
 use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
 use usher_runtime::{
     net::{TcpListener, UdpSocket},

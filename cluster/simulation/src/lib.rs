@@ -18,11 +18,13 @@
 //!   a registration.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
-//! - `datacenters`: simulation of several datacenters. `credentials`: tokens and policies of their primary one. `runs`: the
-//!   tests.
+//! - `datacenters`: simulation of several datacenters. `credentials`: tokens and policies of their primary one. `run`: one
+//!   simulation with its options, for the tests and the example `simulate`.
 //!
 //! A simulation needs a thread and a process of its own: global state of libraries (such as a counter that seeds a
-//! runtime) would change a second run in the same process. `runs` starts the processes.
+//! runtime) would change a second run in the same process. [`for_each_seed`] starts the processes.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a panic fails a simulation")]
 
 mod anonymous;
 mod board;
@@ -41,38 +43,19 @@ mod observer;
 mod operators;
 mod renewals;
 mod replacement;
-mod runs;
+mod run;
 mod shared_names;
+#[cfg(test)]
+mod tests;
 mod time;
 mod workload;
 
 use std::time::Duration;
 
-use usher_catalog::{command::Command, transaction::TxnOp};
 use usher_runtime::simulation::Bug;
 
-pub(crate) use self::closed_cluster::MANAGEMENT;
+pub use self::run::{Scenario, SimulationRun, for_each_seed, measure_traffic};
 use self::{faults::FaultIntensity, observer::observe};
-
-/// Returns the command, without its conditions if that bug is reintroduced.
-pub(crate) fn without_conditions(command: Command) -> Command {
-    strip_conditions(command, Bug::UnconditionalWrites)
-}
-
-/// Returns the command for an expired lease, without its conditions if that bug is reintroduced.
-pub(crate) fn without_expiry_conditions(command: Command) -> Command {
-    strip_conditions(command, Bug::UnconditionalExpiry)
-}
-
-fn strip_conditions(command: Command, with: Bug) -> Command {
-    match command {
-        Command::Transaction(mut operations) if with.is_reintroduced() => {
-            operations.retain(|operation| matches!(operation, TxnOp::Register(_) | TxnOp::Deregister(_)));
-            Command::Transaction(operations)
-        }
-        command => command,
-    }
-}
 
 /// The time of faults: none if a drill brings out the reintroduced bug by itself.
 fn storm_time(usual: Duration) -> Duration {

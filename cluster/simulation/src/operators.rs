@@ -22,7 +22,7 @@ use super::{
     faults::{Host, RestartFlags},
     invariants::convergence,
 };
-use crate::agent::{Agent, Options};
+use usher_cluster::agent::{Agent, Options};
 use usher_raft::simulated::SimulatedDisk;
 
 /// Node name of a server of another cluster.
@@ -39,7 +39,7 @@ pub(super) struct Backup {
 /// Settings of a guard that one host's configuration lacks for now.
 pub(super) struct ForgottenGuard {
     host: Host,
-    acl: crate::agent::acl::Options,
+    acl: usher_cluster::agent::acl::Options,
     tls: TlsConfigurator,
 }
 
@@ -141,7 +141,7 @@ impl ClusterSimulation {
         let mut options = self.options[host].borrow_mut();
         self.forgotten = Some(ForgottenGuard { host, acl: options.acl.clone(), tls: options.tls.clone() });
         match guard {
-            MissingGuard::AccessControl => options.acl = crate::agent::acl::Options::default(),
+            MissingGuard::AccessControl => options.acl = usher_cluster::agent::acl::Options::default(),
             MissingGuard::Tls => options.tls = TlsConfigurator::default(),
         }
         self.starts.push((self.sim.elapsed() + PUTTING_RIGHT, host));

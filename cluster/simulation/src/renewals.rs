@@ -6,15 +6,16 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::board::SimulationBoard;
-use crate::{
-    agent::{Agent, Destination},
-    rpc::message::ApiRequest,
-};
+use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     command::{Command, Registration},
     lease,
     model::Service,
     session::{Session, SessionChange},
+};
+use usher_cluster::{
+    agent::{Agent, Destination},
+    rpc::message::ApiRequest,
 };
 use usher_raft::AppliedCommand;
 

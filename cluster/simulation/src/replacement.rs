@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use usher_runtime::simulation::synced_files;
 
 use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
-use crate::{
+use usher_cluster::{
     agent::Agent,
     definition::{CheckSpec, ServiceDefinition},
 };

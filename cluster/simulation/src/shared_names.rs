@@ -6,7 +6,7 @@ use std::{net::Ipv4Addr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::board::SimulationBoard;
-use crate::agent::Agent;
+use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     CatalogState,
     command::{Command, Deregistration, Registration},
@@ -16,6 +16,7 @@ use usher_catalog::{
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
+use usher_cluster::agent::Agent;
 use usher_raft::ProposeError;
 
 /// A name with entries of several writers.

@@ -24,7 +24,7 @@ pub(super) fn set(elapsed: Duration) {
     ELAPSED.set(Some(elapsed));
 }
 
-/// Replaces the C library's function of that name in the test binary of this crate.
+/// Replaces the C library's function of that name in programs that link this crate.
 ///
 /// # Safety
 /// As for the C library's function: `time` must have room for a value.

@@ -5,21 +5,22 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use crate::closed_cluster::AsManagement as _;
 use futures_util::{FutureExt, future::BoxFuture};
 use usher_tests::linearizability::{CallResult, RegisterKey, RegisterOperation, RegisterValue};
 use uuid::Uuid;
 
 use super::{board::SimulationBoard, faults::Host, renewals, shared_names};
-use crate::{
-    agent::{Agent, ApiHandler, Destination},
-    rpc::message::{ApiRequest, ApiResponse},
-};
 use usher_catalog::{
     CatalogState, SubscriptionKey, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
     kv::{KvOperation, KvVerb},
     model::Service,
     session::{Session, SessionChange},
+};
+use usher_cluster::{
+    agent::{Agent, ApiHandler, Destination},
+    rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_raft::{AppliedCommand, ProposeError};
 

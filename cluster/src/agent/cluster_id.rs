@@ -93,7 +93,7 @@ impl ClusterIdTracker {
             };
             if id != self.id {
                 let is_other = self.id.is_some() && id.is_some();
-                #[cfg(test)]
+                #[cfg(feature = "simulation")]
                 let is_other = is_other && !usher_runtime::simulation::Bug::FormerIndexes.is_reintroduced();
                 self.persist_id(id).await;
                 if is_other {
@@ -270,7 +270,7 @@ fn others<'a>(own: Option<&str>, members: &'a [Member]) -> BTreeMap<&'a str, Vec
 /// alive.
 fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<MemberList>) -> Arc<MemberList> {
     let Some(own) = own else { return members };
-    #[cfg(test)]
+    #[cfg(feature = "simulation")]
     if usher_runtime::simulation::Bug::AnyCluster.is_reintroduced() {
         return members;
     }

@@ -36,8 +36,8 @@ impl Datacenter {
                         continue;
                     }
                 };
-                #[cfg(test)]
-                let command = crate::simulation::without_conditions(command);
+                #[cfg(feature = "simulation")]
+                let command = crate::reintroduced_bugs::without_conditions(command);
                 let applied = self.write(command).await?;
                 match applied.outcome {
                     Err(refusal) if refusal.is_stale() => {}

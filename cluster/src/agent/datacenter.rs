@@ -46,14 +46,6 @@ impl Agent {
         Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone() })
     }
 
-    /// The agent's own datacenter, with all permissions: in simulations with access control by their management token.
-    #[cfg(test)]
-    pub(crate) fn local_datacenter(&self) -> Datacenter {
-        use usher_catalog::authz::EntryPoint;
-        let authorizer = self.acl_resolver().resolve_token_offline(crate::simulation::MANAGEMENT, EntryPoint::Http);
-        self.datacenter("", &authorizer).unwrap()
-    }
-
     /// Name of the agent's own datacenter.
     pub fn own_datacenter(&self) -> &str {
         self.inner.router.local()

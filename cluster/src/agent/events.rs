@@ -133,7 +133,7 @@ impl EventService {
         if self.servers.is_some() {
             return LeaveGuard::default();
         }
-        #[cfg(test)]
+        #[cfg(feature = "simulation")]
         if usher_runtime::simulation::Bug::UnsignedLeaves.is_reintroduced() {
             return LeaveGuard::default();
         }

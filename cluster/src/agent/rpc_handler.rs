@@ -168,7 +168,7 @@ impl RpcHandler for ServerRpcHandler {
         key: SubscriptionKey,
         tokens: Vec<Secret>,
     ) -> BoxStream<'static, SubscriptionUpdate> {
-        #[cfg(test)]
+        #[cfg(feature = "simulation")]
         if usher_runtime::simulation::Bug::OwnForOthers.is_reintroduced() {
             return self.feed.subscribe(key, self.subscriber_acl(&tokens));
         }

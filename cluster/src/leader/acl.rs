@@ -138,7 +138,7 @@ fn initial_tokens(options: &AclOptions) -> impl Iterator<Item = &Secret> {
 /// deleted, and stays so, unless it is `lost`: it was there until a snapshot without it was restored.
 fn missing_tokens(options: &AclOptions, state: &CatalogState, lost: &[Secret]) -> Vec<Secret> {
     let is_first = state.acl_bootstrap_index() == 0;
-    #[cfg(test)]
+    #[cfg(feature = "simulation")]
     let is_first = is_first || usher_runtime::simulation::Bug::DeletedTokensReturn.is_reintroduced();
     let is_missing = |it: &&Secret| state.token_by_secret(it).is_none() && (is_first || lost.contains(it));
     initial_tokens(options).filter(is_missing).cloned().collect()
@@ -229,7 +229,7 @@ async fn replicate_acl(context: &LeaderContext) {
 
 /// Always true, unless a simulation has reintroduced the bug.
 fn follows_restores() -> bool {
-    #[cfg(test)]
+    #[cfg(feature = "simulation")]
     if usher_runtime::simulation::Bug::RestoredTokensStay.is_reintroduced() {
         return false;
     }

@@ -105,7 +105,7 @@ impl ExpirationTimers {
 
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
     pub(super) fn postpone(&mut self, time: Duration) {
-        #[cfg(test)]
+        #[cfg(feature = "simulation")]
         if usher_runtime::simulation::Bug::SuspendedTimers.is_reintroduced() {
             return;
         }

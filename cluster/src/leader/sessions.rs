@@ -114,8 +114,8 @@ pub(super) async fn expire_sessions(context: &LeaderContext) {
             }
             timers.expire(now)
         };
-        #[cfg(test)]
-        let ended = ended.into_iter().map(crate::simulation::without_expiry_conditions).collect::<Vec<_>>();
+        #[cfg(feature = "simulation")]
+        let ended = ended.into_iter().map(crate::reintroduced_bugs::without_expiry_conditions).collect::<Vec<_>>();
         let mut writes = stream::iter(ended)
             .map(|command| async move { (context.proposer.propose(command.clone()).await, command) })
             .buffer_unordered(MAX_WRITES);

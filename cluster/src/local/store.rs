@@ -110,7 +110,7 @@ impl RegistrationStore {
     /// Whether a crash between the changes of an operation could leave something that was never registered. It cannot if
     /// the operation adds a new service, whose checks count only with it, or only removes one.
     fn needs_journal(&self, changes: &[FileChange]) -> bool {
-        #[cfg(test)]
+        #[cfg(feature = "simulation")]
         if usher_runtime::simulation::Bug::TornReplacement.is_reintroduced() {
             return false;
         }

@@ -51,7 +51,7 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
             Ok(None) => {}
             Err(error) => {
                 tracing::debug!(target: "agent.client", %server, %error, "cannot request its applied index");
-                #[cfg(test)]
+                #[cfg(feature = "simulation")]
                 if usher_runtime::simulation::Bug::SilentRelays.is_reintroduced() {
                     continue;
                 }

@@ -91,6 +91,7 @@ fn every_dependency_is_used() {
         "cluster/probe",
         "cluster/raft",
         "cluster/runtime",
+        "cluster/simulation",
         "cluster/tls",
         "cluster/transport",
         "dns",
@@ -207,14 +208,22 @@ fn lines_fit_and_have_no_tabs() {
 }
 
 #[test]
-fn no_test_is_switched_off() {
+fn an_ignored_test_says_what_it_needs() {
     let ignored = format!("#[{}", "ignore");
-    rule("a test that never runs proves nothing", |source| {
-        // Each simulation runs in a process of its own, which the tests of that file start.
-        let is_started_by_others = source.path.ends_with("simulation/runs.rs");
-        // Measurements of private modules print figures, and assert nothing.
-        let is_measurement = |line: &str| line.contains("= \"a measurement");
-        lines_where(source, |line| line.trim().starts_with(&ignored) && !is_started_by_others && !is_measurement(line))
+    rule("only a test that needs more than Rust is ignored, and .ci/run has all that it needs", |source| {
+        lines_where(source, |line| line.trim().starts_with(&ignored) && !line.contains(" = \"needs "))
+    });
+}
+
+/// Such a test passes without having run.
+#[test]
+fn no_test_returns_early() {
+    let test = Regex::new(r"(?ms)^#\[(?:tokio::)?test.*?^\}").unwrap();
+    let early_return =
+        Regex::new(r"(?m)^    let .* else \{ return \};|^    (if|let) .*\{\n(        .*\n)*        return;").unwrap();
+    rule("a test that cannot run fails", |source| {
+        let tests = test.find_iter(&source.text).filter_map(|test| early_return.find(test.as_str()));
+        tests.map(|found| format!(": {}", found.as_str().trim())).collect()
     });
 }
 

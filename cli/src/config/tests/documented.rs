@@ -117,10 +117,10 @@ fn every_setting_is_documented_as_it_describes_itself() {
     }
     if std::env::var_os("USHER_WRITE_DOCS").is_some() {
         fs::write(path_of_page(), format!("{}\n{LIST}{list}", expected.join("\n"))).unwrap();
-        return;
-    }
-    for (line, expected) in rows.lines().zip(&expected) {
-        assert_eq!(line, expected, "USHER_WRITE_DOCS=1 mends the page");
+    } else {
+        for (line, expected) in rows.lines().zip(&expected) {
+            assert_eq!(line, expected, "USHER_WRITE_DOCS=1 mends the page");
+        }
     }
     let without_effect = quoted(list);
     let mut keys = Vec::new();

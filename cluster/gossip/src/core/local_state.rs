@@ -66,7 +66,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::tests::simulated_pool::{SimulatedPool, address};
+    use crate::simulation::pool::{SimulatedPool, address};
 
     #[test]
     fn the_reply_to_a_pull_has_only_what_its_sender_misses() {

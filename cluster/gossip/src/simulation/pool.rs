@@ -29,7 +29,7 @@ const SYN_AGAIN: Duration = Duration::from_secs(1);
 const DATA_AGAIN: Duration = Duration::from_millis(200);
 
 pub(crate) struct SimulatedPool {
-    pub(super) now: Instant,
+    pub(crate) now: Instant,
     start: Instant,
     rng: StdRng,
     hosts: BTreeMap<SocketAddr, SimulatedMember>,
@@ -39,27 +39,27 @@ pub(crate) struct SimulatedPool {
     count: u64,
     lives: u64,
     /// One-way delay between two hosts, by their numbers, to which up to a tenth is added. `None` means 0.2 to 2 ms.
-    pub(super) latency: Option<fn(usize, usize) -> Duration>,
+    pub(crate) latency: Option<fn(usize, usize) -> Duration>,
     /// Share of packets that are lost.
-    pub(super) loss: f64,
+    pub(crate) loss: f64,
     /// Partitions: hosts on different sides do not reach each other. Hosts on no side reach all.
     sides: BTreeMap<SocketAddr, usize>,
     unplugged: BTreeSet<SocketAddr>,
     /// Cut links: packets from the first host do not reach the second.
     cuts: BTreeSet<(SocketAddr, SocketAddr)>,
-    pub(super) reap_timeouts: ReapTimeouts,
+    pub(crate) reap_timeouts: ReapTimeouts,
     /// Bytes and datagrams sent, envelopes included.
-    pub(super) sent: (u64, u64),
+    pub(crate) sent: (u64, u64),
     /// Bytes of requests and replies over TCP.
-    pub(super) asked: u64,
+    pub(crate) asked: u64,
     /// Number of times that a member was woken by a timer.
-    pub(super) timer_calls: u64,
+    pub(crate) timer_calls: u64,
     /// Whether `seen` is kept; a large pool has no room for it.
-    pub(super) records_statuses: bool,
+    pub(crate) records_statuses: bool,
     /// Member lists published while `seen` is not kept.
-    pub(super) publications: u64,
+    pub(crate) publications: u64,
     /// All statuses ever published: time, observer, member, status.
-    pub(super) seen: Vec<(Duration, String, String, MemberStatus)>,
+    pub(crate) seen: Vec<(Duration, String, String, MemberStatus)>,
     /// Events delivered at each host since its start.
     delivered: BTreeMap<SocketAddr, Vec<String>>,
 }
@@ -96,12 +96,12 @@ fn number(address: SocketAddr) -> usize {
     usize::from(hundreds) * 250 + usize::from(rest) - 1
 }
 
-pub(super) fn name(number: usize) -> String {
+pub(crate) fn name(number: usize) -> String {
     format!("n{number}")
 }
 
 impl SimulatedPool {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let now = Instant::now();
         Self {
             now,
@@ -145,11 +145,11 @@ impl SimulatedPool {
         pool
     }
 
-    pub(super) fn start(&mut self, number: usize, name: &str) {
+    pub(crate) fn start(&mut self, number: usize, name: &str) {
         self.start_with(number, name, |_| ());
     }
 
-    pub(super) fn start_with(&mut self, number: usize, name: &str, change: impl FnOnce(&mut CoreSettings)) {
+    pub(crate) fn start_with(&mut self, number: usize, name: &str, change: impl FnOnce(&mut CoreSettings)) {
         self.lives += 1;
         self.unplugged.remove(&address(number));
         let mut settings = CoreSettings {
@@ -175,17 +175,17 @@ impl SimulatedPool {
     }
 
     /// Ends the process; its host refuses connections.
-    pub(super) fn kill(&mut self, number: usize) {
+    pub(crate) fn kill(&mut self, number: usize) {
         self.hosts.remove(&address(number)).unwrap();
     }
 
     /// Ends the host; nothing answers.
-    pub(super) fn unplug(&mut self, number: usize) {
+    pub(crate) fn unplug(&mut self, number: usize) {
         self.kill(number);
         self.unplugged.insert(address(number));
     }
 
-    pub(super) fn stall(&mut self, number: usize, time: Duration, deaf: bool) {
+    pub(crate) fn stall(&mut self, number: usize, time: Duration, deaf: bool) {
         let until = self.now + time;
         let host = self.host(number);
         (host.stalled_until, host.deaf) = (until, deaf);
@@ -193,7 +193,7 @@ impl SimulatedPool {
     }
 
     /// Partitions the pool into groups of hosts. No groups end the partition.
-    pub(super) fn partition(&mut self, groups: &[&[usize]]) {
+    pub(crate) fn partition(&mut self, groups: &[&[usize]]) {
         self.sides.clear();
         for (side, group) in groups.iter().enumerate() {
             self.sides.extend(group.iter().map(|number| (address(*number), side)));
@@ -201,17 +201,17 @@ impl SimulatedPool {
     }
 
     /// Loses everything that `from` sends to `to` from now on.
-    pub(super) fn cut(&mut self, from: usize, to: usize) {
+    pub(crate) fn cut(&mut self, from: usize, to: usize) {
         self.cuts.insert((address(from), address(to)));
     }
 
-    pub(super) fn join(&mut self, number: usize, to: usize) {
+    pub(crate) fn join(&mut self, number: usize, to: usize) {
         let request = self.hosts[&address(number)].core.join_request(self.now, address(to));
         self.send_request(address(number), address(to), request, Duration::from_secs(10));
     }
 
     /// Joins at once and returns the refusal, if there is one.
-    pub(super) fn join_now(&mut self, number: usize, to: usize) -> Result<(), String> {
+    pub(crate) fn join_now(&mut self, number: usize, to: usize) -> Result<(), String> {
         let now = self.now;
         let mut request = self.hosts[&address(number)].core.join_request(now, address(to));
         let reply = loop {
@@ -238,7 +238,7 @@ impl SimulatedPool {
         Ok(())
     }
 
-    pub(super) fn leave(&mut self, number: usize) {
+    pub(crate) fn leave(&mut self, number: usize) {
         let now = self.now;
         self.host(number).core.leave(now, None);
         self.process_outputs(address(number));
@@ -259,20 +259,20 @@ impl SimulatedPool {
     }
 
     /// Names of the events delivered at a host since its start.
-    pub(super) fn delivered_events(&self, number: usize) -> &[String] {
+    pub(crate) fn delivered_events(&self, number: usize) -> &[String] {
         &self.delivered[&address(number)]
     }
 
-    pub(super) fn members(&self, number: usize) -> &[Member] {
+    pub(crate) fn members(&self, number: usize) -> &[Member] {
         self.hosts[&address(number)].core.members()
     }
 
-    pub(super) fn status(&self, at: usize, name: &str) -> Option<MemberStatus> {
+    pub(crate) fn status(&self, at: usize, name: &str) -> Option<MemberStatus> {
         self.members(at).iter().find(|it| it.name == name).map(|it| it.status)
     }
 
     /// Whether all other hosts that have not left see the member `of` with this status.
-    pub(super) fn all_see(&self, name: &str, status: Option<MemberStatus>) -> bool {
+    pub(crate) fn all_see(&self, name: &str, status: Option<MemberStatus>) -> bool {
         let others = self.hosts.values().filter(|host| host.name != name && !host.has_left);
         others
             .into_iter()
@@ -280,32 +280,32 @@ impl SimulatedPool {
     }
 
     /// Status of a member as one host sees it.
-    pub(super) fn status_at(&self, number: usize, name: &str) -> Option<MemberStatus> {
+    pub(crate) fn status_at(&self, number: usize, name: &str) -> Option<MemberStatus> {
         let members = self.hosts[&address(number)].core.members();
         members.iter().find(|it| it.name == name).map(|it| it.status)
     }
 
-    pub(super) fn all_see_alive(&self) -> bool {
+    pub(crate) fn all_see_alive(&self) -> bool {
         let names: Vec<&str> = self.hosts.values().filter(|it| !it.has_left).map(|it| it.name.as_str()).collect();
         names.iter().all(|name| self.all_see(name, Some(MemberStatus::Alive)))
     }
 
-    pub(super) fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.now - self.start
     }
 
-    pub(super) fn run_for(&mut self, time: Duration) {
+    pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
         while self.step(end) {}
         self.now = end;
     }
 
     /// Runs until the condition holds, at most five minutes. Returns the time it took.
-    pub(super) fn until(&mut self, expectation: &str, condition: impl Fn(&Self) -> bool) -> Duration {
+    pub(crate) fn until(&mut self, expectation: &str, condition: impl Fn(&Self) -> bool) -> Duration {
         self.within(Duration::from_secs(300), expectation, condition)
     }
 
-    pub(super) fn within(&mut self, time: Duration, expectation: &str, condition: impl Fn(&Self) -> bool) -> Duration {
+    pub(crate) fn within(&mut self, time: Duration, expectation: &str, condition: impl Fn(&Self) -> bool) -> Duration {
         let (start, end) = (self.now, self.now + time);
         while !condition(self) {
             assert!(self.step(end), "{expectation}: not within {time:?}");
@@ -472,7 +472,7 @@ impl SimulatedPool {
     }
 
     /// Number of living members that anybody saw as failed or left after `since`.
-    pub(super) fn false_alarms(&self, since: Duration) -> usize {
+    pub(crate) fn false_alarms(&self, since: Duration) -> usize {
         let living: BTreeSet<&str> = self.hosts.values().map(|it| it.name.as_str()).collect();
         let is_gone = |status| matches!(status, MemberStatus::Failed | MemberStatus::Left);
         let false_alarms = self

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use super::{
-    for_each_seed,
-    simulated_pool::{SimulatedPool, address, name},
-};
+use super::for_each_seed;
+use crate::simulation::pool::{SimulatedPool, address, name};
 use crate::{
     ANNOUNCEMENT_TAG, GossipPool, LeaveGuard, ServerSigner,
     core::CoreSettings,

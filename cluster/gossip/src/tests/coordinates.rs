@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::simulated_pool::{SimulatedPool, name};
 use crate::membership::MemberStatus;
+use crate::simulation::pool::{SimulatedPool, name};
 use usher_catalog::coordinate::Coordinate;
 
 /// Site of a host. There are three, each with one host behind a slow link.

@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use super::{
-    for_each_seed,
-    simulated_pool::{SimulatedPool, address, name},
-};
+use super::for_each_seed;
+use crate::simulation::pool::{SimulatedPool, address, name};
 
 const SECOND: Duration = Duration::from_secs(1);
 

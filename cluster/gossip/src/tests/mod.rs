@@ -4,7 +4,6 @@ mod convergence;
 mod coordinates;
 mod events;
 mod large_pools;
-pub(crate) mod simulated_pool;
 mod sockets;
 
 /// Runs a scenario with several seeds, and prints the seed that failed.

@@ -1,4 +1,4 @@
-//! Support for simulations of whole clusters, which `usher_cluster` runs in its tests. Outside the thread of a simulation
+//! Support for simulations of whole clusters, which `usher_simulation` runs. Outside the thread of a simulation
 //! nothing here has an effect.
 
 mod bug;

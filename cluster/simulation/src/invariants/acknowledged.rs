@@ -6,9 +6,9 @@
 //! such index. [`super::state_machine`] checks that the index has the same command everywhere, [`super::linearizable`]
 //! that no later read misses the write.
 
-use crate::simulation::{board::SimulationBoard, observe};
+use crate::{board::SimulationBoard, observe};
 
-pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
+pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
     let (_, applied) = observe(|it| it.progress());
     let agents = shared.agents();
     let servers = agents.iter().filter(|(_, agent)| agent.is_server());

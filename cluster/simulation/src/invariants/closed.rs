@@ -4,14 +4,15 @@
 
 use std::net::IpAddr;
 
-use crate::simulation::{board::SimulationBoard, cluster::own_service, faults::Host, workload};
+use crate::closed_cluster::AsManagement as _;
+use crate::{board::SimulationBoard, cluster::own_service, faults::Host, workload};
 use usher_catalog::{
     authz::{EntryPoint, Permission, Resource},
     model::{HealthStatus, SERF_HEALTH},
 };
 
 /// Checks what the agents tell without a token, as HTTP and DNS read it, and their gossip keys.
-pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
+pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
     let mut violations = Vec::new();
     for (host, agent) in shared.agents() {
         let state = agent.catalog().load();
@@ -34,7 +35,7 @@ pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
 
 /// `Ok` if every server still has the node of a host that is down, with its service, and as critical; otherwise the first
 /// difference.
-pub(in crate::simulation) fn check_absent(shared: &SimulationBoard, node: &str, address: IpAddr) -> Result<(), String> {
+pub(crate) fn check_absent(shared: &SimulationBoard, node: &str, address: IpAddr) -> Result<(), String> {
     for (host, agent) in shared.agents().into_iter().filter(|(_, agent): &(Host, _)| agent.is_server()) {
         let state = agent.catalog().load();
         let Some(entry) = state.node_entry(node) else { return Err(format!("{node} is gone at host {host}")) };

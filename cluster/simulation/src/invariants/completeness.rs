@@ -4,12 +4,12 @@
 
 use std::net::IpAddr;
 
-use crate::simulation::board::SimulationBoard;
+use crate::board::SimulationBoard;
 use usher_catalog::model::{HealthStatus, SERF_HEALTH};
 use usher_gossip::membership::MemberStatus;
 
 /// `Ok` if every host knows that the node of that name and address is dead; otherwise the first that does not.
-pub(in crate::simulation) fn check(shared: &SimulationBoard, name: &str, address: IpAddr) -> Result<(), String> {
+pub(crate) fn check(shared: &SimulationBoard, name: &str, address: IpAddr) -> Result<(), String> {
     let agents = shared.agents();
     for (host, members) in shared.members() {
         // Client agents believe a stranger with the gossip key that it has left. They do not act on it.

@@ -3,16 +3,12 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use crate::{
-    agent::Agent,
-    simulation::{
-        ClusterSetup, Software, board::SimulationBoard, cluster, faults::Host, operators::STRANGER, workload,
-    },
-};
+use crate::{ClusterSetup, Software, board::SimulationBoard, cluster, faults::Host, operators::STRANGER, workload};
+use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
 
 /// `Ok` if the cluster has converged; otherwise the first difference.
-pub(in crate::simulation) fn check(shared: &SimulationBoard, setup: &ClusterSetup) -> Result<(), String> {
+pub(crate) fn check(shared: &SimulationBoard, setup: &ClusterSetup) -> Result<(), String> {
     members(shared, setup.servers + setup.clients)?;
     if setup.software == Software::Gossip {
         return Ok(());
@@ -25,7 +21,7 @@ pub(in crate::simulation) fn check(shared: &SimulationBoard, setup: &ClusterSetu
     clients_follow(shared, setup, 0)
 }
 
-pub(in crate::simulation) fn one_leader(servers: &[(Host, Agent)]) -> Result<(), String> {
+pub(crate) fn one_leader(servers: &[(Host, Agent)]) -> Result<(), String> {
     let statuses: Vec<_> = servers.iter().map(|(_, agent)| agent.status()).collect();
     let leaders = statuses.iter().filter(|status| status.is_leader).count();
     if leaders != 1 {
@@ -91,11 +87,7 @@ fn registrations(agents: &[(Host, Agent)], server: &Agent) -> Result<(), String>
 }
 
 /// `Ok` if all client agents see the registers as this server has them.
-pub(in crate::simulation) fn clients_follow(
-    shared: &SimulationBoard,
-    setup: &ClusterSetup,
-    server: Host,
-) -> Result<(), String> {
+pub(crate) fn clients_follow(shared: &SimulationBoard, setup: &ClusterSetup, server: Host) -> Result<(), String> {
     let state = shared.agents()[&server].catalog().state();
     for host in setup.servers..setup.servers + setup.clients {
         for key in 0..workload::SERVICES {

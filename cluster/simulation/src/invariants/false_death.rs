@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::simulation::{board::SimulationBoard, faults::Host, operators::STRANGER};
+use crate::{board::SimulationBoard, faults::Host, operators::STRANGER};
 use usher_gossip::membership::MemberStatus;
 
 /// Time after the end of a cause in which it still counts, because rumours of it are still spreading.
@@ -11,14 +11,14 @@ const AFTERMATH: Duration = Duration::from_secs(30);
 
 /// Members declared failed or left, by the host that did so.
 #[derive(Debug, Default)]
-pub(in crate::simulation) struct FalseDeath {
+pub(crate) struct FalseDeath {
     last_cause: Option<Duration>,
     accused: BTreeSet<(Host, String)>,
 }
 
 impl FalseDeath {
     /// Checks the members that each running agent knows; `cause` says whether an active fault may look like a death.
-    pub(in crate::simulation) fn look(&mut self, shared: &SimulationBoard, now: Duration, cause: bool) -> Vec<String> {
+    pub(crate) fn look(&mut self, shared: &SimulationBoard, now: Duration, cause: bool) -> Vec<String> {
         if cause {
             self.last_cause = Some(now);
         }

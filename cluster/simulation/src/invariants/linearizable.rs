@@ -4,9 +4,9 @@
 
 use usher_tests::linearizability::{self, Linearizability};
 
-use crate::simulation::board::SimulationBoard;
+use crate::board::SimulationBoard;
 
-pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
+pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
     let history = shared.history();
     let judged = history.calls().iter().map(|(key, calls)| (key, linearizability::check(calls)));
     let mut violations = Vec::new();

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use usher_raft::simulated::{EntryFingerprint, SimulatedDisk};
 
 /// Compares each pair of disks.
-pub(in crate::simulation) fn check(disks: &[SimulatedDisk]) -> Result<(), String> {
+pub(crate) fn check(disks: &[SimulatedDisk]) -> Result<(), String> {
     let logs: Vec<_> = disks.iter().map(SimulatedDisk::entries).collect();
     for (number, one) in logs.iter().enumerate() {
         for (distance, other) in logs[number + 1..].iter().enumerate() {

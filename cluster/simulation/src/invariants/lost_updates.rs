@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::simulation::{
+use crate::{
     board::SimulationBoard,
     shared_names::{SharedEntry, SharedName},
 };
 
-pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
+pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
     let agents = shared.agents();
     let Some(server) = agents.values().find(|agent| agent.is_server()) else { return Vec::new() };
     let state = server.catalog().load();

@@ -2,9 +2,9 @@
 //! an older state after a newer one. Holds for every agent's own catalog as long as its process lives: for a server's,
 //! and for the parts a client agent subscribes to, whichever server sends them.
 
-use crate::simulation::board::SimulationBoard;
+use crate::board::SimulationBoard;
 
-pub(in crate::simulation) fn check(shared: &SimulationBoard) -> Vec<String> {
+pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
     let acknowledged = shared.acknowledged();
     let index_of = |key, value| acknowledged.iter().find(|(_, write)| **write == (key, value)).map(|(index, _)| *index);
     let mut violations = Vec::new();

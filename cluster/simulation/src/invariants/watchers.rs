@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use usher_tests::linearizability::RegisterKey;
 
-use crate::simulation::{
+use crate::{
     board::SimulationBoard,
     faults::Host,
     workload::{KEYS, value_of},
@@ -19,11 +19,11 @@ const LOOKS: u32 = 4;
 
 /// Number of checks for which each watcher has lagged.
 #[derive(Debug, Default)]
-pub(in crate::simulation) struct WatcherLag(BTreeMap<(Host, RegisterKey), u32>);
+pub(crate) struct WatcherLag(BTreeMap<(Host, RegisterKey), u32>);
 
 impl WatcherLag {
     /// Compares the last value of every watcher with the catalog it watches.
-    pub(in crate::simulation) fn look(&mut self, shared: &SimulationBoard) -> Vec<String> {
+    pub(crate) fn look(&mut self, shared: &SimulationBoard) -> Vec<String> {
         let mut violations = Vec::new();
         for (host, agent) in shared.agents() {
             let state = agent.catalog().load();

@@ -49,7 +49,7 @@ impl AclAgreement {
 
     /// Whether the cluster has access control and this server has not.
     pub(super) fn is_in_question(&self) -> bool {
-        #[cfg(test)]
+        #[cfg(feature = "simulation")]
         if usher_runtime::simulation::Bug::OpenServers.is_reintroduced() {
             return false;
         }
