@@ -30,6 +30,8 @@ pub mod poll;
 pub mod ports;
 pub mod process;
 pub mod programs;
+pub mod recorded_messages;
+pub mod released;
 mod secrets;
 pub mod seed;
 pub mod small_disk;
@@ -41,5 +43,6 @@ use std::path::{Path, PathBuf};
 pub fn workspace() -> PathBuf {
     // The variable at run time comes first: a shared or moved build folder holds tests that were built elsewhere.
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    Path::new(&here).parent().expect("this crate lies in the workspace").to_path_buf()
+    let root = Path::new(&here).ancestors().find(|folder| folder.join("Cargo.lock").exists());
+    root.expect("the package lies in the workspace").to_path_buf()
 }

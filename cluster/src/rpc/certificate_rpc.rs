@@ -26,12 +26,12 @@ use usher_transport::{
     handshake::{self, Handshake, RpcType},
 };
 
-const REQUEST: u8 = 1;
-const CERTIFICATE: u8 = 2;
-const FAILED: u8 = 3;
-const IDENTIFIED: u8 = 4;
-const JOIN: u8 = 5;
-const JOINED: u8 = 6;
+pub(super) const REQUEST: u8 = 1;
+pub(super) const CERTIFICATE: u8 = 2;
+pub(super) const FAILED: u8 = 3;
+pub(super) const IDENTIFIED: u8 = 4;
+pub(super) const JOIN: u8 = 5;
+pub(super) const JOINED: u8 = 6;
 
 /// The largest frame body, in bytes.
 const LIMIT: usize = 16 * 1024;

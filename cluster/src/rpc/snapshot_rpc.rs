@@ -44,11 +44,11 @@ pub struct SnapshotFreshness {
     pub last_contact: Duration,
 }
 
-const REQUEST: u8 = 1;
-const FRESHNESS: u8 = 2;
-const CHUNK: u8 = 3;
-const END: u8 = 4;
-const FAILED: u8 = 5;
+pub(super) const REQUEST: u8 = 1;
+pub(super) const FRESHNESS: u8 = 2;
+pub(super) const CHUNK: u8 = 3;
+pub(super) const END: u8 = 4;
+pub(super) const FAILED: u8 = 5;
 
 /// The largest frame body, in bytes; chunks are smaller.
 const LIMIT: usize = 256 * 1024;
@@ -60,7 +60,7 @@ const FIRST_FRAME_DEADLINE: Duration = Duration::from_secs(60);
 const WAITING: usize = 4;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct SnapshotRequest {
+pub(super) struct SnapshotRequest {
     token: String,
     stale: bool,
 }

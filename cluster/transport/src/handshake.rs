@@ -174,7 +174,10 @@ pub async fn reject<W: AsyncWrite + Unpin>(stream: &mut W, reason: &str) -> io::
 
 #[cfg(test)]
 mod tests {
+    use usher_tests::recorded_messages::RecordedMessages;
+
     use super::*;
+    use crate::frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, write_frame};
 
     #[tokio::test]
     async fn handshakes_arrive_as_they_were_sent() {
@@ -184,6 +187,30 @@ mod tests {
             let bytes = handshake.to_bytes();
             assert_eq!(receive(&mut &bytes[..]).await.unwrap(), Ok(handshake));
         }
+    }
+
+    #[tokio::test]
+    async fn handshakes_and_frames_are_those_of_the_release_before() {
+        let (mut welcome, mut refusal, mut written) = (Vec::new(), Vec::new(), Vec::new());
+        accept(&mut welcome).await.unwrap();
+        reject(&mut refusal, "reason").await.unwrap();
+        let frame = RpcFrame::new(16, 0x0102, &b"body"[..]);
+        write_frame(&mut written, &frame).await.unwrap();
+        RecordedMessages::check_all("transport", |recorded| {
+            let others = [RpcType::Raft, RpcType::Snapshot, RpcType::Certificate];
+            let others = others.map(|rpc_type| Handshake { rpc_type, sender: u64::MAX - 1, target: 7 });
+            let calls = Handshake::for_node("9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10");
+            let handshakes = [calls, Handshake::CALLS, Handshake::USER_SNAPSHOT].into_iter().chain(others);
+            let read = |bytes: &[u8]| Handshake::from_bytes(bytes.try_into().unwrap()).unwrap();
+            recorded.values("handshake", handshakes, |handshake| handshake.to_bytes().to_vec(), read);
+            recorded.bytes("welcome", &welcome);
+            recorded.bytes("refusal", &refusal);
+            recorded.bytes("frame", &written);
+        });
+        read_answer(&mut &welcome[..]).await.unwrap();
+        assert_eq!(read_answer(&mut &refusal[..]).await.unwrap_err().to_string(), "reason");
+        let mut reader = FrameReader::new(&written[..], 100, MemoryBudget::of_kib(1), FRAME_DEADLINE);
+        assert_eq!(reader.next().await.unwrap().unwrap().frame, frame);
     }
 
     #[test]

@@ -1,4 +1,5 @@
 //! Released versions: their data opens, their interface stays, and their agents work with ours.
 
+mod interface;
 mod rolling;
 mod stored_data;

@@ -1,6 +1,6 @@
 //! Data of released versions opens completely, and features that only those versions had still work.
 //!
-//! `testdata/released` has a folder for each storage format: a data directory and a snapshot with the API responses for
+//! `testdata/released` has a folder for each release: a data directory and a snapshot with the API responses for
 //! their data, and recorded steps.
 
 use std::{
@@ -17,7 +17,8 @@ use usher_tests::{
     conformance::{case::RecordedCase, pending::PendingSteps, run::run},
     http::Request,
     poll::eventually,
-    workspace,
+    ports::free_port,
+    released,
 };
 
 /// Requests with responses that depend only on the snapshot. Others depend on the server that wrote it.
@@ -36,27 +37,24 @@ const ZONE_KEYS: &str = "DNSKEY of consul";
 /// The address for other servers in the recorded data.
 const RECORDED_SERVER: &str = "127.0.0.1:18300";
 
-fn formats() -> Vec<PathBuf> {
-    let entries = fs::read_dir(workspace().join("testdata/released")).unwrap();
-    let folders: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect();
-    assert!(!folders.is_empty());
-    folders
-}
-
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
+fn unpack(archive: &Path, folder: &Path) {
+    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(folder).unwrap();
+}
+
 /// A server with its state on disk and the recorded configuration, but on free ports.
-fn start(format: &Path, data: &Path) -> TestAgent {
-    let mut config: Value = serde_json::from_str(&read(&format.join("agent.json"))).unwrap();
+fn start(release: &Path, data: &Path) -> TestAgent {
+    let mut config: Value = serde_json::from_str(&read(&release.join("agent.json"))).unwrap();
     config.as_object_mut().unwrap().remove("ports");
     AgentBuilder::server(data).config(config).start()
 }
 
 /// The secret of the management token that the recorded configuration sets, if it has access control.
-fn management_token(format: &Path) -> Option<String> {
-    let config: Value = serde_json::from_str(&read(&format.join("agent.json"))).unwrap();
+fn management_token(release: &Path) -> Option<String> {
+    let config: Value = serde_json::from_str(&read(&release.join("agent.json"))).unwrap();
     config["acl"]["tokens"]["initial_management"].as_str().map(str::to_owned)
 }
 
@@ -85,15 +83,15 @@ fn rdata_hex(data: &RData) -> Option<String> {
 }
 
 /// Waits until the agent's responses to these requests contain all recorded data.
-fn tells(agent: &TestAgent, format: &Path, is_kept: impl Fn(&str) -> bool) {
+fn tells(agent: &TestAgent, release: &Path, is_kept: impl Fn(&str) -> bool) {
     let own = format!("127.0.0.1:{}", agent.ports.server);
-    let recorded = read(&format.join("expected.json")).replace(RECORDED_SERVER, &own);
+    let recorded = read(&release.join("expected.json")).replace(RECORDED_SERVER, &own);
     let mut recorded: Map<String, Value> = serde_json::from_str(&recorded).unwrap();
     // The server has another port here, which changes the Raft configuration.
     recorded["/v1/operator/raft/configuration"].as_object_mut().unwrap().remove("Index");
     let kept: Vec<_> = recorded.iter().filter(|(request, _)| is_kept(request)).collect();
     assert!(!kept.is_empty());
-    let token = management_token(format);
+    let token = management_token(release);
     // The agent compares its own registrations with the catalog first.
     eventually("all that was stored", || {
         let lacks = kept.iter().find_map(|(request, expected)| {
@@ -134,45 +132,66 @@ fn lack(expected: &Value, told: &Value) -> Option<String> {
 
 #[test]
 fn a_data_directory_opens_whole() {
-    for format in formats() {
+    for release in released::all() {
         let folder = tempfile::tempdir().unwrap();
-        let packed = File::open(format.join("data.tgz")).unwrap();
-        tar::Archive::new(GzDecoder::new(packed)).unpack(folder.path()).unwrap();
+        unpack(&release.join("data.tgz"), folder.path());
         let data = folder.path().join("data");
-        let mut agent = start(&format, &data);
-        tells(&agent, &format, |_| true);
+        let mut agent = start(&release, &data);
+        tells(&agent, &release, |_| true);
         // Data written by this version opens as well.
         agent.kill();
-        tells(&start(&format, &data), &format, |_| true);
+        tells(&start(&release, &data), &release, |_| true);
     }
 }
 
 #[test]
 fn a_snapshot_restores_whole() {
-    for format in formats() {
+    for release in released::all() {
         let folder = tempfile::tempdir().unwrap();
-        let agent = start(&format, folder.path());
-        let snapshot = format.join("backup.snap");
-        let token = management_token(&format).map(|token| format!("-token={token}"));
+        let agent = start(&release, folder.path());
+        let snapshot = release.join("backup.snap");
+        let token = management_token(&release).map(|token| format!("-token={token}"));
         let args = ["snapshot", "restore"].into_iter().chain(token.as_deref()).chain(snapshot.to_str());
         let restored = agent.cli(&args.collect::<Vec<_>>());
         assert_eq!(restored.code, 0, "{}", restored.err());
-        tells(&agent, &format, |request| IN_SNAPSHOTS.iter().any(|prefix| request.starts_with(prefix)));
+        tells(&agent, &release, |request| IN_SNAPSHOTS.iter().any(|prefix| request.starts_with(prefix)));
     }
 }
 
 #[test]
+fn a_secured_data_directory_stays_secured_and_its_secrets_work() {
+    let folder = tempfile::tempdir().unwrap();
+    unpack(&released::before().join("secure.tgz"), folder.path());
+    let data = folder.path().join("secured");
+    let secure = |name: &str| data.join("secure").join(name);
+    // The settings name the directory's own path.
+    let settings = read(&secure("agent.json")).replace("DIRECTORY", data.to_str().unwrap());
+    fs::write(secure("agent.json"), settings).unwrap();
+    let https = free_port();
+    let agent = AgentBuilder::server(&data).config(json!({"node_name": "secured", "ports": {"https": https}})).spawn();
+    let over_tls = [
+        format!("-http-addr=https://127.0.0.1:{https}"),
+        format!("-ca-file={}", secure("ca.pem").display()),
+        format!("-token-file={}", secure("token").display()),
+    ];
+    eventually("the service, with the stored authority and token", || {
+        let listed = agent.cli(&[&["catalog", "services"], &over_tls.each_ref().map(String::as_str)[..]].concat());
+        if listed.out().lines().any(|line| line == "web") { Ok(()) } else { Err(listed.err()) }
+    });
+    assert_eq!(agent.get("/v1/catalog/services").json(), json!({}), "without a token");
+    assert!(agent.wait_for_output("Encrypt: ").contains("Gossip: true, TLS-Outgoing: true, TLS-Incoming: true"));
+}
+
+#[test]
 fn what_consul_does_not_have_works_as_recorded() {
-    for format in formats() {
-        let files = fs::read_dir(&format).unwrap().map(|entry| entry.unwrap().path());
-        let is_recording = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("own_");
-        let recordings: Vec<PathBuf> = files.filter(is_recording).collect();
-        assert!(!recordings.is_empty(), "{}", format.display());
-        for path in recordings {
-            let case = RecordedCase::read(&path).unwrap_or_else(|error| panic!("{error:#}"));
-            let report = run(usher(), &case, &PendingSteps::Nothing);
-            assert!(report.is_good(), "{} ({})\n{report}", path.display(), case.name);
-        }
+    let files = released::all().into_iter().flat_map(|release| fs::read_dir(release).unwrap());
+    let is_recording = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("own_");
+    let recordings: Vec<PathBuf> = files.map(|entry| entry.unwrap().path()).filter(is_recording).collect();
+    assert!(recordings.len() >= 3, "{recordings:?}");
+    for path in recordings {
+        let case = RecordedCase::read(&path).unwrap_or_else(|error| panic!("{error:#}"));
+        let report = run(usher(), &case, &PendingSteps::Nothing);
+        assert!(report.is_good(), "{} ({})\n{report}", path.display(), case.name);
     }
 }
 

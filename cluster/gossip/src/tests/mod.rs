@@ -4,6 +4,7 @@ mod convergence;
 mod coordinates;
 mod events;
 mod large_pools;
+mod released_messages;
 mod sockets;
 
 /// Runs a scenario with several seeds, and prints the seed that failed.

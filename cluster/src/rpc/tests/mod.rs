@@ -1,5 +1,6 @@
 //! Calls over real sockets: responses, cancellation, refusals, and misbehaving peers.
 
+mod released_messages;
 mod trust;
 
 use std::{

@@ -1,0 +1,99 @@
+//! Every command, flag, setting, route and metric of the release before exists, by the lists in its `interface.json`.
+//! Other suites test what they do.
+
+use std::{collections::BTreeMap, fs, process::Command};
+
+use regex::Regex;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use usher_tests::{
+    agent::AgentBuilder,
+    binary::usher,
+    command::{Finished, RunOptions, run},
+    http::Request,
+    poll::eventually,
+    released,
+};
+
+#[derive(Deserialize)]
+struct ReleasedInterface {
+    /// Flags by command.
+    commands: BTreeMap<String, Vec<String>>,
+    /// Paths with dots.
+    settings: Vec<String>,
+    /// `METHOD PATH`; a path that ends in a slash is a prefix.
+    routes: Vec<String>,
+    /// Names for Prometheus.
+    metrics: Vec<String>,
+}
+
+fn interface() -> ReleasedInterface {
+    serde_json::from_slice(&fs::read(released::before().join("interface.json")).unwrap()).unwrap()
+}
+
+fn run_usher<'a>(words: impl IntoIterator<Item = &'a str>) -> Finished {
+    run(Command::new(usher()).args(words), &RunOptions::default()).unwrap()
+}
+
+#[test]
+fn commands_and_their_flags_stay() {
+    let flag = Regex::new(r"(?m)^ {2,6}(?:-\w, )?--?([a-z][a-z0-9-]*)").unwrap();
+    let mut missing = Vec::new();
+    for (command, flags) in interface().commands {
+        let ended = run_usher(command.split_whitespace().chain(["-help"]));
+        let help = ended.out() + &ended.err();
+        // The help of the parent is no proof.
+        if !help.contains(format!("Usage: usher {command}").trim_end()) {
+            missing.push(command.clone());
+        }
+        let listed: Vec<&str> = flag.captures_iter(&help).map(|found| found.get(1).unwrap().as_str()).collect();
+        let gone = flags.iter().filter(|flag| !listed.contains(&flag.as_str()));
+        missing.extend(gone.map(|flag| format!("{command} -{flag}")));
+    }
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn settings_stay() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("agent.json");
+    let is_unknown = |key: &str| {
+        let mut config = key.rsplit('.').fold(Value::Null, |value, part| json!({ part: value }));
+        config.as_object_mut().unwrap().entry("data_dir").or_insert(json!("data"));
+        fs::write(&path, config.to_string()).unwrap();
+        let ended = run_usher(["validate", path.to_str().unwrap()]);
+        (ended.out() + &ended.err()).contains("invalid config key")
+    };
+    assert!(is_unknown("dns_config.no_such_key"));
+    let missing: Vec<String> = interface().settings.into_iter().filter(|key| is_unknown(key)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn routes_stay() {
+    let agent = AgentBuilder::dev().start();
+    // The response to OPTIONS lists the methods of a path, and no handler runs.
+    let is_missing = |route: &str| {
+        let (method, path) = route.split_once(' ').unwrap();
+        let target = if path.ends_with('/') { format!("{path}x") } else { path.to_owned() };
+        let response = agent.http().send(&Request::new("OPTIONS", &target)).unwrap();
+        !response.header("Allow").unwrap_or_default().split(',').any(|allowed| allowed.trim() == method)
+    };
+    assert!(is_missing("GET /v1/no/such/route") && is_missing("DELETE /v1/status/leader"));
+    let missing: Vec<String> = interface().routes.into_iter().filter(|route| is_missing(route)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn metrics_stay() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": 80}));
+    agent.put_ok("/v1/kv/key", &json!("value"));
+    agent.dns("web.service.consul A");
+    let mut missing = interface().metrics;
+    eventually("all metrics", || {
+        let text = agent.get("/v1/agent/metrics?format=prometheus").text();
+        missing.retain(|name| !text.lines().any(|line| line.split([' ', '{']).next() == Some(name)));
+        if missing.is_empty() { Ok(()) } else { Err(missing.clone()) }
+    });
+}
