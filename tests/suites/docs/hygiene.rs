@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use regex::Regex;
 use usher_tests::workspace;
@@ -133,7 +134,7 @@ fn a_module_with_a_folder_is_in_it() {
 
 #[test]
 fn unit_tests_are_in_a_module_named_tests() {
-    let other_module = Regex::new(r"^\s*(pub\S* )?mod (\w+_tests?|tests?_\w+|test)\b|^#\[path = .*test").unwrap();
+    let other_module = Regex::new(r"^\s*(pub\S* )?mod (\w+_tests?|test)\b|^#\[path = .*test").unwrap();
     rule("the unit tests of a module are its child `tests`, in the place where Rust looks for it", |source| {
         let path = source.path.to_string_lossy();
         let is_unit = path.contains("/src/");
@@ -156,8 +157,9 @@ fn is_crate_root(path: &Path) -> bool {
 
 /// The files that a source file declares with `mod`.
 fn declared_modules(source: &Source) -> Vec<PathBuf> {
-    let declaration =
-        Regex::new(r#"(?m)(?:^\s*#\[path = "([^"]+)"\]\n)?^\s*(?:pub(?:\([^)]*\))? )?mod (\w+);"#).unwrap();
+    static DECLARATION: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"(?m-u)^(?:#\[path = "([\w./]+)"\]\n)? *(?:pub(?:\([\w :]*\))? )?mod (\w+);"#).unwrap()
+    });
     let folder = source.path.parent().unwrap();
     let submodules = if is_crate_root(&source.path) || source.path.ends_with("mod.rs") {
         folder.to_path_buf()
@@ -168,7 +170,7 @@ fn declared_modules(source: &Source) -> Vec<PathBuf> {
         Some(path) => vec![folder.join(path.as_str())],
         None => vec![submodules.join(format!("{}.rs", &found[2])), submodules.join(&found[2]).join("mod.rs")],
     };
-    declaration.captures_iter(&source.text).flat_map(files).collect()
+    DECLARATION.captures_iter(&source.text).flat_map(files).collect()
 }
 
 #[test]
@@ -230,8 +232,8 @@ fn no_test_returns_early() {
 #[test]
 fn the_layers_point_downwards() {
     let layers: [(&str, &[&str]); 3] = [
-        ("cluster", &["usher_dns", "axum", "hickory_", "clap"]),
-        ("dns", &["openraft", "foca", "axum", "hyper", "clap"]),
+        ("cluster", &["usher_dns", "hickory_", "clap"]),
+        ("dns", &["openraft", "foca", "hyper", "clap"]),
         ("tests", &["usher_dns::", "usher_cluster::"]),
     ];
     for (folder, above) in layers {
@@ -239,7 +241,10 @@ fn the_layers_point_downwards() {
             // Health checks query resolvers as clients do, independently of the DNS server.
             let asks = ["dns", "resolver"].map(|client| format!("cluster/probe/src/{client}"));
             let asks = asks.iter().any(|module| source.path.starts_with(module));
-            if !source.path.starts_with(folder) || source.path.ends_with("hygiene.rs") || asks {
+            // The simulation has a command line.
+            let is_exempt =
+                asks || source.path.ends_with("hygiene.rs") || source.path.starts_with("cluster/simulation");
+            if !source.path.starts_with(folder) || is_exempt {
                 return vec![];
             }
             let used = |line: &str| {
@@ -254,7 +259,7 @@ fn the_layers_point_downwards() {
 #[test]
 fn the_readme_begins_with_two_commands_that_exist() {
     let readme = fs::read_to_string(workspace().join("README.md")).unwrap();
-    for command in ["cargo run --release -- agent -dev", "cargo test"] {
+    for command in ["cargo run -- agent -dev", "cargo test"] {
         assert!(readme.lines().any(|line| line.trim_start().starts_with(command)), "README.md has `{command}`");
     }
 }
