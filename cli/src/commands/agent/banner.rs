@@ -6,6 +6,11 @@ use usher_gossip::membership::API_VERSION;
 
 use crate::config::{Config, VERSION};
 
+/// Whether this is a build of cargo's profile `dev`, which `cargo run` makes.
+const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
+const UNOPTIMISED_NOTE: &str =
+    "unoptimised and slow; for real use run 'cargo install --locked --path cli', or a release";
+
 /// Lines of the banner.
 pub(super) fn lines(config: &Config, node_id: &str) -> Vec<String> {
     let port = |port: Option<u16>| port.map_or(-1, i64::from);
@@ -13,7 +18,7 @@ pub(super) fn lines(config: &Config, node_id: &str) -> Vec<String> {
     let gossip = config.agent.encrypt.is_some() || has_keys(config);
     let segment = if config.agent.server { "<all>" } else { "" };
     let entry = |name: &str, value: String| format!("{name:>18}: {value}");
-    vec![
+    let mut lines = vec![
         entry("Version", format!("'{VERSION}' (API of Consul {API_VERSION})")),
         entry("Node ID", format!("'{node_id}'")),
         entry("Node name", format!("'{}'", config.agent.node_name)),
@@ -45,7 +50,9 @@ pub(super) fn lines(config: &Config, node_id: &str) -> Vec<String> {
                 config.tls.verify_outgoing, config.tls.verify_incoming, config.tls.auto_encrypt
             ),
         ),
-    ]
+    ];
+    lines.extend(IS_UNOPTIMISED.then(|| entry("Build", UNOPTIMISED_NOTE.to_owned())));
+    lines
 }
 
 /// Whether a key ring file exists. It takes precedence over the configured key.
@@ -73,6 +80,7 @@ mod tests {
       Cluster Addr: 127.0.0.1 (LAN: 8301, WAN: 8302)
            Encrypt: Gossip: false, TLS-Outgoing: false, TLS-Incoming: false, Auto-Encrypt-TLS: false"
         );
-        assert_eq!(banner, expected);
+        let note = if IS_UNOPTIMISED { format!("\n             Build: {UNOPTIMISED_NOTE}") } else { String::new() };
+        assert_eq!(banner, expected + &note);
     }
 }
