@@ -345,7 +345,9 @@ fn a_release_has_all_files_with_their_checksums() {
     // An installed one is used.
     let path = env::join_paths(env::split_paths(&env::var_os("PATH").unwrap()).chain([tools])).unwrap();
     let files = folder.path().join("release");
-    package("release", &[&files, &stripped(usher(), folder.path())], &[buildah(&podman), ("PATH", path)]);
+    // As in a source archive, or in a checkout of another user: git finds no history.
+    let environment = [buildah(&podman), ("PATH", path), ("GIT_DIR", folder.path().join("none").into())];
+    package("release", &[&files, &stripped(usher(), folder.path())], &environment);
 
     let mut script = Command::new("sh");
     script
