@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::poll::within;
-use crate::process::{exit_code, isolate, kill_group, send_signal};
+use crate::process::{exit_code, kill_group, send_signal, separate};
 
 /// Default time limit of a command.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ impl Finished {
 pub fn run(command: &mut Command, plan: &RunOptions) -> io::Result<Finished> {
     let start = Instant::now();
     let limit = plan.timeout.unwrap_or(TIMEOUT);
-    let mut child = isolate(command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut child = separate(command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let stdin = child.stdin.take();
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     thread::scope(|scope| {

@@ -10,8 +10,10 @@ use std::time::{Duration, Instant};
 /// How long a condition may take to become true on a busy machine.
 pub const MAX_WAIT: Duration = Duration::from_secs(180);
 
-/// The pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(10);
+/// Limits of the pause between two attempts. Between them it is a tenth of the time waited, so that long waits leave the
+/// processors to other tests.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// Sets the flag when dropped, also during a panic. Scoped threads that poll the flag then end, so the scope can
 /// return.
@@ -30,12 +32,12 @@ pub fn eventually<T, E: Debug>(what: &str, mut look: impl FnMut() -> Result<T, E
 
 /// Calls `look` until it returns `Ok` or the limit has passed, then returns its last error.
 pub fn within<T, E>(limit: Duration, mut look: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-    let end = Instant::now() + limit;
+    let start = Instant::now();
     loop {
         match look() {
             Ok(value) => return Ok(value),
-            Err(reason) if Instant::now() >= end => return Err(reason),
-            Err(_) => sleep(PAUSE),
+            Err(reason) if start.elapsed() >= limit => return Err(reason),
+            Err(_) => sleep((start.elapsed() / 10).clamp(MIN_PAUSE, MAX_PAUSE)),
         }
     }
 }

@@ -90,13 +90,18 @@ impl Drop for ChildProcess {
     }
 }
 
-/// Puts the command into its own process group and has the kernel kill it when this thread ends. Unless it has a `PATH` of
-/// its own, it gets [`search_path`].
-pub fn isolate(command: &mut Command) -> &mut Command {
+/// Puts the command into its own process group. Unless it has a `PATH` of its own, it gets [`search_path`].
+pub fn separate(command: &mut Command) -> &mut Command {
     if !command.get_envs().any(|(name, _)| name == "PATH") {
         command.env("PATH", search_path());
     }
-    command.process_group(0);
+    command.process_group(0)
+}
+
+/// Like [`separate`], and has the kernel kill the process when this thread ends. That takes a `fork` of the whole test
+/// program, so it is for processes that do not end by themselves.
+pub fn isolate(command: &mut Command) -> &mut Command {
+    separate(command);
     // SAFETY: between fork and exec only async-signal-safe calls are allowed; this is the one system call prctl.
     unsafe {
         command.pre_exec(|| set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from));

@@ -14,10 +14,7 @@ const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 /// helpers have all permissions.
 fn closed() -> Value {
     let tokens = json!({"initial_management": ROOT, "default": ROOT, "agent": ROOT});
-    json!({
-        "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
-        "autopilot": {"server_stabilization_time": "1s"},
-    })
+    json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}})
 }
 
 /// Sends a request with a token and returns the status and text.

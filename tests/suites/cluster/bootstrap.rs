@@ -37,11 +37,7 @@ fn a_cluster_is_founded_once() {
     cluster[&leader].try_register_external("web").unwrap();
 
     // A new server with the same `bootstrap_expect` joins the existing cluster and does not bootstrap another.
-    cluster.add(
-        "s4",
-        HostRole::Server { bootstrap_expect: 3 },
-        json!({"autopilot": {"server_stabilization_time": "1s"}}),
-    );
+    cluster.add("s4", HostRole::Server { bootstrap_expect: 3 }, json!({}));
     cluster.wait_for_voters(4);
     cluster["s4"].wait_for_answer("web.service.consul A", &["10.9.9.9"]);
     let leaders: BTreeSet<String> = cluster
@@ -54,8 +50,7 @@ fn a_cluster_is_founded_once() {
 
 #[test]
 fn more_servers_join_and_vote() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
-    let mut cluster = TestCluster::loopback().with(settings).servers(3);
+    let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
     for number in 0..50 {
@@ -79,8 +74,7 @@ fn more_servers_join_and_vote() {
 
 #[test]
 fn one_server_grows_to_three() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
-    let mut cluster = TestCluster::loopback().with(settings);
+    let mut cluster = TestCluster::loopback();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({}));
     cluster.wait_until_formed();
     cluster["s1"].try_register_external("web").unwrap();

@@ -1,6 +1,6 @@
 //! Machines copied with their data: at most one running server per Raft id, and no acknowledged write is lost.
 
-use std::{fs, path::Path, process::Command};
+use std::fs;
 
 use serde_json::json;
 use usher_tests::{
@@ -12,7 +12,7 @@ use usher_tests::{
 /// A cluster that promotes new servers to voters soon.
 fn cluster() -> TestCluster {
     let settings = json!({
-        "autopilot": {"server_stabilization_time": "1s"}, "performance": {"rpc_hold_timeout": "1s"},
+        "performance": {"rpc_hold_timeout": "1s"},
     });
     let cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();

@@ -4,7 +4,6 @@ use std::{fs, path::PathBuf};
 
 use serde_json::json;
 use usher_tests::{
-    binary,
     cluster::{ClusterHost, TestCluster},
     file_tree::{FileTree, read_tree},
     poll::eventually,
@@ -29,8 +28,7 @@ fn kept(host: &ClusterHost) -> FileTree {
 
 #[test]
 fn a_torn_log_is_refused_and_the_others_go_on() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
-    let mut cluster = TestCluster::loopback().with(settings).servers(3);
+    let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     let torn = cluster.wait_for_follower();
     let leader = cluster.wait_for_leader();

@@ -71,8 +71,7 @@ fn a_host_made_anew_elsewhere_is_who_it_was() {
 
 #[test]
 fn a_wiped_server_is_who_it_was() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
-    let mut cluster = TestCluster::loopback().with(settings).servers(3);
+    let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     let (leader, wiped) = (cluster.wait_for_leader(), cluster.wait_for_follower());
     cluster[&wiped].register("old", 70);

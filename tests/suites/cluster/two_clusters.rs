@@ -28,8 +28,7 @@ fn writes_to(cluster: &TestCluster, client: &str, service: &str, server: &str, n
 /// cluster.
 #[test]
 fn a_wiped_first_server_does_not_found_another_cluster() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
-    let mut cluster = TestCluster::loopback().with(settings);
+    let mut cluster = TestCluster::loopback();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({}));
     cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({}));
     cluster.add("s3", HostRole::Server { bootstrap_expect: 0 }, json!({}));

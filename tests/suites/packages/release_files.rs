@@ -31,6 +31,8 @@ mount -t proc none "$top/root/proc"
 mount --bind /dev "$top/root/dev"
 ip link set lo up
 cp "$1" "$top/root/usher.deb"
+# Indexing all manual pages of the host takes longer than the rest of the test.
+rm -f "$top/root/var/lib/man-db/auto-update"
 chroot "$top/root" sh -eu -c "$2"
 "#;
 
@@ -283,6 +285,8 @@ fn boot_host(podman: &Podman<'_>, folder: &Path) {
     let built = packages.read_dir().unwrap().next().unwrap().unwrap().path();
     podman.start("host", &BOOTED_HOST);
     podman.run(&["cp", &built.display().to_string(), "host:/usher.deb"]);
+    // As in `ON_A_COPY`.
+    podman.run(&["exec", "host", "rm", "-f", "/var/lib/man-db/auto-update"]);
     eventually("systemd runs", || {
         let asked = podman.ask(&["exec", "host", "systemctl", "is-system-running"]);
         if asked.code == 0 { Ok(()) } else { Err(asked.out()) }

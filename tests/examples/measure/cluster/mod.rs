@@ -37,6 +37,7 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 /// A cluster with default settings that runs this binary.
 pub(crate) fn plain(cluster: TestCluster, binary: &Path) -> TestCluster {
     cluster.with_binary(binary).with(json!({
-        "log_level": "err", "performance": null, "retry_interval": null, "limits": {"http_max_conns_per_client": 1000},
+        "log_level": "err", "performance": null, "retry_interval": null, "autopilot": null,
+        "limits": {"http_max_conns_per_client": 1000},
     }))
 }

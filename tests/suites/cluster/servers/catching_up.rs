@@ -49,7 +49,7 @@ fn knows_nothing(host: &ClusterHost) {
 }
 
 fn settings() -> serde_json::Value {
-    json!({"performance": {"rpc_hold_timeout": "1s"}, "autopilot": {"server_stabilization_time": "1s"}})
+    json!({"performance": {"rpc_hold_timeout": "1s"}})
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use serde_json::json;
 use usher_tests::{cluster::TestCluster, poll::eventually};
 
 /// Whether `name` is in the Raft configuration as `other` knows it.
@@ -21,14 +22,15 @@ fn leave(cluster: &TestCluster, name: &str) -> usize {
     thread::scope(|scope| {
         let leaving = scope.spawn(|| cluster[name].cli(&["leave"]));
         let (mut was_in, mut back) = (true, 0);
-        while !leaving.is_finished() {
+        eventually("the end of the command", || {
             let is_in = is_in(cluster, &other, name).unwrap_or(was_in);
             if was_in != is_in {
                 eprintln!("{name} is {} after {:?}", if is_in { "taken back" } else { "out" }, begun.elapsed());
                 back += usize::from(is_in);
             }
             was_in = is_in;
-        }
+            leaving.is_finished().then_some(()).ok_or("it runs")
+        });
         assert!(!was_in, "{name} has left and is still in the configuration");
         assert_eq!(leaving.join().unwrap().code, 0);
         back
@@ -37,7 +39,8 @@ fn leave(cluster: &TestCluster, name: &str) -> usize {
 
 #[test]
 fn a_server_that_leaves_is_out_at_once_and_stays_out() {
-    let mut cluster = TestCluster::loopback().servers(5);
+    // The default, so that the leader has the time to add it again.
+    let mut cluster = TestCluster::loopback().with(json!({"performance": {"leave_drain_time": "5s"}})).servers(5);
     cluster.wait_until_formed();
     // After some time without contact a leader asks a server for its identity. It must not add a leaving server again.
     let known = Instant::now() + Duration::from_secs(11);

@@ -166,8 +166,7 @@ fn without_a_quorum_reads_that_allow_it_are_answered() {
 /// A server with a replaced disk returns under its name as a new voter.
 #[test]
 fn a_wiped_server_rejoins() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s"}});
-    let mut cluster = TestCluster::loopback().with(settings).servers(3);
+    let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
     cluster[&leader].try_register_external("web").unwrap();
@@ -189,7 +188,7 @@ fn a_wiped_server_rejoins() {
 /// Autopilot removes a dead server once another has replaced it.
 #[test]
 fn a_dead_server_is_replaced() {
-    let settings = json!({"autopilot": {"server_stabilization_time": "1s", "cleanup_dead_servers": true}});
+    let settings = json!({"autopilot": {"cleanup_dead_servers": true}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
     let dead = cluster.wait_for_follower();
