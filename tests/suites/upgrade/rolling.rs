@@ -1,85 +1,142 @@
-//! A rolling upgrade: agents of an earlier build are replaced one by one while the cluster works.
+//! Rolling upgrades: agents of the release before are replaced one by one while the cluster works.
 //!
-//! `USHER_BEFORE` names the earlier binary. Without it the test says so and passes.
+//! `USHER_BEFORE` names its binary, which `.ci/build-release-before` builds.
 
 use std::path::PathBuf;
 
-use serde_json::json;
-use usher_tests::{cluster::TestCluster, poll::eventually};
+use serde_json::{Value, json};
+use usher_tests::{
+    binary::other_build,
+    cluster::{HostRole, TestCluster},
+    poll::eventually,
+};
 
 /// The token with all permissions, in a cluster with access control.
 const TOKEN: &str = "11111111-1111-1111-1111-111111111111";
-const NAMES: [&str; 5] = ["s1", "s2", "s3", "c1", "c2"];
+/// Client agents of a pool in which gossip has the rules of large pools, which begin above 32 members.
+const MANY_CLIENTS: usize = 33;
 
-fn earlier_binary() -> Option<PathBuf> {
-    let before = std::env::var_os("USHER_BEFORE").map(PathBuf::from);
-    if before.is_none() {
-        eprintln!("left out: USHER_BEFORE names no earlier build");
-    }
-    before
+fn release_before() -> PathBuf {
+    other_build("USHER_BEFORE")
 }
 
-#[test]
-fn agents_of_two_builds_work_in_one_cluster() {
-    let Some(before) = earlier_binary() else { return };
-    let mut cluster = TestCluster::loopback().with_binary(&before).servers(3).clients(2);
+/// Settings with access control and encrypted gossip. Requests without a token have all permissions, as the helpers need.
+fn closed() -> Value {
+    let tokens = json!({"initial_management": TOKEN, "agent": TOKEN, "default": TOKEN});
+    json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}, "encrypt": "AAECAwQFBgcICQoLDA0ODw=="})
+}
+
+/// Restarts a host with this build, and waits until it and the others know each other.
+fn replace(cluster: &mut TestCluster, name: &str) {
+    cluster[name].kill();
+    cluster[name].run_binary(None);
+    cluster[name].start();
+    wait_for_states(cluster, &[name, "s1"], &[]);
+}
+
+/// Waits until these hosts see all members alive, but for those in `others`.
+fn wait_for_states(cluster: &TestCluster, seen_by: &[&str], others: &[(&str, &str)]) {
+    let all = cluster.hosts().iter().map(|host| (host.name.as_str(), "alive"));
+    // Of two states for a name the later one counts.
+    cluster.wait_for_members(seen_by, &all.chain(others.iter().copied()).collect::<Vec<_>>());
+}
+
+fn running(cluster: &TestCluster) -> Vec<&str> {
+    cluster.hosts().iter().filter(|host| host.is_running()).map(|host| host.name.as_str()).collect()
+}
+
+fn upgrade_one_by_one(settings: Value) {
+    let mut cluster = TestCluster::loopback().with(settings).with_binary(&release_before()).servers(3).clients(2);
     cluster.wait_until_formed();
     // Any order works: meanwhile there are old servers and old client agents, and any server may lead.
     for name in ["c1", "s1", "s2", "s3", "c2"] {
-        cluster[name].kill();
-        cluster[name].run_binary(None);
-        cluster[name].start();
-        cluster.wait_for_members(&NAMES, &NAMES.map(|name| (name, "alive")));
-        for host in NAMES {
-            tells_all(&cluster, host, &format!("{host}-after-{name}"));
+        replace(&mut cluster, name);
+        wait_for_states(&cluster, &running(&cluster), &[]);
+        for host in running(&cluster) {
+            assert_reaches_all(&cluster, host, &format!("{host}-after-{name}"));
         }
     }
+    // Written while all servers ran the release before.
+    cluster.wait_for_answer_everywhere("c2-after-c1.service.consul A", &[&cluster.address("c2").to_string()]);
 }
 
-/// An agent of an earlier build leaves without a server's signature. It also stands for a stranger who knows the gossip
-/// key: what it says of others has none either.
 #[test]
-fn agents_of_an_earlier_build_leave_a_cluster_with_access_control() {
-    let Some(before) = earlier_binary() else { return };
-    let tokens = json!({"initial_management": TOKEN, "agent": TOKEN, "default": TOKEN});
-    let settings = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
-    let mut cluster = TestCluster::loopback().with(settings).servers(3).clients(1).with_binary(&before).clients(2);
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn agents_of_two_releases_work_in_one_cluster() {
+    upgrade_one_by_one(json!({}));
+}
+
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn agents_of_two_releases_work_in_one_cluster_with_access_control() {
+    upgrade_one_by_one(closed());
+}
+
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn agents_of_two_releases_work_in_one_large_pool() {
+    let quiet = json!({"log_level": "info"});
+    let mut cluster =
+        TestCluster::loopback().with(quiet).with_binary(&release_before()).servers(3).clients(MANY_CLIENTS);
     cluster.wait_until_formed();
-    for host in ["c1", "c2", "c3"] {
-        cluster[host].register(&format!("of-{host}"), 80);
-        cluster["s1"].wait_for_service(&format!("of-{host}"), &[host]);
+    let clients: Vec<String> = (1..=MANY_CLIENTS).map(|number| format!("c{number}")).collect();
+    let (first, second) = clients.split_at(MANY_CLIENTS / 2);
+    for name in first.iter().map(String::as_str).chain(["s1", "s2"]) {
+        replace(&mut cluster, name);
     }
-    cluster["c1"].kill();
+
+    // Half of the pool runs each release. Both halves hear of a registration and of a death in either.
+    let (new, old) = (first[0].as_str(), second[0].as_str());
+    for host in [new, old] {
+        assert_reaches_all(&cluster, host, &format!("of-{host}"));
+    }
+    for host in [new, old] {
+        cluster[host].kill();
+    }
+    wait_for_states(&cluster, &running(&cluster), &[(new, "failed"), (old, "failed")]);
+    for host in [new, old] {
+        cluster.wait_for_answer_everywhere(&format!("of-{host}.service.consul A"), &[]);
+        cluster[host].start();
+    }
+
+    for name in second.iter().map(String::as_str).chain(["s3"]) {
+        replace(&mut cluster, name);
+    }
+    wait_for_states(&cluster, &running(&cluster), &[]);
+    cluster.wait_for_answer_everywhere(&format!("of-{old}.service.consul A"), &[&cluster.address(old).to_string()]);
+}
+
+/// With access control a member has left only if a server has signed that. Servers of each release sign for members of
+/// the other, and believe the other's signatures.
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn agents_of_two_releases_leave_a_cluster_with_access_control() {
+    let mut cluster = TestCluster::loopback().with(closed()).servers(2).clients(2).with_binary(&release_before());
+    cluster.add("s3", HostRole::Server { bootstrap_expect: 0 }, json!({}));
+    let mut cluster = cluster.clients(2);
+    cluster.wait_until_formed();
     let servers = ["s1", "s2", "s3"];
-    let members = |c1, c3| {
-        let clients = [("c1", c1), ("c2", "alive"), ("c3", c3)];
-        servers.map(|name| (name, "alive")).into_iter().chain(clients).collect::<Vec<_>>()
-    };
-    cluster.wait_for_members(&["s1", "s2", "s3", "c2"], &members("failed", "alive"));
-    cluster["c2"].cli_ok(&["force-leave", "c1"]);
-    cluster.wait_for_members(&["c2"], &members("left", "alive"));
-    cluster["c3"].cli_ok(&["leave"]);
-    cluster.wait_for_members(&servers, &members("failed", "left"));
-    let nodes = || {
+    for name in ["c1", "c3"] {
+        cluster[name].cli_ok(&["leave"]);
+    }
+    for name in ["c2", "c4"] {
+        cluster[name].kill();
+    }
+    let states = |killed| [("c1", "left"), ("c3", "left"), ("c2", killed), ("c4", killed)];
+    wait_for_states(&cluster, &servers, &states("failed"));
+    cluster["s3"].cli_ok(&["force-leave", "c2"]);
+    cluster["s1"].cli_ok(&["force-leave", "c4"]);
+    wait_for_states(&cluster, &servers, &states("left"));
+    eventually("only the nodes of the servers are left", || {
         let nodes = cluster["s1"].try_json("/v1/catalog/nodes")?;
         let names: Vec<&str> =
             nodes.as_array().into_iter().flatten().filter_map(|node| node["Node"].as_str()).collect();
-        if names == ["c1", "c2", "s1", "s2", "s3"] { Ok(()) } else { Err(format!("{names:?}")) }
-    };
-    eventually("only the node of the agent that left is gone", nodes);
-
-    // Servers remember which members need a signature.
-    for server in servers {
-        cluster[server].kill();
-    }
-    for server in servers {
-        cluster[server].start();
-    }
-    cluster.wait_for_members(&servers, &members("failed", "left"));
+        if names == servers { Ok(()) } else { Err(format!("{names:?}")) }
+    });
 }
 
 /// Checks that data written at one agent reaches all: services by HTTP and DNS, checks, keys and events.
-fn tells_all(cluster: &TestCluster, host: &str, what: &str) {
+fn assert_reaches_all(cluster: &TestCluster, host: &str, what: &str) {
     let check = json!({"TTL": "1h", "Status": "passing"});
     let service = json!({"Name": what, "Port": 80, "Tags": ["a"], "Meta": {"k": "v"}, "Check": check});
     for (path, body) in [("/v1/agent/service/register".to_owned(), service), (format!("/v1/kv/{what}"), json!(what))] {
@@ -87,7 +144,7 @@ fn tells_all(cluster: &TestCluster, host: &str, what: &str) {
         eventually("a write", || cluster[host].try_put(&path, &body));
     }
     cluster[host].cli_ok(&["event", "-name", what]);
-    for other in NAMES {
+    for other in running(cluster) {
         cluster[other].wait_for_service(what, &[host]);
         cluster[other].wait_for_answer(&format!("a.{what}.service.consul A"), &[&cluster.address(host).to_string()]);
         eventually(&format!("{other} knows the key and the event {what}"), || {
