@@ -1,4 +1,4 @@
-# Runs .ci/run for each change, as root on Debian: this way it runs all tests, which it installs other programs for.
+# Runs .ci/run for each change, as root on Debian 12: it installs the programs that tests need, and runs all tests.
 name: checks
 on:
   push:
@@ -11,12 +11,29 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm
-      options: --privileged # tests create networks, mounts and containers
+      # Tests create networks, mounts and containers, and use IPv6 on loopback.
+      options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
+      volumes:
+        - /dev:/dev # with loop devices that appear after the start
+        - /tmp # the upper folder of an overlay cannot be on an overlay, which the container's own root is
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
-      - run: |
-          rustup component add clippy rustfmt
-          apt-get update
-          apt-get install --yes --no-install-recommends python3-pip
+        with:
+          fetch-depth: 0 # the release before is built from the history
+      - name: Trust the checkout, which belongs to the runner's user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Let containers inside this one have control groups
+        # With cgroup v2 a group that has processes of its own cannot pass controllers on.
+        working-directory: /sys/fs/cgroup
+        run: |
+          mkdir job
+          processes=$(cat cgroup.procs)
+          for process in $processes; do echo "$process" >job/cgroup.procs || true; done
+          sed 's/[^ ]\+/+&/g' cgroup.controllers >cgroup.subtree_control
+      - run: rustup component add clippy rustfmt
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/usher
+          key: usher-${{ hashFiles('testdata/released/before', '.ci/install-programs') }}
       - run: .ci/run
