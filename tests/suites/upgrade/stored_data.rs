@@ -6,9 +6,10 @@
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
+    time::UNIX_EPOCH,
 };
 
-use flate2::read::GzDecoder;
+use flate2::{Crc, read::GzDecoder};
 use hickory_proto::rr::RData;
 use serde_json::{Map, Value, json};
 use usher_tests::{
@@ -43,6 +44,19 @@ fn read(path: &Path) -> String {
 
 fn unpack(archive: &Path, folder: &Path) {
     tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(folder).unwrap();
+}
+
+/// Changes the times in the results of checks as if the server had ended a moment ago. The TTLs of the recorded checks
+/// are ten days, and rightly end while no agent runs.
+fn end_just_now(data: &Path) {
+    let path = data.join("check-results");
+    let heard = json!({"heard": UNIX_EPOCH.elapsed().unwrap().as_millis()}).to_string();
+    let mut checksum = Crc::new();
+    checksum.update(heard.as_bytes());
+    let renewed = format!("{:08x} {heard}", checksum.sum());
+    let recorded = read(&path);
+    let lines = recorded.lines().map(|line| if line.contains(r#" {"heard":"#) { &renewed } else { line });
+    fs::write(path, lines.map(|line| format!("{line}\n")).collect::<String>()).unwrap();
 }
 
 /// A server with its state on disk and the recorded configuration, but on free ports.
@@ -136,6 +150,7 @@ fn a_data_directory_opens_whole() {
         let folder = tempfile::tempdir().unwrap();
         unpack(&release.join("data.tgz"), folder.path());
         let data = folder.path().join("data");
+        end_just_now(&data);
         let mut agent = start(&release, &data);
         tells(&agent, &release, |_| true);
         // Data written by this version opens as well.
