@@ -25,6 +25,7 @@ pub mod file_tree;
 pub mod hanging_disk;
 pub mod http;
 pub mod linearizability;
+pub mod open_files;
 pub mod podman;
 pub mod poll;
 pub mod ports;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use usher_tests::agent::{AgentBuilder, TestAgent};
 use usher_tests::http::{Connection, Request, Response};
+use usher_tests::open_files::require_open_files;
 use usher_tests::poll::eventually;
 
 /// Wait time of the queries, longer than any of these tests.
@@ -121,7 +122,7 @@ const QUERIES: usize = 2_000;
 
 #[test]
 fn thousands_of_waiting_queries_cost_little_and_all_wake() {
-    allow_files(4 * QUERIES as u64);
+    require_open_files(4 * QUERIES as u64);
     let agent = AgentBuilder::dev().config(json!({"limits": {"http_max_conns_per_client": 10_000}})).start();
     register(&agent, "n1", service("web"));
     let before = agent.resident_memory();
@@ -153,14 +154,4 @@ fn one_client_has_so_many_connections_and_no_more() {
     });
     drop(watches);
     eventually("room again", || agent.http().get("/v1/status/leader"));
-}
-
-/// Raises the limit on open files for this process and the agents it starts.
-fn allow_files(count: u64) {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let current = limit.current.map_or(count, |current| current.max(count));
-    let wanted = limit.maximum.map_or(current, |maximum| current.min(maximum));
-    setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum }).unwrap();
-    assert!(wanted >= count, "this test needs {count} open files, the system allows {wanted}");
 }

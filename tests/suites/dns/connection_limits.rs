@@ -4,11 +4,11 @@ use std::io::Read as _;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 use usher_tests::agent::{AgentBuilder, TestAgent};
 use usher_tests::backends::tls::TestCa;
 use usher_tests::dns::{self, QuestionOptions, TIMEOUT};
+use usher_tests::open_files::require_open_files;
 use usher_tests::poll::eventually;
 
 use crate::dns::encrypted_clients::{Doq, Dot, Secure, question, register};
@@ -19,16 +19,6 @@ const CONNECTIONS: usize = 1024;
 const SILENCE: Duration = Duration::from_secs(10);
 /// Attempts, as a busy host may need longer than that to open the connections.
 const TRIES: usize = 10;
-
-/// Raises the limit on open files, since the default is too low for this many connections.
-fn raise_open_files() {
-    let mut limit = getrlimit(Resource::Nofile);
-    let wanted = CONNECTIONS as u64 * 2;
-    if limit.current.is_some_and(|current| current < wanted) {
-        limit.current = Some(limit.maximum.map_or(wanted, |maximum| maximum.min(wanted)));
-        setrlimit(Resource::Nofile, limit).expect("more open files are allowed");
-    }
-}
 
 fn connect(agent: &TestAgent) -> TcpStream {
     let mut stream = dns::connect(([127, 0, 0, 1], agent.ports.dns).into(), TIMEOUT).unwrap();
@@ -45,7 +35,7 @@ fn ask(stream: &mut TcpStream) {
 
 #[test]
 fn who_was_silent_for_longest_makes_room_for_who_comes() {
-    raise_open_files();
+    require_open_files(2 * CONNECTIONS as u64);
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/catalog/register", &json!({"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "web"}}));
     let mut streams: Vec<TcpStream> = (0..CONNECTIONS).map(|_| connect(&agent)).collect();
@@ -61,7 +51,7 @@ fn who_was_silent_for_longest_makes_room_for_who_comes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_of_tls_and_quic_have_places_among_the_others() {
-    raise_open_files();
+    require_open_files(2 * CONNECTIONS as u64);
     let (authority, ports) = (TestCa::new(), Secure::free());
     let [certificate, key] = authority.leaf_files();
     let agent =
