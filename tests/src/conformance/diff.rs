@@ -12,6 +12,9 @@ use super::text::brief;
 const EXACT_KEYS: [&str; 7] =
     ["Meta", "NodeMeta", "ServiceMeta", "Services", "TaggedAddresses", "ServiceTaggedAddresses", "Header"];
 
+/// The records in an explanation of DNS, whose order is random as in the answer itself.
+const SHUFFLED_PATH: &str = ".Reply";
+
 /// The comparison rules of a step.
 pub(super) struct DiffRules<'a> {
     pub(super) bindings: &'a Bindings,
@@ -108,7 +111,7 @@ impl DiffRules<'_> {
             )];
         }
         let plain = !expected.iter().any(|item| item.is_object() || item.is_array());
-        if !self.ordered.unwrap_or(plain) {
+        if !self.ordered.unwrap_or(plain && path != SHUFFLED_PATH) {
             return self.unordered(expected, actual, path);
         }
         let pairs = expected.iter().zip(actual).enumerate();
@@ -257,6 +260,8 @@ mod tests {
             (json!(1), json!(1.0), 0),
             // The order matters for lists of plain values, not for lists of objects.
             (json!([1, 2]), json!([2, 1]), 2),
+            (json!({"Reply": ["a", "b"]}), json!({"Reply": ["b", "a"]}), 0),
+            (json!({"Reply": ["a", "b"]}), json!({"Reply": ["b", "b"]}), 1),
             (json!([{"ID": "a"}, {"ID": "b"}]), json!([{"ID": "b"}, {"ID": "a"}]), 0),
             (json!([{"ID": "a"}, {"ID": "b"}]), json!([{"ID": "b"}, {"ID": "b"}]), 1),
             (json!([{"ID": "<any-string>"}, {"ID": "b"}]), json!([{"ID": "b"}, {"ID": "a"}]), 0),
