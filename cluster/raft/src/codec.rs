@@ -217,7 +217,7 @@ pub(super) struct LogIdentity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct LogPosition {
-    /// Last entry known to be committed. May lag behind by a commit or so.
+    /// Last entry known to be committed. May lag behind by a commit, or a tenth of a second.
     pub(super) committed: Option<StoredLogId>,
     /// Last entry purged because a snapshot covers it.
     pub(super) purged: Option<StoredLogId>,

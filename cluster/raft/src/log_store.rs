@@ -12,7 +12,11 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, Range, RangeBounds},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
 use openraft::{
@@ -33,6 +37,9 @@ use super::{
     wire,
 };
 
+/// Time without a change after which the committed index is saved by itself.
+const COMMITTED_SAVE_DELAY: Duration = Duration::from_millis(50);
+
 /// The log storage. Clones share it.
 #[derive(Clone)]
 pub(super) struct LogStore {
@@ -41,13 +48,15 @@ pub(super) struct LogStore {
     jobs: Option<mpsc::Sender<WalJob>>,
     /// Reads entries from disk that are not in memory.
     reader: Option<WalReader>,
+    /// Whether a task waits to save the committed index.
+    is_save_pending: Arc<AtomicBool>,
 }
 
 impl LogStore {
     /// Creates a log in memory.
     pub(super) fn in_memory(size_limit: u64) -> Self {
         let shared = SharedLog::in_memory(RecoveredLog::default(), size_limit);
-        Self { shared: Arc::new(shared), jobs: None, reader: None }
+        Self { shared: Arc::new(shared), jobs: None, reader: None, is_save_pending: Arc::default() }
     }
 
     /// Creates a log on disk, from its recovered state.
@@ -60,13 +69,13 @@ impl LogStore {
         let shared = Arc::new(SharedLog::on_disk(recovered, wal.space().clone(), size_limit));
         let reader = wal.reader();
         let jobs = wal_writer::start(wal, shared.clone(), failure)?;
-        Ok(Self { shared, jobs: Some(jobs), reader: Some(reader) })
+        Ok(Self { shared, jobs: Some(jobs), reader: Some(reader), is_save_pending: Arc::default() })
     }
 
     /// Creates a log that stays in memory whole, while another writer decides when entries are durable.
     #[cfg(feature = "simulation")]
     pub(super) fn written_by(shared: Arc<SharedLog>, jobs: mpsc::Sender<WalJob>) -> Self {
-        Self { shared, jobs: Some(jobs), reader: None }
+        Self { shared, jobs: Some(jobs), reader: None, is_save_pending: Arc::default() }
     }
 
     /// The parts that others share, which do not keep the log open.
@@ -98,6 +107,24 @@ impl LogStore {
         if let Some(reader) = &self.reader {
             reader.close();
         }
+    }
+
+    /// Saves the committed index once it rests. A server that restarts alone applies its log only up to there.
+    fn save_committed_soon(&self) {
+        let Some(jobs) = self.jobs.as_ref().filter(|_| !self.is_save_pending.swap(true, Ordering::AcqRel)) else {
+            return;
+        };
+        let (jobs, log, is_pending) = (jobs.downgrade(), Arc::downgrade(&self.shared), self.is_save_pending.clone());
+        usher_runtime::tasks::spawn(async move {
+            let committed = || log.upgrade().and_then(|log| log.cache.committed());
+            let mut before = None;
+            while std::mem::replace(&mut before, committed()) != before {
+                tokio::time::sleep(COMMITTED_SAVE_DELAY).await;
+            }
+            is_pending.store(false, Ordering::Release);
+            // A full queue has commits that save it, and a closed one has had them.
+            let _saved_anyway = jobs.upgrade().map(|jobs| jobs.try_send(WalJob::SaveCommitted));
+        });
     }
 
     /// Queues a job and waits until it is durable.
@@ -167,9 +194,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Kept in memory and written with the next entries.
+    /// Kept in memory and written with the next entries, or soon if none follow.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.cache().lock().committed = committed;
+        self.save_committed_soon();
         Ok(())
     }
 

@@ -31,6 +31,8 @@ pub(super) enum WalJob {
     Vote(Vec<u8>, oneshot::Sender<io::Result<()>>),
     /// Removes the entries up to one. No caller waits for it.
     Purge(LogId),
+    /// Saves the committed index, as every commit does. No caller waits for it.
+    SaveCommitted,
     /// Writes all earlier jobs and closes the log.
     Close(oneshot::Sender<io::Result<()>>),
 }
@@ -115,7 +117,7 @@ impl WalWriter {
                 WalJob::TruncateFrom(_, done) | WalJob::Vote(_, done) | WalJob::Close(done) => {
                     let _ = done.send(refusal());
                 }
-                WalJob::Purge(_) => {}
+                WalJob::Purge(_) | WalJob::SaveCommitted => {}
             }
         }
     }
@@ -148,6 +150,7 @@ impl WalJobQueue {
                     batch.vote = Some(vote);
                 }
                 WalJob::Purge(upto) => batch.purge = batch.purge.max(Some(upto)),
+                WalJob::SaveCommitted => {}
                 WalJob::Close(done) => return (batch, waiting, Some(done)),
             }
             next = match bytes < COMMIT_BYTES {
