@@ -200,6 +200,10 @@ impl HealthShared {
         let mut last = None;
         for (key, SavedResult { status, output }) in saved.results {
             let Some(spec) = specs.get(&key) else { continue };
+            // The program may have ended meanwhile, as in a reboot. The check starts as a new one.
+            if spec.interval.is_some_and(|interval| downtime > (interval * MAX_MISSED_RUNS).max(MIN_LONG_DOWNTIME)) {
+                continue;
+            }
             // A program that could not report for longer than its TTL has missed the deadline, as if this agent had
             // run.
             let has_expired = spec.ttl.is_some_and(|ttl| downtime > ttl);
@@ -225,6 +229,11 @@ impl HealthShared {
         }
     }
 }
+
+/// Runs of a check that an agent may miss while it is down, before the last result counts for nothing.
+const MAX_MISSED_RUNS: u32 = 3;
+/// A shorter downtime is a restart, however short the interval of a check is.
+const MIN_LONG_DOWNTIME: Duration = Duration::from_secs(10);
 
 /// Shortest pause of this process for which deadlines are extended.
 const STALL: Duration = Duration::from_millis(250);

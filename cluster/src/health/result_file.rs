@@ -6,7 +6,7 @@
 //!                         └─► at once, if a caller waits for it
 //! ```
 //!
-//! A line has the CRC-32 of the rest, and JSON: a result, or a time at which this process accepted reports. Output that
+//! A line has the CRC-32 of the rest, and JSON: a result, or a time at which this process ran its checks. Output that
 //! changes without the status is written when the file is rewritten, and at shutdown.
 
 use std::{
@@ -34,6 +34,8 @@ use usher_runtime::datadir::StagedFile;
 const FILE: &str = "check-results";
 /// Interval at which the time is written while there are TTL checks.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same while there are only other checks.
+const LONG_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which a changed result waits for others, to be written with them.
 const GATHERING: Duration = Duration::from_millis(100);
 /// Reports may have been accepted for this long after the time in the file.
@@ -185,6 +187,7 @@ impl ResultSaver {
             statuses: HashMap::new(),
             output_changed: BTreeSet::new(),
             file: None,
+            time_written: Instant::now(),
             failed: false,
         };
         let mut paused_until = None;
@@ -196,10 +199,10 @@ impl ResultSaver {
                     // A change that no caller waits for is written together with the next ones.
                     drop(tokio::time::timeout(GATHERING, self.urgent.notified()).await);
                 };
-                // With TTL checks the time is written even if no result changes.
-                match file.has_ttl_checks() {
-                    true => drop(tokio::time::timeout(INTERVAL, batch).await),
-                    false => batch.await,
+                // The time is written even if no result changes.
+                match file.time_interval() {
+                    Some(interval) => drop(tokio::time::timeout(interval, batch).await),
+                    None => batch.await,
                 }
             };
             if stop.run_until_cancelled(next_change).await.is_none() {
@@ -229,6 +232,8 @@ struct ResultFile {
     /// Checks of which only the output has changed since.
     output_changed: BTreeSet<String>,
     file: Option<OpenResultFile>,
+    /// When the time was last appended.
+    time_written: Instant,
     /// Whether writing has failed, and the failure was logged.
     failed: bool,
 }
@@ -242,9 +247,10 @@ struct OpenResultFile {
 }
 
 impl ResultFile {
-    /// Whether there are TTL checks.
-    fn has_ttl_checks(&self) -> bool {
-        !self.shared.timers.lock().deadlines.is_empty()
+    /// Interval at which the time is written; `None` without checks.
+    fn time_interval(&self) -> Option<Duration> {
+        let has_ttl_checks = !self.shared.timers.lock().deadlines.is_empty();
+        if has_ttl_checks { Some(INTERVAL) } else { (!self.statuses.is_empty()).then_some(LONG_INTERVAL) }
     }
 
     /// Stops writing for a while.
@@ -282,7 +288,9 @@ impl ResultFile {
             self.output_changed.remove(&check);
             encode_line(&result(check, known), &mut bytes);
         }
-        if self.has_ttl_checks() {
+        let is_due = |interval| interval == INTERVAL || include_output || self.time_written.elapsed() >= interval;
+        if self.time_interval().is_some_and(is_due) {
+            self.time_written = Instant::now();
             encode_line(&heard_now(), &mut bytes);
         }
         if bytes.is_empty() {
