@@ -108,6 +108,10 @@ impl MemberEntry {
 
     /// The leave intent that takes effect for a member that is down, and whose record says that it leaves.
     fn confirmed_intent(&mut self, guard: &LeaveGuard) -> LeaveIntent {
+        // The key that signed a removal may have been replaced since. A member that was never shown here stays hidden.
+        if self.status == MemberStatus::None && self.record.leave_intent == LeaveIntent::Pruned {
+            return LeaveIntent::Pruned;
+        }
         if self.has_left.is_none() {
             self.has_left = guard.confirms(&self.record);
         }
