@@ -168,15 +168,11 @@ impl Codec<MemberIdentity> for DatagramCodec {
     }
 
     fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<MemberIdentity>, WireError> {
-        let kind = buf.try_get_u8()?;
-        let (src, src_incarnation) = (get_identity(&mut buf)?, buf.try_get_u16()?);
-        let dst = get_identity(&mut buf)?;
-        let message = get_message(kind, &mut buf)?;
-        if matches!(message, Message::Ack(_)) {
-            let coordinate = get_coordinate(&mut buf)?;
-            self.0.lock().received = Some(coordinate);
+        let (header, coordinate) = get_header(&mut buf)?;
+        if coordinate.is_some() {
+            self.0.lock().received = coordinate;
         }
-        Ok(Header { src, src_incarnation, dst, message })
+        Ok(header)
     }
 
     fn encode_member(&mut self, member: &Member<MemberIdentity>, mut buf: impl BufMut) -> Result<(), WireError> {
@@ -188,6 +184,54 @@ impl Codec<MemberIdentity> for DatagramCodec {
     fn decode_member(&mut self, mut buf: impl Buf) -> Result<Member<MemberIdentity>, WireError> {
         get_member(&mut buf)
     }
+}
+
+/// A message of foca that has only a header.
+pub(super) fn encode_header(header: &Header<MemberIdentity>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    put_header(&mut bytes, header);
+    bytes
+}
+
+/// An update in a message of foca that declares a member dead.
+pub(super) struct Verdict {
+    pub(super) member: MemberIdentity,
+    /// Offset of the update's end in the message.
+    end: usize,
+}
+
+impl Verdict {
+    /// Turns the update into one without news: alive, in the first incarnation.
+    pub(super) fn withdraw(&self, message: &mut [u8]) {
+        if let Some(incarnation_and_state) = message.get_mut(self.end - 3..self.end) {
+            incarnation_and_state.fill(0);
+        }
+    }
+}
+
+/// The header of a message of foca, and its verdicts. `None` if it cannot be decoded.
+pub(super) fn find_verdicts(message: &[u8]) -> Option<(Header<MemberIdentity>, Vec<Verdict>)> {
+    let mut rest = message;
+    let (header, _) = get_header(&mut rest).ok()?;
+    let updates = if header.message == Message::Broadcast { 0 } else { rest.try_get_u16().unwrap_or(0) };
+    let mut verdicts = Vec::new();
+    for _ in 0..updates {
+        let update = get_member(&mut rest).ok()?;
+        if update.state() == State::Down {
+            verdicts.push(Verdict { member: *update.id(), end: message.len() - rest.len() });
+        }
+    }
+    Some((header, verdicts))
+}
+
+/// Reads a header, and the coordinate that follows that of an ack.
+fn get_header(buf: &mut impl Buf) -> Result<(Header<MemberIdentity>, Option<Coordinate>), WireError> {
+    let kind = buf.try_get_u8()?;
+    let (src, src_incarnation) = (get_identity(buf)?, buf.try_get_u16()?);
+    let dst = get_identity(buf)?;
+    let message = get_message(kind, buf)?;
+    let coordinate = matches!(message, Message::Ack(_)).then(|| get_coordinate(buf)).transpose()?;
+    Ok((Header { src, src_incarnation, dst, message }, coordinate))
 }
 
 /// Size of a coordinate in single precision, which exceeds the precision of any clock.

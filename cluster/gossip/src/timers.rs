@@ -1,6 +1,6 @@
 //! Timer queue of the core: one ordered heap, so that no task is lost and their order holds even when they run late.
 
-use std::{cmp::Reverse, collections::BinaryHeap, time::Duration};
+use std::{cmp::Reverse, collections::BinaryHeap, net::SocketAddr, time::Duration};
 
 use tokio::time::Instant;
 
@@ -21,6 +21,10 @@ pub(super) enum TimerTask {
     Pull,
     /// Reap members.
     Reap,
+    /// Contact the members that others take for dead.
+    CheckAccusations,
+    /// Ask a suspect once more, just before it is declared dead.
+    LastCall(SocketAddr),
     /// Next step of a graceful leave.
     Leave,
     /// Relay user events.

@@ -1,6 +1,6 @@
 //! Collects the effects that foca requests while it runs.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use foca::{Message, Notification, Runtime, Timer};
 use tokio::time::Instant;
@@ -16,6 +16,8 @@ pub(super) struct FocaEffects {
     pub(super) timers: Vec<(Timer<MemberIdentity>, Duration)>,
     /// Whether a member came up, went down or was replaced.
     pub(super) changed: bool,
+    /// Members that live on although they were declared dead.
+    pub(super) returned: Vec<SocketAddr>,
     /// Member that did not answer a probe.
     pub(super) failed_probe: Option<MemberIdentity>,
     /// The current probe.
@@ -54,6 +56,10 @@ impl FocaEffects {
 impl Runtime<MemberIdentity> for FocaEffects {
     fn notify(&mut self, notification: Notification<'_, MemberIdentity>) {
         match notification {
+            Notification::Rename(old, new) if old.started == new.started => {
+                self.changed = true;
+                self.returned.push(new.address());
+            }
             Notification::MemberUp(_) | Notification::MemberDown(_) | Notification::Rename(..) => self.changed = true,
             Notification::ProbeFailed(_, target) => self.failed_probe = Some(*target),
             Notification::DataReceived(header) => match &header.message {

@@ -91,10 +91,11 @@ impl GossipCore {
                 // Members that this one did not know are no news to the pool it joins, but to the members it knew
                 // before.
                 let has_others = self.foca.num_members() > 0;
-                self.merge_state(now, state, has_others);
+                self.merge_state(now, from, state, has_others);
             }
             ExchangeReply::TcpAck { member, packets } => {
                 let from_identity = *member.id();
+                self.acquit(from_identity);
                 let result = self.foca.apply_many(std::iter::once(member), true, &mut self.effects);
                 self.log_foca_error(result);
                 let was_unacked = self.effects.unacked_ping(&from_identity).is_some();
@@ -121,9 +122,12 @@ impl GossipCore {
         self.flush_effects(now);
     }
 
-    /// Handles a refused connection: the host is up and the process is not. A suspect at this address has only two probe
-    /// intervals to refute, from the refusal of the probe that made it one.
+    /// Handles a refused connection: the host is up and the process is not. That confirms an accusation. A suspect at
+    /// this address has only two probe intervals to refute, from the refusal of the probe that made it one.
     pub(crate) fn on_connection_refused(&mut self, now: Instant, address: SocketAddr) {
+        self.table.lock().set_now(now);
+        self.convict(address);
+        self.flush_effects(now);
         let Some(timer) = self.suspicion_timers.remove(&address) else {
             self.last_refusal = Some((address, now));
             return;
@@ -175,7 +179,7 @@ impl GossipCore {
             };
         }
         let reply = ExchangeReply::PushPull(self.state_without(now, &state.known));
-        self.merge_state(now, state, true);
+        self.merge_state(now, sender.address(), state, true);
         RequestOutcome::Reply(reply)
     }
 
@@ -231,10 +235,10 @@ impl GossipCore {
     }
 
     /// Merges the state of another member. With `spread`, news is broadcast, unless there is too much of it.
-    fn merge_state(&mut self, now: Instant, mut state: PushPullState, spread: bool) {
+    fn merge_state(&mut self, now: Instant, from: SocketAddr, mut state: PushPullState, spread: bool) {
         let own = self.settings.advertise;
         self.drop_unconfirmed(&mut state);
-        let PushPullState { members, records, events, .. } = state;
+        let PushPullState { mut members, records, events, .. } = state;
         self.merge_events(now, events);
         let (repeats, mut news) = (spread && self.repeats_news(now), 0);
         for record in records {
@@ -246,6 +250,7 @@ impl GossipCore {
                 self.table.lock().merge_record(record);
             }
         }
+        self.screen_state(now, from, &mut members);
         for (member, seconds) in members.iter().filter(|(member, _)| member.state() == State::Down) {
             if let Some(since) = now.checked_sub(Duration::from_secs(u64::from(*seconds))) {
                 self.table.lock().set_since(member.id().address(), since);

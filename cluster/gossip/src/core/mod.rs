@@ -11,6 +11,7 @@
 //! The driver calls [`GossipCore::on_timer`] at [`GossipCore::next_due`], and [`GossipCore::take_outputs`] after every
 //! call.
 
+mod accusations;
 mod catch_up;
 mod coordinates;
 mod effects;
@@ -30,7 +31,9 @@ use tokio::time::Instant;
 
 pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
-use self::{catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress, pace::GossipPace};
+use self::{
+    accusations::Accusations, catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress, pace::GossipPace,
+};
 use super::{
     GossipPool,
     awareness::{HealthAwareness, LATE},
@@ -121,6 +124,7 @@ pub(super) struct GossipCore {
     next_round: Option<(foca::Timer<MemberIdentity>, Instant)>,
     /// Members suspected by this one, with their incarnation at that time.
     suspects: Vec<(MemberIdentity, foca::Incarnation)>,
+    accusations: Accusations,
     codec: DatagramCodec,
     /// Network coordinates of this member and of those it has probed.
     coordinates: CoordinateEstimator<SocketAddr>,
@@ -179,6 +183,7 @@ impl GossipCore {
             pace: GossipPace::default(),
             next_round: None,
             suspects: Vec::new(),
+            accusations: Accusations::default(),
             codec,
             coordinates: CoordinateEstimator::default(),
             suspicion_timers: BTreeMap::new(),
@@ -259,7 +264,8 @@ impl GossipCore {
         }
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
-        let result = self.pass_to_foca(now, payload);
+        let payload = self.screen_datagram(now, payload);
+        let result = self.pass_to_foca(now, &payload);
         self.log_foca_error(result);
         // foca insists on this timer, which does nothing after an ack: no need to wake up for it.
         if self.effects.acknowledged
@@ -353,8 +359,11 @@ impl GossipCore {
             TimerTask::Reap => {
                 self.timers.schedule(now + self.timing.reap, TimerTask::Reap);
                 self.reap();
+                self.prune_returns(now);
             }
             TimerTask::Leave => self.leave_step(now),
+            TimerTask::CheckAccusations => self.check_accusations(now),
+            TimerTask::LastCall(address) => self.call_suspect(address),
             TimerTask::RelayEvents => self.relay_events(now),
             TimerTask::DeliverEvents => self.deliver_delayed_events(now),
         }
@@ -452,6 +461,9 @@ impl GossipCore {
     }
 
     fn apply_effects(&mut self, now: Instant) {
+        for address in std::mem::take(&mut self.effects.returned) {
+            self.record_return(now, address);
+        }
         for (timer, after) in std::mem::take(&mut self.effects.timers) {
             use foca::Timer::{ChangeSuspectToDown, PeriodicGossip, ProbeRandomMember, SendIndirectProbe};
             let after = match timer {
@@ -469,6 +481,8 @@ impl GossipCore {
                     self.suspicion_timers.pop_first();
                 }
                 self.suspicion_timers.insert(member_id.address(), timer.clone());
+                let reply_time = self.foca_config().probe_rtt;
+                self.timers.schedule(now + after.saturating_sub(reply_time), TimerTask::LastCall(member_id.address()));
             }
             self.timers.schedule(now + after, TimerTask::Foca(timer));
         }

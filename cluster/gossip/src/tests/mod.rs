@@ -3,6 +3,7 @@
 mod convergence;
 mod coordinates;
 mod events;
+mod healing;
 mod large_pools;
 mod released_messages;
 mod sockets;

@@ -67,6 +67,8 @@ bugs! {
     ConfiguredKeyIsIgnored,
     /// The files of a registration that replaces another one are written without a journal.
     TornReplacement,
+    /// Members believe what a host says of others when it returns from a partition.
+    ReturningHostsAreBelieved,
 }
 
 impl Bug {
