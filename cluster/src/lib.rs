@@ -30,6 +30,7 @@ pub mod health;
 pub mod history;
 mod leader;
 pub mod local;
+mod outage;
 #[cfg(feature = "simulation")]
 mod reintroduced_bugs;
 pub mod rpc;

@@ -42,6 +42,10 @@ pub struct QueryCounters {
     pub(crate) truncated: u64,
     /// Responses that rate limiting truncated or dropped.
     pub(crate) limited: u64,
+    /// Answers from data that may be old, or that the agent has overruled.
+    pub(crate) stale: u64,
+    /// Answers with failing instances.
+    pub(crate) failed_open: u64,
     /// DNSSEC signatures made.
     pub(crate) signatures: u64,
     /// Responses by latency, in the buckets of [`LATENCY_BOUNDS`].
@@ -102,11 +106,13 @@ impl QueryCounters {
             by_rcode: codes,
             truncated,
             limited,
+            stale,
+            failed_open,
             signatures,
             by_latency: latencies,
             nanoseconds,
         } = self;
-        let single = [domain, reverse, truncated, limited, signatures, nanoseconds].into_iter();
+        let single = [domain, reverse, truncated, limited, stale, failed_open, signatures, nanoseconds].into_iter();
         single.chain(types).chain(codes).chain(latencies)
     }
 
@@ -127,7 +133,7 @@ impl QueryCounters {
 }
 
 /// The number of counters in [`QueryCounters`].
-pub(crate) const NUMBERS: usize = 7 + COUNTED_TYPES.len() + CODES.len() + LATENCY_BOUNDS.len() + 1;
+pub(crate) const NUMBERS: usize = 9 + COUNTED_TYPES.len() + CODES.len() + LATENCY_BOUNDS.len() + 1;
 
 fn add(numbers: &mut [u64], slot: Option<usize>, count: u64) {
     let number = match slot {

@@ -17,13 +17,14 @@ use usher_catalog::{
     ServiceInstance,
     authz::{Permission, Resource},
     discoverability::parse_address,
+    fail_open::FailingOpen,
     model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6},
     prepared_query::ServiceQuery,
 };
 
 use crate::{
     answer::{
-        AnswerContext, dotted_services::resolve_target, has_all_priorities, matches_label, matches_prefix,
+        AnswerContext, dotted_services::resolve_target, fail_open, has_all_priorities, matches_label, matches_prefix,
         metadata::describe_errors, missing_metadata,
     },
     query_target::{InstanceFilter, QueryTarget, ReverseTarget, TagFilter, parse_target},
@@ -92,6 +93,16 @@ pub struct InstanceExplanation {
     pub why: String,
 }
 
+/// The conditions for an instance to be returned. An error is the reason why it is not.
+struct InstanceChecks<'c> {
+    /// Whether the name stands for it.
+    select: &'c dyn Fn(&ServiceInstance) -> Result<(), String>,
+    /// Whether it counts as healthy.
+    health: &'c dyn Fn(&ServiceInstance) -> Result<(), String>,
+    /// Whether it has a record, given whether it is returned although it fails. Gives its weight.
+    record: &'c dyn Fn(&ServiceInstance, bool) -> Result<String, String>,
+}
+
 /// A query to explain.
 pub(crate) struct ExplainQuery {
     pub(crate) name: QName,
@@ -123,11 +134,18 @@ impl ExplainQuery {
         };
         match target {
             QueryTarget::Service { name: Some(name), filter, is_local: true } => {
-                let check = |instance: &ServiceInstance| {
-                    check_acl(instance, context)
-                        .and_then(|()| check_service_instance(instance, filter, self.qtype, context))
+                let select = |instance: &ServiceInstance| {
+                    check_acl(instance, context).and_then(|()| check_filter(instance, filter, context))
                 };
-                self.service(name, check, context, &mut explanation);
+                let record = |instance: &ServiceInstance, is_failing| match missing_metadata(instance, self.qtype)
+                    .filter(|_| context.config.policy.is_rfc_mode())
+                {
+                    Some(key) => Err(format!("its metadata has no valid {key:?}")),
+                    None => check_record(instance, self.qtype, is_failing),
+                };
+                let checks =
+                    InstanceChecks { select: &select, health: &|it| check_health(it, context), record: &record };
+                self.service(name, &checks, context, &mut explanation);
             }
             QueryTarget::PreparedQuery { name: Some(name), is_local: true } => {
                 self.explain_prepared_query(name, context, &mut explanation)
@@ -170,6 +188,11 @@ impl ExplainQuery {
     }
 
     fn explain_prepared_query(&self, name: &str, context: &AnswerContext<'_>, explanation: &mut Explanation) {
+        if !context.catalog.is_query_loaded(name) {
+            return explanation
+                .steps
+                .push(format!("this agent has no copy of the prepared query {name:?}, and no server sent one"));
+        }
         let Some(query) = context.catalog.resolve_prepared_query(name) else {
             return explanation.steps.push(format!("the catalog has no prepared query {name:?}"));
         };
@@ -177,25 +200,50 @@ impl ExplainQuery {
         explanation.steps.push(format!("{template} selects {}", describe_service_query(&query.service)));
         let service_query = &query.service;
         // A prepared query with a token of its own does not use the agent's.
-        let check = |instance: &ServiceInstance| {
+        let select = |instance: &ServiceInstance| {
             let acl = if query.token.is_empty() { check_acl(instance, context) } else { Ok(()) };
-            acl.and_then(|()| check_query_instance(instance, service_query, self.qtype))
+            acl.and_then(|()| check_query_filter(instance, service_query))
         };
-        self.service(&service_query.folded_service_name(), check, context, explanation);
+        let checks = InstanceChecks {
+            select: &select,
+            health: &|instance| check_query_health(instance, service_query),
+            record: &|instance, is_failing| check_record(instance, self.qtype, is_failing),
+        };
+        self.service(&service_query.folded_service_name(), &checks, context, explanation);
     }
 
     fn service(
         &self,
         name: &str,
-        check: impl Fn(&ServiceInstance) -> Result<String, String>,
+        checks: &InstanceChecks<'_>,
         context: &AnswerContext<'_>,
         explanation: &mut Explanation,
     ) {
         let steps = &mut explanation.steps;
+        if !context.catalog.is_service_loaded(name) {
+            return steps.push(format!("this agent has no copy of the service {name:?}, and no server sent one"));
+        }
+        steps.extend(describe_freshness(name, context));
         let Some(entry) = context.catalog.service_entry(name) else {
             return steps.push(format!("the catalog has no service {name:?}"));
         };
-        steps.push(format!("the catalog has {} of it", count(entry.instances.len(), "instance")));
+        let holder = if context.catalog.has_only_own_instances(name) { "this host" } else { "the catalog" };
+        steps.push(format!("{holder} has {} of it", count(entry.instances.len(), "instance")));
+        let selected = entry.instances.iter().filter(|instance| (checks.select)(instance).is_ok());
+        let open = fail_open::judge(name, selected.map(|it| (&**it, (checks.health)(it).is_ok())), context);
+        steps.extend(open.map(|FailingOpen { healthy, total, below, .. }| {
+            format!("it fails open: {healthy} of {total} are healthy, fewer than {below} %")
+        }));
+        let check = |instance: &ServiceInstance| {
+            (checks.select)(instance)?;
+            match (checks.health)(instance) {
+                Ok(()) => (checks.record)(instance, false),
+                Err(reason) if open.is_some_and(|open| open.admits(instance)) => {
+                    (checks.record)(instance, true).map(|weight| format!("fails open, {weight}; {reason}"))
+                }
+                Err(reason) => Err(reason),
+            }
+        };
         let best = entry.instances.iter().filter(|instance| check(instance).is_ok());
         let best = best.map(|instance| instance.service.srv_priority()).min();
         let mut answerable = 0;
@@ -308,13 +356,24 @@ fn check_acl(instance: &ServiceInstance, context: &AnswerContext<'_>) -> Result<
     hidden.map_or(Ok(()), Err)
 }
 
-/// Whether a query for a service may return the instance, and the reason.
-fn check_service_instance(
+/// The reasons why the data of a service may not be the servers' current one.
+fn describe_freshness(service: &str, context: &AnswerContext<'_>) -> impl Iterator<Item = String> {
+    let catalog = context.catalog;
+    let age = context.stale_seconds.map(|seconds| format!("this agent's copy of the catalog is {seconds} s old"));
+    let notes = [
+        (catalog.has_only_own_instances(service), "instances on other hosts are not known"),
+        (catalog.is_overruled(service), "this agent's own checks and gossip overrule the copy"),
+        (catalog.is_held_back(), "most hosts are silent for the servers, which hold back and mark none of them"),
+    ];
+    age.into_iter().chain(notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()))
+}
+
+/// Passes if a name of a service stands for the instance.
+fn check_filter(
     instance: &ServiceInstance,
     filter: InstanceFilter<'_>,
-    qtype: u16,
     context: &AnswerContext<'_>,
-) -> Result<String, String> {
+) -> Result<(), String> {
     let tags = instance.service.tags.iter().map(String::as_str);
     let is_rfc_mode = context.config.policy.is_rfc_mode();
     let is_match = filter.tags.matches(tags) || (is_rfc_mode && matches_prefix(instance, filter));
@@ -327,36 +386,44 @@ fn check_service_instance(
     if let Some(port) = filter.port_name.filter(|port| instance.service.port_named(port).is_none()) {
         return Err(format!("it has no port {port:?}"));
     }
+    Ok(())
+}
+
+/// Passes if a name of a service takes the instance for healthy.
+fn check_health(instance: &ServiceInstance, context: &AnswerContext<'_>) -> Result<(), String> {
     if instance.status == HealthStatus::Critical {
         return Err(format!("critical: {}", describe_checks(instance, &HealthStatus::Critical)));
     }
     if context.config.policy.only_passing && instance.status != HealthStatus::Passing {
         return Err(format!("only_passing is set, and not passing: {}", describe_checks(instance, &instance.status)));
     }
-    if let Some(key) = missing_metadata(instance, qtype).filter(|_| is_rfc_mode) {
-        return Err(format!("its metadata has no valid {key:?}"));
-    }
-    check_record(instance, qtype)
+    Ok(())
 }
 
-/// Whether a prepared query may return the instance, and the reason.
-fn check_query_instance(instance: &ServiceInstance, query: &ServiceQuery, qtype: u16) -> Result<String, String> {
+/// Passes if a prepared query is for the instance.
+fn check_query_filter(instance: &ServiceInstance, query: &ServiceQuery) -> Result<(), String> {
     if query.connect {
         return Err("the query is for the service mesh, which is not supported".into());
     }
-    if !query.considers_healthy(instance) {
-        let only = if query.only_passing { "only passing instances are returned; " } else { "" };
-        return Err(format!("{only}{}: {}", instance.status.as_str(), describe_checks(instance, &instance.status)));
-    }
-    if !query.matches(instance) {
+    if !query.selects(instance) {
         let (tags, meta) = (&instance.service.tags, &instance.service.meta);
         return Err(format!("its tags are {tags:?}, its metadata {meta:?}, its node's {:?}", instance.node.meta));
     }
-    check_record(instance, qtype)
+    Ok(())
 }
 
-/// Whether a matching instance has a record of this type. Gives its weight, or the reason.
-fn check_record(instance: &ServiceInstance, qtype: u16) -> Result<String, String> {
+/// Passes if a prepared query takes the instance for healthy.
+fn check_query_health(instance: &ServiceInstance, query: &ServiceQuery) -> Result<(), String> {
+    if query.considers_healthy(instance) {
+        return Ok(());
+    }
+    let only = if query.only_passing { "only passing instances are returned; " } else { "" };
+    Err(format!("{only}{}: {}", instance.status.as_str(), describe_checks(instance, &instance.status)))
+}
+
+/// Whether a matching instance has a record of this type. Gives its weight, or the reason. One that `is_failing` is
+/// returned because its name fails open.
+fn check_record(instance: &ServiceInstance, qtype: u16, is_failing: bool) -> Result<String, String> {
     let address = service_address(instance);
     match parse_address(address) {
         Some(ip) if qtype == rtype::A && !ip.is_ipv4() && !has(instance, LAN_IPV4) => {
@@ -370,6 +437,7 @@ fn check_record(instance: &ServiceInstance, qtype: u16) -> Result<String, String
     let weights = &instance.service.weights;
     match &instance.status {
         _ if instance.service.draining => Ok("draining: weight 0, TTL of at most 1 s".into()),
+        _ if is_failing => Ok(format!("weight {}", weights.warning)),
         HealthStatus::Critical => Ok(format!(
             "weight 0; an ignored check is critical: {}",
             describe_checks(instance, &HealthStatus::Critical)

@@ -4,7 +4,7 @@
 //! tags, priorities, weights, limits and permissions. Instead of a message there is a list. Pure.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     net::{IpAddr, SocketAddr},
 };
 
@@ -59,7 +59,7 @@ pub struct InstanceList {
     pub instances: Vec<ListedInstance>,
     /// Whether the nearest come first, because the name asks for that.
     pub is_nearest_first: bool,
-    /// Instances of the same service that are critical.
+    /// Instances of the same service that are critical, and not returned.
     pub critical: Vec<SocketAddr>,
     /// Why there are no instances; empty if there are some, or in Consul mode.
     pub reason: String,
@@ -116,7 +116,14 @@ impl InstanceQuery {
         }
         let critical = self.service(context).map(|service| {
             let port_name = self.query.target_port_name(context);
-            critical_addresses(&service, port_name, context)
+            let mut critical = critical_addresses(&service, port_name, context);
+            if found.fails_open {
+                let returned =
+                    instances.iter().flat_map(|it| it.addresses.iter().map(|ip| SocketAddr::new(*ip, it.port)));
+                let returned: HashSet<SocketAddr> = returned.collect();
+                critical.retain(|address| !returned.contains(address));
+            }
+            critical
         });
         Ok(InstanceList {
             instances,

@@ -82,11 +82,12 @@ async fn set(args: &Args, enable: bool, client: &ApiClient, out: &mut Output) ->
         id => (client.agent_request("/v1/agent/service/maintenance").segment(id), "service"),
     };
     let request = request.with("enable", if enable { "true" } else { "false" }).with_nonempty("reason", &args.reason);
-    client.put(request, None).await.context(format!("Error {doing} {kind} maintenance"))?;
+    let warnings = client.put_for_warnings(request, None).await.context(format!("Error {doing} {kind} maintenance"))?;
     match args.service.as_str() {
         "" => out.line(format!("Node maintenance is now {done}"))?,
         id => out.line(format!("Service maintenance is now {done} for {id:?}"))?,
     }
+    warnings.into_iter().for_each(|warning| out.problem(warning));
     Ok(())
 }
 

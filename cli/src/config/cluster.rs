@@ -6,6 +6,7 @@ use std::{num::NonZeroU8, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use usher_catalog::autopilot::AutopilotConfig;
+use usher_cluster::agent::HoldBackOptions;
 use usher_cluster::agent::{AddressProvider, Options};
 use usher_gossip::{EncryptionPolicy, GossipTuning};
 
@@ -67,6 +68,11 @@ pub(super) fn cluster_options(settings: &Settings, warnings: &mut Vec<Warning>) 
         advertise_reconnect_timeout: settings.advertise_reconnect_timeout.positive(),
         serf_lan_allowed: networks("serf_lan_allowed_cidrs", &settings.serf_lan_allowed_cidrs)?,
         serf_wan_allowed: networks("serf_wan_allowed_cidrs", &settings.serf_wan_allowed_cidrs)?,
+        hold_back: HoldBackOptions {
+            percent: settings.hold_back.percent,
+            min_hosts: settings.hold_back.min_hosts,
+            max_time: settings.hold_back.max_time.to_duration(),
+        },
         autopilot: autopilot(&settings.autopilot),
         disable_coordinates: settings.disable_coordinates,
         history: settings.dns_config.history,

@@ -11,6 +11,7 @@ use super::{
     acl::{self, AclChange},
     apply,
     autopilot::{self, AutopilotChange},
+    fail_open::FailOpenChange,
     kv::{KvOperation, KvVerb},
     node_coordinates::CoordinateEntry,
     prepared_query::QueryChange,
@@ -84,6 +85,8 @@ pub enum Command {
     Access(AclChange),
     /// Changes the DNSSEC keys.
     Signing(SigningChange),
+    /// Changes the rules by which services fail open.
+    FailOpen(FailOpenChange),
 }
 
 impl CatalogState {
@@ -111,6 +114,7 @@ impl CatalogState {
             }
             Command::Access(change) => acl::apply(&mut self.acl, index, change, changes),
             Command::Signing(change) => signing_keys::apply(&mut self.signing_keys, index, change, changes),
+            Command::FailOpen(change) => apply::fail_open::apply(self, change, changes),
         };
         applied.map(|()| Vec::new())
     }
@@ -131,19 +135,21 @@ impl fmt::Display for Command {
             Self::UpdateCoordinates(entries) => write!(formatter, "locate {} nodes", entries.len()),
             Self::Access(_) => formatter.write_str("access control"),
             Self::Signing(_) => formatter.write_str("DNSSEC keys"),
+            Self::FailOpen(_) => formatter.write_str("fail-open rule"),
         }
     }
 }
 
 impl Command {
     /// Version of the command set that this build reads. Servers announce it to each other; it grows with every new kind.
-    pub const GENERATION: u32 = 3;
+    pub const GENERATION: u32 = 4;
 
     /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
     pub fn generation(&self) -> u32 {
         let operations = match self {
             Self::Transaction(operations) => operations,
             Self::Access(AclChange::ReplaceServerSecret(_)) => return 3,
+            Self::FailOpen(_) => return 4,
             Self::Register(_)
             | Self::Deregister(_)
             | Self::Autopilot(_)

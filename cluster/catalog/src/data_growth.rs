@@ -20,7 +20,8 @@ impl Command {
             Self::Session(change) => matches!(change, SessionChange::Create(_)),
             Self::Query(change) => !matches!(change, QueryChange::Delete(_)),
             Self::Transaction(operations) => operations.iter().any(TxnOp::adds_data),
-            Self::Deregister(_) => false,
+            // An operator needs it in an incident, and it is small.
+            Self::Deregister(_) | Self::FailOpen(_) => false,
             Self::Access(change) => change.adds_data(),
             _ => true,
         }

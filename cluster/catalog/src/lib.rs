@@ -15,7 +15,7 @@
 //! - Values and tables. [`check`]: kinds of health checks and their settings. [`model`]: nodes, instances, checks.
 //!   `entry`: these prepared for readers, with aggregated health.
 //!   [`kv`], [`session`], [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`,
-//!   `subscription`: the other tables. [`coordinate`]: network coordinates (Vivaldi).
+//!   [`fail_open`], `subscription`: the other tables. [`coordinate`]: network coordinates (Vivaldi).
 //!   [`discoverability`]: warnings of names and addresses that DNS cannot answer.
 //! - `state`: all tables. `table_indexes`, `index_offset`, `tombstones`: the indexes that clients see. `watch`: blocking
 //!   queries.
@@ -29,6 +29,7 @@
 //! - `change_feed`: changed services. `revision_feed`: states that all servers have in common. `state_diff`: the difference
 //!   between two states. `subscription_usage`: whether subscribed data is read. `remote_datacenters`: partial catalogs of
 //!   other datacenters.
+//! - [`knowledge`]: an old copy, corrected by what the agent knows itself.
 //! - [`msgpack`]: the encoding for storage and RPC; [`binary`]: bytes in it.
 //!
 //! A table has a file of its own and is in three lists: the fields of [`CatalogState`], the changes in
@@ -48,8 +49,11 @@ pub mod coordinate;
 mod data_growth;
 pub mod discoverability;
 mod entry;
+pub mod fail_open;
 mod folded_name;
+mod host_knowledge;
 mod index_offset;
+pub mod knowledge;
 pub mod kv;
 pub mod lease;
 pub mod model;
@@ -66,6 +70,7 @@ mod revision_feed;
 mod rules;
 mod secret;
 mod service_meta;
+mod service_names;
 pub mod session;
 pub mod signing_keys;
 mod snapshot;
@@ -123,6 +128,7 @@ pub struct Catalog {
     /// See [`Catalog::last_revision`].
     last_revision: Sender<Option<u64>>,
     remote_datacenters: OnceLock<Arc<dyn RemoteDatacenters>>,
+    doubt: knowledge::DoubtSlot,
 }
 
 /// Fetches data that a partial catalog does not hold.

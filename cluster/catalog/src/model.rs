@@ -13,6 +13,15 @@ pub use super::check::HealthStatus;
 
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";
+/// Prefix of the ids of the checks that the leader writes for instances that have failed on an agent which reaches no
+/// server. The service id follows.
+pub const UNREPORTED_PREFIX: &str = "_unreported:";
+/// Id of the check for a node in maintenance mode.
+pub const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
+/// Prefix of the ids of the checks for services in maintenance mode. The service id follows.
+pub const SERVICE_MAINTENANCE_PREFIX: &str = "_service_maintenance:";
+/// Id and name of the service that consists of the servers, by which they are found.
+pub const CONSUL_SERVICE: &str = "consul";
 /// Id of the check by which an agent reports the definitions of its files that it left out, one in each line of the
 /// notes. It always passes, so that the node's other services stay answered.
 pub const INVALID_DEFINITIONS: &str = "_invalid_definitions";
@@ -20,6 +29,11 @@ pub const INVALID_DEFINITIONS: &str = "_invalid_definitions";
 pub const LAN_IPV4: &str = "lan_ipv4";
 /// The tag of its IPv6 address.
 pub const LAN_IPV6: &str = "lan_ipv6";
+
+/// Whether the check with this id puts its node or service into maintenance mode.
+pub fn is_maintenance(check_id: &str) -> bool {
+    check_id == NODE_MAINTENANCE_ID || check_id.starts_with(SERVICE_MAINTENANCE_PREFIX)
+}
 
 /// A host that runs services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

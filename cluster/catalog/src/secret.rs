@@ -36,6 +36,13 @@ impl Secret {
     }
 }
 
+impl SecretDigest {
+    /// Its bytes.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 impl From<&str> for Secret {
     fn from(text: &str) -> Self {
         Self::new(text)

@@ -11,7 +11,9 @@ use super::{
     acl::AclTables,
     autopilot::StoredAutopilotConfig,
     entry::{NodeEntry, ServiceEntry},
+    fail_open::FailOpenTable,
     folded_name::FoldedName,
+    host_knowledge::Corrections,
     index_offset::IndexOffset,
     kv::KvTable,
     model::Check,
@@ -58,6 +60,9 @@ pub struct CatalogState {
     pub(super) prepared_queries: PreparedQueryTable,
     pub(super) acl: Arc<AclTables>,
     pub(super) signing_keys: Arc<SigningKeys>,
+    pub(super) fail_open: FailOpenTable,
+    /// What the agent has corrected in this state, if it doubts its copy.
+    pub(super) corrections: Option<Arc<Corrections>>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.
     pub(super) subscribed: Option<Arc<SubscribedTables>>,

@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::{
     acl::{AclRecord, RulesCache, Secret},
     entry::{NodeEntry, ServiceInstance},
+    fail_open::FailOpenRule,
     folded_name::{FoldedName, fold_case},
     model::{Check, Node, Service},
     node_coordinates::{DistanceRanks, Origin},
     prepared_query::PreparedQuery,
     rules::{CompiledRules, Permission, Resource, TokenRules},
+    service_names::ServiceNames,
     signing_keys::SigningKeys,
     subscription_usage::SubscriptionUsage,
     watch::Topic,
@@ -121,6 +123,9 @@ pub enum SubscriptionSnapshot {
         /// Whether names of services end in a dot and this name.
         #[serde(default)]
         below: bool,
+        /// The rules by which it fails open, the most specific first.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        fail_open: Vec<FailOpenRule>,
     },
     /// A node; `None` if it does not exist.
     Node {
@@ -194,8 +199,9 @@ impl SubscriptionSnapshot {
         let node = |name: &str| may(&Permission::read(Resource::Node, name));
         let service = |name: &str| may(&Permission::read(Resource::Service, name));
         match &mut self {
-            Self::Service { instances, .. } => {
+            Self::Service { instances, fail_open, .. } => {
                 instances.retain(|(host, instance, _)| service(&instance.name) && node(&host.name));
+                fail_open.retain(|_| !instances.is_empty());
             }
             Self::Node { node: found, .. } => {
                 found.take_if(|(found, ..)| !node(&found.name));
@@ -238,7 +244,9 @@ pub(crate) struct SubscribedTables {
     pub(crate) tokens: SubscribedTokens,
     pub(crate) acl: Option<(SubscriptionMeta, SubscribedAcl)>,
     /// The names of all services.
-    pub(crate) service_names: Option<(SubscriptionMeta, Arc<[String]>)>,
+    pub(crate) service_names: Option<(SubscriptionMeta, Arc<ServiceNames>)>,
+    /// The rules of the services that have any.
+    pub(crate) fail_open: HashMap<FoldedName, Arc<[FailOpenRule]>>,
     pub(crate) signing_keys: Option<(SubscriptionMeta, Option<Arc<SigningKeys>>)>,
 }
 
@@ -287,7 +295,7 @@ pub(crate) struct SubscribedQuery {
 }
 
 /// Metadata of one subscription.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SubscriptionMeta {
     pub(crate) applied_index: u64,
     pub(crate) usage: Arc<SubscriptionUsage>,

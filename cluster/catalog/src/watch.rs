@@ -94,6 +94,10 @@ pub enum Topic {
     AclToken(SecretDigest),
     /// The DNSSEC keys.
     Signing,
+    /// The rules by which services fail open.
+    FailOpen,
+    /// The corrections of an old copy (see [`super::knowledge`]).
+    Knowledge,
     /// The whole catalog: a snapshot was restored.
     Restored,
 }
@@ -272,9 +276,9 @@ impl WatchRegistry {
         if changes.everything {
             return self.wake_all();
         }
-        changes.topics.iter().for_each(|topic| self.bump(topic));
+        changes.topics.iter().for_each(|topic| self.wake_topic(topic));
         if changes.contains(&Topic::Catalog) {
-            self.bump(&Topic::Catalog);
+            self.wake_topic(&Topic::Catalog);
         }
         self.wake_keys(changes.keys);
     }
@@ -291,15 +295,15 @@ impl WatchRegistry {
                 let Some(prefix) = key.get(..*length) else { continue };
                 if last.as_deref() != Some(prefix) {
                     let prefix: Arc<str> = Arc::from(prefix);
-                    self.bump(&Topic::KeyPrefix(prefix.clone()));
+                    self.wake_topic(&Topic::KeyPrefix(prefix.clone()));
                     *last = Some(prefix);
                 }
             }
-            self.bump(&Topic::Key(key));
+            self.wake_topic(&Topic::Key(key));
         }
     }
 
-    fn bump(&self, topic: &Topic) {
+    pub(super) fn wake_topic(&self, topic: &Topic) {
         let slot = self.shard(topic).lock().get(topic).map(|(slot, _)| slot.clone());
         if let Some(slot) = slot {
             slot.bump();

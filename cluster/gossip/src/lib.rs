@@ -167,6 +167,17 @@ pub enum JoinError {
     },
 }
 
+/// Result of [`Gossip::probe`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeResult {
+    /// The member lives.
+    Answered,
+    /// Its host responds, and the member is not there.
+    Refused,
+    /// Nothing responds: the host is down, or the way to it.
+    Silent,
+}
+
 /// Time until members that left are reaped, as in Consul.
 const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Timeout of a key operation at one member, and of a question about its settings.
@@ -411,9 +422,26 @@ impl Gossip {
         done.await.map_err(|_| "this agent has stopped".to_owned())?
     }
 
-    /// Replaces the advertised tags.
-    pub fn set_tags(&self, tags: BTreeMap<String, String>) {
-        self.tags.send_replace(tags);
+    /// Sets an advertised tag; `None` removes it.
+    pub fn set_tag(&self, key: &str, value: Option<String>) {
+        self.tags.send_if_modified(|tags| match value {
+            Some(value) => tags.insert(key.to_owned(), value.clone()) != Some(value),
+            None => tags.remove(key).is_some(),
+        });
+    }
+
+    /// Asks a member over TCP who it is, whatever its status.
+    pub fn probe<'a>(&'a self, member: &'a Member, deadline: Duration) -> BoxFuture<'a, ProbeResult> {
+        Box::pin(async move {
+            let address = SocketAddr::new(member.address, member.port);
+            match self.shared.transport.exchange(address, &ExchangeRequest::Identify, deadline).await {
+                Ok(ExchangeReply::Identity { name, id }) if name == member.name && id == member.id() => {
+                    ProbeResult::Answered
+                }
+                Ok(_) | Err(ExchangeError::ConnectionRefused | ExchangeError::Refused(_)) => ProbeResult::Refused,
+                Err(ExchangeError::NoConnection(_) | ExchangeError::NoReply(_)) => ProbeResult::Silent,
+            }
+        })
     }
 
     /// Number of keys in the keyring; 0 without encryption.

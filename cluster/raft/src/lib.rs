@@ -126,6 +126,12 @@ pub enum ProposeError {
     /// No leader within the hold time. Clients match the text.
     #[error("No cluster leader")]
     NoLeader,
+    /// No server responded within the hold time; the text has the last one and its error. Nothing was done.
+    #[error("{0}")]
+    Unreachable(String),
+    /// A server's rate limit refuses it. Nothing was done. Clients match the text.
+    #[error("rate limit exceeded, try again later or against a different server")]
+    RateLimited,
     /// The leader changed before the commit was confirmed: the command may still be applied. Clients match the text.
     #[error("leadership lost while committing log")]
     OutcomeUnknown,

@@ -75,7 +75,7 @@ pub(super) async fn write(
     let applied = match agent.local_datacenter().write(command(key, value)).await {
         Ok(applied) => applied,
         // These errors promise that nothing was done, and the check holds them to that.
-        Err(error @ (ProposeError::NoLeader | ProposeError::Denied(_))) => {
+        Err(error @ (ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Denied(_))) => {
             shared.end_call(host, call, CallResult::NotDone, &error.to_string());
             return false;
         }
@@ -157,7 +157,7 @@ async fn try_swap(
             shared.end_call(host, call, CallResult::NotDone, &refusal.to_string());
             false
         }
-        Err(error @ (ProposeError::NoLeader | ProposeError::Denied(_))) => {
+        Err(error @ (ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Denied(_))) => {
             shared.end_call(host, call, CallResult::NotDone, &error.to_string());
             false
         }

@@ -99,7 +99,7 @@ impl ClusterIdTracker {
                 if is_other {
                     on_other_cluster();
                 }
-                gossip.set_tags(self.tags());
+                gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
             self.report_other_clusters(current.servers(), Instant::now());
             let visible = own_members(self.id.as_deref(), status.as_ref(), current);

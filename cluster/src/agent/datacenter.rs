@@ -21,6 +21,7 @@ use crate::{
     archive::{SkippedRecords, SnapshotStream},
     datacenter::RouteError,
     history::History,
+    outage::tags,
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_gossip::{
@@ -34,6 +35,8 @@ use usher_raft::{AppliedCommand, Leadership, ProposeError, RaftPeer, RaftStatus}
 pub struct Datacenter {
     pub(super) inner: Arc<Inner>,
     authorizer: Authorizer,
+    /// The program that calls, if rate limits apply to its writes.
+    client: Option<Arc<str>>,
 }
 
 impl Agent {
@@ -43,7 +46,7 @@ impl Agent {
         if !self.inner.router.is_local(name) {
             return Err(RouteError::Unknown);
         }
-        Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone() })
+        Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone(), client: None })
     }
 
     /// Name of the agent's own datacenter.
@@ -70,6 +73,12 @@ impl Agent {
 }
 
 impl Datacenter {
+    /// The same for a program whose writes count towards the servers' rate limits under this name.
+    #[must_use]
+    pub fn for_client(self, client: &str) -> Self {
+        Self { client: Some(client.into()), ..self }
+    }
+
     /// Whether `name` is this datacenter, or empty.
     pub fn matches_name(&self, name: &str) -> bool {
         self.inner.router.is_local(name)
@@ -144,8 +153,29 @@ impl Datacenter {
 
     /// Commits a command with the caller's permissions. Waits up to `rpc_hold` for a leader.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
-        let forwarder = self.forwarder();
+        let forwarder = self.forwarder().for_client(self.client.clone());
         async move { forwarder.propose_within(command, self.inner.options.rpc_hold).await }.boxed()
+    }
+
+    /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. The server
+    /// may have stopped leading, and applies the command later then.
+    pub fn write_and_apply(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+        Box::pin(async move {
+            let applied = self.write(command).await?;
+            let visible = tokio::time::timeout(self.options().rpc_hold, self.catalog().wait_for_index(applied.index));
+            visible.await.map(|()| applied).map_err(|_| ProposeError::OutcomeUnknown)
+        })
+    }
+
+    /// Whether the leader leaves silent hosts unmarked, because nearly all have fallen silent at once.
+    pub fn is_held_back(&self) -> bool {
+        tags::is_held_back(&self.inner.lan.members())
+    }
+
+    /// Names of the client agents that gossip, but reach no server.
+    pub fn cut_off_agents(&self) -> Vec<String> {
+        let members = self.inner.lan.members();
+        members.iter().filter(|it| tags::has_tag(it, tags::CUT_OFF)).map(|it| it.name.clone()).collect()
     }
 
     /// Forwards commands with the caller's token.

@@ -21,6 +21,7 @@ mod conditional_write;
 mod coordinate_updates;
 mod datacenter;
 mod events;
+mod freshness;
 mod gossip_key_recovery;
 mod host_admission;
 mod identity;
@@ -60,6 +61,7 @@ use self::{
     snapshot_service::SnapshotService,
 };
 pub use crate::leader::{AclReplicationStatus, ClusterHealth, DnssecAlgorithm, DnssecOptions, ServerHealth};
+pub use crate::outage::hold_back::HoldBackOptions;
 use crate::{
     datacenter::{RouteError, Router},
     health::{HealthChecks, ReportError},
@@ -147,6 +149,11 @@ pub enum Destination {
 pub trait ApiHandler: Send + Sync + 'static {
     /// Responds as if the request had come to this agent, but never forwards it again.
     fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse>;
+
+    /// Counts a write of the program `client` at a client agent. Returns whether the rate limits admit it.
+    fn admit_write(&self, _client: &str) -> bool {
+        true
+    }
 
     /// Responds to a signed DNS update (RFC 2136); `None` if this agent does not answer DNS.
     fn answer_dns_update(&self, _message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
@@ -288,7 +295,19 @@ impl Agent {
 
     /// Leader contact, as far as reads need it; empty on a client agent.
     pub fn leadership(&self) -> Leadership {
-        self.inner.role.consensus().map(Consensus::leadership).unwrap_or_default()
+        let leadership = |consensus: &Consensus| freshness::with_true_age(consensus.leadership(), &self.inner.catalog);
+        self.inner.role.consensus().map(leadership).unwrap_or_default()
+    }
+
+    /// The reason why this client agent reaches no server; `None` if it does, and on a server.
+    pub fn server_outage(&self) -> Option<String> {
+        let AgentRole::Client(client) = &self.inner.role else { return None };
+        self.inner.catalog.doubt().filter(|doubt| doubt.knowledge.is_cut_off).map(|_| client.describe_outage())
+    }
+
+    /// The error of this agent's last call to a server, with the server's address, if that call got no response.
+    pub fn last_call_error(&self) -> Option<String> {
+        self.inner.connections.outage().map(|outage| outage.error)
     }
 
     /// Waits until a read of the local catalog is linearizable: it then shows every write acknowledged before the call.
@@ -345,8 +364,12 @@ impl Agent {
                     let response = self.inner.forwarder.forward_api(request, false).await;
                     response.map_err(|error| match error {
                         ProposeError::OutcomeUnknown => RouteError::OutcomeUnknown(error.to_string()),
-                        ProposeError::NoLeader | ProposeError::Stopped(_) => RouteError::Unreachable(error.to_string()),
-                        ProposeError::Refused(_) | ProposeError::Denied(_) => RouteError::Refused(error.to_string()),
+                        ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Stopped(_) => {
+                            RouteError::Unreachable(error.to_string())
+                        }
+                        ProposeError::Refused(_) | ProposeError::RateLimited | ProposeError::Denied(_) => {
+                            RouteError::Refused(error.to_string())
+                        }
                     })
                 }
             }

@@ -71,6 +71,8 @@ pub struct Options {
     pub serf_lan_allowed: Vec<IpNet>,
     /// The same in the pool between datacenters.
     pub serf_wan_allowed: Vec<IpNet>,
+    /// When a leader leaves silent hosts unmarked.
+    pub hold_back: super::HoldBackOptions,
     /// Autopilot's settings until an operator changes them.
     pub autopilot: AutopilotConfig,
     /// The address to listen at.
@@ -165,6 +167,7 @@ impl Default for Options {
             advertise_reconnect_timeout: None,
             serf_lan_allowed: Vec::new(),
             serf_wan_allowed: Vec::new(),
+            hold_back: super::HoldBackOptions::default(),
             autopilot: AutopilotConfig::default(),
             bind: loopback,
             serf_lan: None,

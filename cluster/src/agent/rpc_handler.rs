@@ -13,6 +13,7 @@ use super::{
     ApiHandler,
     coordinate_updates::CoordinateBatch,
     events::EventService,
+    freshness,
     host_admission::ServerAdmission,
     leader_forwarder::{CommandCaller, ServerForwarder},
     snapshot_service::{SnapshotError, SnapshotService},
@@ -88,9 +89,13 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Done)
             }
             .boxed(),
-            RpcRequest::Propose { command, hold_ms, forwarded, token } => {
-                self.propose(*command, hold_ms, forwarded, token).boxed()
+            RpcRequest::Propose { command, hold_ms, forwarded, token, client } => async move {
+                if !forwarded {
+                    self.admit(&command, client.as_deref())?;
+                }
+                self.propose(*command, hold_ms, forwarded, token).await
             }
+            .boxed(),
             RpcRequest::ReadIndex => async {
                 let index = self.consensus.read_index().await.map_err(|_| RpcFailure::NotLeader)?;
                 Ok(RpcResponse::Index(index))
@@ -205,6 +210,17 @@ impl ServerRpcHandler {
         }
     }
 
+    /// Counts a write that a client agent passes on towards the rate limits. Agents of the version before name no
+    /// program, but write keys only for one.
+    fn admit(&self, command: &Command, client: Option<&str>) -> Result<(), RpcFailure> {
+        let is_counted = client.is_some() || matches!(command, Command::Key(_));
+        if !is_counted || self.api.get().is_none_or(|api| api.admit_write(client.unwrap_or_default())) {
+            return Ok(());
+        }
+        Err(client
+            .map_or_else(|| RpcFailure::Refused(RpcFailure::RateLimited.to_string()), |_| RpcFailure::RateLimited))
+    }
+
     async fn propose(
         &self,
         command: Command,
@@ -238,7 +254,7 @@ impl ServerRpcHandler {
         }
         let applied = tokio::time::timeout(MAX_HOLD, self.catalog.wait_for_index(at_least)).await;
         applied.map_err(|_| RpcFailure::NoLeader)?;
-        let leadership = self.consensus.leadership();
+        let leadership = freshness::with_true_age(self.consensus.leadership(), &self.catalog);
         let silence = if leadership.is_known {
             Duration::ZERO
         } else {
@@ -280,6 +296,9 @@ fn failure(error: ProposeError) -> RpcFailure {
         ProposeError::NoLeader => RpcFailure::NoLeader,
         ProposeError::OutcomeUnknown => RpcFailure::OutcomeUnknown,
         ProposeError::Denied(denied) => RpcFailure::Refused(denied.to_string()),
-        ProposeError::Refused(reason) | ProposeError::Stopped(reason) => RpcFailure::Refused(reason),
+        ProposeError::RateLimited => RpcFailure::RateLimited,
+        ProposeError::Unreachable(reason) | ProposeError::Refused(reason) | ProposeError::Stopped(reason) => {
+            RpcFailure::Refused(reason)
+        }
     }
 }

@@ -246,7 +246,8 @@ async fn commit(forwarder: &LeaderForwarder, step: RestoreStep) -> Result<(), Re
             Ok(applied) => return applied.outcome.map(drop).map_err(RestoreStepError::Refused),
             Err(error) => error,
         };
-        let may_succeed = matches!(error, ProposeError::OutcomeUnknown | ProposeError::NoLeader);
+        let may_succeed =
+            matches!(error, ProposeError::OutcomeUnknown | ProposeError::NoLeader | ProposeError::Unreachable(_));
         if !may_succeed || !retries.wait().await {
             return Err(RestoreStepError::Propose(error));
         }

@@ -38,6 +38,8 @@ pub(super) struct ExpirationTimers {
     session_ends: DeadlineQueue,
     delay_ends: DeadlineQueue,
     lease_ends: DeadlineQueue,
+    /// Whether no lease ends, because their holders may be cut off.
+    holds_leases: bool,
 }
 
 impl ExpirationTimers {
@@ -97,10 +99,25 @@ impl ExpirationTimers {
 
     /// Time of the next expiry.
     pub(super) fn next(&self) -> Option<Instant> {
-        [self.session_ends.next_due(), self.delay_ends.next_due(), self.lease_ends.next_due()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.session_ends.next_due(),
+            self.delay_ends.next_due(),
+            self.lease_ends.next_due().filter(|_| !self.holds_leases),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    /// Sets whether leases are kept beyond their time. Afterwards each has its full time again.
+    pub(super) fn hold_leases(&mut self, holds: bool, now: Instant) {
+        if std::mem::replace(&mut self.holds_leases, holds) && !holds {
+            for (name, check) in &self.leases {
+                if self.lease_ends.get(name).is_some() {
+                    self.lease_ends.set(name, now + lease::duration(check).unwrap_or_default());
+                }
+            }
+        }
     }
 
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
@@ -124,6 +141,7 @@ impl ExpirationTimers {
             commands.extend(id.map(|id| Command::Session(SessionChange::Destroy(id))));
         }
         while commands.len() < BATCH
+            && !self.holds_leases
             && let Some((_, name)) = self.lease_ends.pop(now)
         {
             commands.extend(self.leases.get(&name).map(|check| lease::expire(check)));
@@ -275,6 +293,22 @@ mod tests {
         assert_eq!(removals.len(), 1);
         timers.retry_at(&removals[0], at(92));
         assert_eq!(timers.next(), Some(at(181)));
+    }
+
+    #[test]
+    fn leases_are_held_while_sessions_end_and_get_their_full_time_afterwards() {
+        let (mut state, now) = (with_sessions(), Instant::now());
+        let at = |seconds| now + Duration::from_secs(seconds);
+        let service = Some(Service { id: "a".into(), name: "web".into(), ..Service::default() });
+        let checks = vec![lease::new_check("a", Duration::from_secs(90))];
+        let node = Registration { node: "n".into(), skip_node_update: true, ..Registration::default() };
+        applied(&mut state, 5, Command::Register(Registration { service, checks, ..node }));
+        let mut timers = ExpirationTimers::default();
+        timers.observe(&state, now);
+        timers.hold_leases(true, at(10));
+        assert_eq!((timers.expire(at(500)), timers.next()), (vec![destroyed(1), destroyed(2)], None));
+        timers.hold_leases(false, at(500));
+        assert_eq!(timers.next(), Some(at(590)));
     }
 
     #[test]

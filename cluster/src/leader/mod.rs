@@ -2,10 +2,11 @@
 //! removes expired records.
 //!
 //! ```text
-//!   members ─► reconcile, node_takeover (pure) ─► commands ─► catalog
+//!   members ─► catalog_maintenance ─► host_census ─► reconcile, node_takeover (pure) ─► commands ─► catalog
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
 //!   sessions, leases, lock delays ─► expiration_timers (pure) ─► commands ─► catalog
 //!   a full disk ─► disk_full_handover ─► another leader
+//!   fail-open rules that have ended ─► fail_open_expiry ─► command ─► catalog
 //!   a restore that stands still ─► stale_restores ─► command ─► catalog
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog
@@ -16,11 +17,15 @@
 mod acl;
 pub(crate) mod autopilot;
 mod autopilot_loop;
+mod catalog_maintenance;
 mod disk_full_handover;
 mod dnssec_keys;
 mod dnssec_rollover;
 mod expiration_timers;
+mod fail_open_expiry;
+mod first_seen;
 mod health_report;
+mod host_census;
 mod leader_loop;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
@@ -42,10 +47,11 @@ use tokio::sync::watch;
 
 use crate::{
     local::{LocalRegistry, Proposer},
+    outage::hold_back::HoldBackOptions,
     rpc::ServerConnections,
 };
 use usher_catalog::{Catalog, authz::AclResolver, autopilot::AutopilotConfig};
-use usher_gossip::membership::MemberList;
+use usher_gossip::{Gossip, membership::MemberList};
 use usher_raft::Consensus;
 use usher_runtime::backoff::Backoff;
 
@@ -62,6 +68,12 @@ pub(crate) struct LeaderContext {
     pub(crate) local: Arc<LocalRegistry>,
     pub(crate) members: watch::Receiver<Arc<MemberList>>,
     pub(crate) connections: ServerConnections,
+    /// The datacenter's pool.
+    pub(crate) gossip: Gossip,
+    /// When silent hosts are left unmarked.
+    pub(crate) hold_back: HoldBackOptions,
+    /// Time for which a failed member is kept.
+    pub(crate) reconnect_timeout: Duration,
     /// Autopilot settings for a cluster without any.
     pub(crate) autopilot: AutopilotConfig,
     /// Autopilot's report for operators.

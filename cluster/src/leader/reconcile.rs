@@ -10,6 +10,7 @@
 //! | alive, but the node is another agent's | is replaced with everything on it (see `node_takeover`) |
 //! | alive, but the node is another agent's or has another address, with access control | has `serfHealth` critical until |
 //! | | the agent has registered the node with a token that may write it: gossip alone proves neither id nor address |
+//! | alive, but it reaches no server | has `serfHealth` warning, and a critical check on each instance that it lists as failed |
 //! | failed | has `serfHealth` critical, so that DNS omits its instances |
 //! | left, reaped | is removed with everything on it |
 //! | leaving | stays until the member has left |
@@ -22,14 +23,17 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     node_takeover::{is_other_agents_node, remove_node},
-    serf_health::{alive_check, serf_health_check},
+    serf_health::{alive_check, cut_off_check, serf_health_check},
     server_member::ServerMember,
 };
-use crate::local::catalog_sync::comparison::{CONSUL_SERVICE, checks_match, services_match};
+use crate::{
+    local::catalog_sync::comparison::{checks_match, services_match},
+    outage::tags,
+};
 use usher_catalog::{
     CatalogState, NodeEntry,
-    command::{Command, Deregistration, Registration},
-    model::{HealthStatus, SERF_HEALTH, Service},
+    command::{Command, Deregistration, Registration, split_into_batches},
+    model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX},
     transaction::TxnOp,
 };
 use usher_gossip::membership::{Member, MemberStatus, protocol};
@@ -118,7 +122,7 @@ fn register_alive(
     // Of a known node only id and address are compared, since its agent registers the rest.
     let node_shown =
         entry.is_some_and(|it| it.node.id.eq_ignore_ascii_case(id) && it.node.address == member.address.to_string());
-    let health = alive_check(&member.name);
+    let health = if tags::has_tag(member, tags::CUT_OFF) { cut_off_check } else { alive_check }(&member.name);
     let health_shown = entry.and_then(|it| it.check(SERF_HEALTH)).is_some_and(|check| checks_match(&health, check));
     let service = ServerMember::of(member).map(|server| consul_service(&server)).filter(|_| !consul_is_taken);
     let service = service.filter(|service| {
@@ -139,6 +143,37 @@ fn register_alive(
         registration.node_meta.clone_from(&own.meta);
     }
     Some(Command::Register(Registration { service, checks, ..registration }))
+}
+
+/// The commands for the instances of an agent that reaches no server: a critical check for each that it lists in gossip as
+/// failed or gone. The agent removes these checks when it has reported the real ones.
+fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec<Command> {
+    let (node, mut checks, mut commands) = (&entry.node, Vec::new(), Vec::new());
+    for service in &entry.services {
+        let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
+        match (tags::is_unreported(member, &service.id), entry.check(&check_id)) {
+            (true, None) => checks.push(Check {
+                node: node.name.clone(),
+                id: check_id,
+                name: "Status by gossip".to_owned(),
+                status: HealthStatus::Critical,
+                output: "The agent reaches no server, and says in gossip that this instance has failed or is gone"
+                    .to_owned(),
+                service_id: service.id.clone(),
+                ..Check::default()
+            }),
+            (false, Some(_)) => {
+                let removal = Deregistration { node: node.name.clone(), check_id, ..Deregistration::default() };
+                commands.push(Command::Deregister(removal));
+            }
+            _ => {}
+        }
+    }
+    let registration =
+        Registration { skip_node_update: true, ..registration(own, &node.name, &node.id, &node.address) };
+    let batches = split_into_batches(checks, usize::MAX).into_iter();
+    commands.extend(batches.map(|checks| Command::Register(Registration { checks, ..registration.clone() })));
+    commands
 }
 
 fn deregister_left(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
@@ -215,6 +250,13 @@ pub(crate) fn plan_reconciliation(
             None => reconcile_member(own, member, state, is_own && consul_is_taken),
         };
         commands.extend(command.map(|command| (member.name.clone(), command)));
+        if member.status == MemberStatus::Alive
+            && member.tags.contains_key(tags::CUT_OFF)
+            && let Some(entry) = state.node_entry(&member.name.to_ascii_lowercase())
+            && is_registered_as(member, entry)
+        {
+            commands.extend(mark_unreported(own, member, entry).into_iter().map(|it| (member.name.clone(), it)));
+        }
     }
     let known = |entry: &NodeEntry| holders.contains_key(&entry.node.name.to_ascii_lowercase());
     let missing = state.agent_nodes().filter(|entry| !known(entry)).cloned().collect();

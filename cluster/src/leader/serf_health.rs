@@ -7,6 +7,15 @@ pub(super) fn alive_check(node: &str) -> Check {
     serf_health_check(node, HealthStatus::Passing, "Agent alive and reachable")
 }
 
+/// The check of a node whose agent is alive, but cannot report to a server.
+pub(super) fn cut_off_check(node: &str) -> Check {
+    serf_health_check(
+        node,
+        HealthStatus::Warning,
+        "Agent alive, but it reaches no server: its services may have changed",
+    )
+}
+
 /// The check that gossip updates on each node with an agent.
 pub(super) fn serf_health_check(node: &str, status: HealthStatus, output: &str) -> Check {
     Check {

@@ -80,8 +80,8 @@ impl Drop for RenewalGuard<'_> {
     }
 }
 
-/// Ends expired records until it is dropped.
-pub(super) async fn expire_sessions(context: &LeaderContext) {
+/// Ends expired records until it is dropped. No lease ends while the leader `holds_back`.
+pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: watch::Receiver<bool>) {
     let (mut sessions, mut delays) = (context.catalog.watch(Topic::Sessions), context.catalog.watch(Topic::LockDelays));
     let mut leases = context.catalog.watch(Topic::Leases);
     let guard = context.renewals.begin();
@@ -90,6 +90,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext) {
         let next = {
             let mut timers = guard.timers.lock();
             timers.observe(&context.catalog.state(), planned);
+            timers.hold_leases(*holds_back.borrow_and_update(), planned);
             timers.next()
         };
         let wake_up = next.map(|next| next.clamp(planned, planned + LONGEST_SLEEP));
@@ -103,6 +104,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext) {
             () = sessions.changed() => {}
             () = delays.changed() => {}
             () = leases.changed() => {}
+            Ok(()) = holds_back.changed() => continue,
             () = expiry => {}
         }
         let now = Instant::now();

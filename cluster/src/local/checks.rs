@@ -9,8 +9,9 @@ use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
     definition::CheckSpec,
     from_definition::fold_id,
-    registrations::{NODE_MAINTENANCE_ID, RegistrationOperation, SyncTarget},
+    registrations::{RegistrationOperation, SyncTarget},
 };
+use usher_catalog::model::NODE_MAINTENANCE_ID;
 use usher_catalog::{Catalog, model::HealthStatus};
 
 impl LocalRegistry {

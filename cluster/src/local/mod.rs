@@ -22,6 +22,7 @@ mod declared_tags;
 mod from_definition;
 pub(crate) mod node;
 pub(crate) mod registrations;
+mod repair;
 mod store;
 mod store_journal;
 pub(crate) mod validate;
@@ -55,7 +56,7 @@ pub(crate) use self::{
 };
 pub use crate::definition;
 use usher_catalog::{
-    Catalog, Topic, TopicWatch,
+    Catalog, NodeEntry, Topic, TopicWatch,
     authz::{AclResolver, PermissionDenied},
     command::Command,
     model::{Check, HealthStatus, Service},
@@ -64,7 +65,9 @@ use usher_raft::{AppliedCommand, ProposeError};
 use usher_runtime::datadir::{DataDirError, data_dir_error};
 
 pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};
-pub(crate) use self::{anti_entropy::run as run_anti_entropy, check_results::push_task::run as run_check_sync};
+pub(crate) use self::{
+    anti_entropy::run as run_anti_entropy, check_results::push_task::run as run_check_sync, repair::run as run_repair,
+};
 
 /// A registration that is saved and visible on this agent, and not in the catalog yet. While it lives, other changes of
 /// the same service wait.
@@ -276,6 +279,20 @@ impl LocalRegistry {
     /// Current registrations.
     pub fn state(&self) -> Arc<LocalState> {
         self.registrations.load().state().clone()
+    }
+
+    /// The reason why the catalog lacks a change that was made here; `None` once a later one has reached it.
+    pub fn unsent_reason(&self) -> Option<String> {
+        self.sync.unsent_reason()
+    }
+
+    /// This agent's node with `state`, as the catalog would have it without the leader's part.
+    pub(crate) fn node_entry(&self, state: &LocalState) -> NodeEntry {
+        NodeEntry::new(
+            Arc::new(self.sync.node().to_node()),
+            state.services.values().cloned(),
+            state.checks.values().cloned(),
+        )
     }
 
     /// Validates and saves a service. [`PendingRegistration::push_to_catalog`] then sends it to the catalog.

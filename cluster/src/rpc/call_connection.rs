@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Large responses are split into several frames, if the caller supports that. Calls beyond the limits get
-//! [`RpcFailure::Busy`] at once. Responses wait for space in the outbox, and reading pauses meanwhile. So a caller that
+//! [`RpcFailure::Busy`] at once, blocking queries the status 429.
+//! Responses wait for space in the outbox, and reading pauses meanwhile. So a caller that
 //! does not read its responses is not read from either, and is disconnected at the write deadline.
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
@@ -21,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     RpcHandler, chunked_response,
-    message::{RpcFailure, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+    message::{ApiResponse, RpcFailure, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscribers::{SubscriberGuard, SubscriberRegistry},
     wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE, failure_frame},
 };
@@ -33,7 +34,7 @@ use usher_transport::{
 
 /// Open calls and subscriptions on one connection.
 const MAX_EXCHANGES: usize = 16 * 1024;
-/// Open calls on one connection.
+/// Open calls on one connection. Blocking queries have as much room of their own, here and in all.
 const CALLS: usize = 4096;
 /// Open calls on all connections. Every client agent always has one, which waits for the applied index.
 const CALLS_IN_ALL: usize = 32 * 1024;
@@ -58,6 +59,7 @@ const PAUSE_FOR_MIB: Duration = Duration::from_millis(30);
 #[derive(Clone)]
 pub(super) struct SharedLimits {
     calls: Arc<Semaphore>,
+    watches: Arc<Semaphore>,
     subscriptions: Arc<Semaphore>,
     requests: MemoryBudget,
     pub(super) subscribers: SubscriberRegistry,
@@ -67,6 +69,7 @@ impl Default for SharedLimits {
     fn default() -> Self {
         Self {
             calls: Arc::new(Semaphore::new(CALLS_IN_ALL)),
+            watches: Arc::new(Semaphore::new(CALLS_IN_ALL)),
             subscriptions: Arc::new(Semaphore::new(SUBSCRIPTIONS_IN_ALL)),
             requests: MemoryBudget::of_kib(REQUESTS_KIB),
             subscribers: SubscriberRegistry::default(),
@@ -103,6 +106,7 @@ where
         handler,
         capacity: capacity.clone(),
         calls: Arc::new(Semaphore::new(CALLS)),
+        watches: Arc::new(Semaphore::new(CALLS)),
         exchanges: Arc::default(),
         outbox: FrameOutbox { frames: outbox, accepts_chunks: caller.accepts_chunks },
         tasks: JoinSet::new(),
@@ -120,6 +124,7 @@ struct CallConnection {
     handler: Arc<dyn RpcHandler>,
     capacity: SharedLimits,
     calls: Arc<Semaphore>,
+    watches: Arc<Semaphore>,
     /// Open calls and subscriptions by id.
     exchanges: Arc<Mutex<HashMap<u64, OpenExchange>>>,
     outbox: FrameOutbox,
@@ -176,9 +181,19 @@ impl CallConnection {
             let reason = "only a server may ask this, and the certificate is not that of one (verify_server_hostname)";
             return self.fail(id, &RpcFailure::Refused(reason.to_owned())).await;
         }
-        let permits = (self.calls.clone().try_acquire_owned(), self.capacity.calls.clone().try_acquire_owned());
-        let (Ok(permit), Ok(shared_permit)) = permits else {
-            return self.fail(id, &RpcFailure::Busy).await;
+        let (own, shared) = if request.is_watch() {
+            (&self.watches, &self.capacity.watches)
+        } else {
+            (&self.calls, &self.capacity.calls)
+        };
+        let (permit, shared_permit) = match (own.clone().try_acquire_owned(), shared.clone().try_acquire_owned()) {
+            (Ok(permit), Ok(shared_permit)) => (permit, shared_permit),
+            (own, _) if request.is_watch() => {
+                let refusal = ApiResponse::too_many_watches(if own.is_err() { CALLS } else { CALLS_IN_ALL });
+                let frame = self.outbox.send_response(id, Ok(RpcResponse::Api(refusal)), &Semaphore::new(0)).await;
+                return self.send(frame.ok_or(io::ErrorKind::BrokenPipe)?).await;
+            }
+            _ => return self.fail(id, &RpcFailure::Busy).await,
         };
         let credit = Arc::new(Semaphore::new(chunked_response::CHUNK_WINDOW));
         let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {

@@ -8,17 +8,19 @@ use std::{
 
 use bytes::Bytes;
 use metrics::{Counter, counter};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::{
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
 
 use super::{
     CallError, chunked_response,
-    message::{RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
+    message::{ApiResponse, RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
     wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
+use usher_raft::ProposeError;
 use usher_transport::{
     AgentTransport,
     frame::RpcFrame,
@@ -45,8 +47,11 @@ const WAN_LINK_CONFIG: LinkConfig = LinkConfig {
 };
 /// A link that ends this soon after it was taken from the pool had been closing already.
 const STALE_LINK_TIME: Duration = Duration::from_millis(100);
-/// Open calls of this agent; further ones wait within their deadline.
+/// Open calls of this agent, without blocking queries; further ones wait within their deadline.
 const CALLS: usize = 4096;
+/// Open blocking queries of this agent; further ones are refused. A server of the version before takes 4,096 calls of both
+/// kinds together.
+const MAX_WATCHES: usize = 4000;
 /// Updates of a subscription that the server may send before it gets new credit.
 pub(super) const WINDOW: u32 = 4;
 
@@ -59,9 +64,20 @@ static CALL_COUNTERS: LazyLock<[Counter; 2]> =
 pub(crate) struct ServerConnections {
     pool: LinkPool,
     calls: Arc<Semaphore>,
+    watches: Arc<Semaphore>,
+    outage: Arc<Mutex<Option<ServerOutage>>>,
     link_config: LinkConfig,
     handshake: Handshake,
     transport: AgentTransport,
+}
+
+/// Calls that have failed without a response from any server in between.
+#[derive(Clone, Debug)]
+pub(crate) struct ServerOutage {
+    /// Time of the first failure.
+    pub(crate) since: Instant,
+    /// The last error, with the address of its server.
+    pub(crate) error: String,
 }
 
 impl Default for ServerConnections {
@@ -69,6 +85,8 @@ impl Default for ServerConnections {
         Self {
             pool: LinkPool::default(),
             calls: Arc::new(Semaphore::new(CALLS)),
+            watches: Arc::new(Semaphore::new(MAX_WATCHES)),
+            outage: Arc::default(),
             link_config: LINK_CONFIG,
             handshake: Handshake::CALLS,
             transport: AgentTransport::default(),
@@ -105,13 +123,33 @@ impl ServerConnections {
         request: &RpcRequest,
         deadline: Duration,
     ) -> Result<RpcResponse, CallError> {
+        let watch = match request.is_watch().then(|| self.watches.clone().try_acquire_owned()).transpose() {
+            Ok(permit) => permit,
+            Err(_) => return Ok(RpcResponse::Api(ApiResponse::too_many_watches(MAX_WATCHES))),
+        };
         let [calls, failed] = &*CALL_COUNTERS;
         calls.increment(1);
-        let answer = self.call_uncounted(server, request, deadline).await;
-        if answer.as_ref().is_err_and(|error| !matches!(error, CallError::Failed(_))) {
-            failed.increment(1);
-        }
+        let answer = self.call_uncounted(server, request, deadline, watch).await;
+        let mut outage = self.outage.lock();
+        *outage = match &answer {
+            Ok(_) | Err(CallError::Failed(_)) => None,
+            Err(error) => {
+                failed.increment(1);
+                let since = outage.as_ref().map_or_else(Instant::now, |outage| outage.since);
+                Some(ServerOutage { since, error: error.to_string() })
+            }
+        };
         answer
+    }
+
+    /// The failures since a server has last responded to a call, if there are any.
+    pub(crate) fn outage(&self) -> Option<ServerOutage> {
+        self.outage.lock().clone()
+    }
+
+    /// The error for a request that no server has done in time.
+    pub(crate) fn timeout_error(&self) -> ProposeError {
+        self.outage().map_or(ProposeError::NoLeader, |outage| ProposeError::Unreachable(outage.error))
     }
 
     async fn call_uncounted(
@@ -119,13 +157,18 @@ impl ServerConnections {
         server: SocketAddr,
         request: &RpcRequest,
         deadline: Duration,
+        watch: Option<OwnedSemaphorePermit>,
     ) -> Result<RpcResponse, CallError> {
         let until = Instant::now() + deadline;
         let unreachable = |reason: String| CallError::Unreachable { server, reason };
         let body = wire::encode(request, REQUEST_LIMIT)
             .map_err(|reason| CallError::Failed(RpcFailure::Refused(format!("rpc error: {reason}"))))?;
-        let Ok(Ok(permit)) = timeout_at(until, self.calls.clone().acquire_owned()).await else {
-            return Err(unreachable("too many calls are in progress".to_owned()));
+        let permit = match watch {
+            Some(permit) => permit,
+            None => match timeout_at(until, self.calls.clone().acquire_owned()).await {
+                Ok(Ok(permit)) => permit,
+                _ => return Err(unreachable("too many calls are in progress".to_owned())),
+            },
         };
         // An idle link may close at the moment it is taken from the pool. The request was not sent then, and is tried
         // once on a new link.

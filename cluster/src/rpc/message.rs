@@ -94,6 +94,10 @@ pub(crate) enum RpcRequest {
         /// Secret of the caller's token; empty for agents themselves.
         #[serde(default)]
         token: String,
+        /// The program that a client agent passes the command on for, as rate limits tell programs apart. `None` for an
+        /// agent's own registrations and check results, and from agents of the version before.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        client: Option<String>,
     },
     /// Asks for the read index of a linearizable read. Only the leader may respond.
     ReadIndex,
@@ -178,6 +182,11 @@ pub(crate) enum RpcRequest {
 }
 
 impl RpcRequest {
+    /// Whether this is a blocking query, which may stay open for minutes.
+    pub(crate) fn is_watch(&self) -> bool {
+        matches!(self, Self::Api { request, .. } if is_blocking_query(&request.method, &request.uri))
+    }
+
     /// Whether only servers of the same datacenter send this request.
     pub(crate) fn is_server_only(&self) -> bool {
         match self {
@@ -243,6 +252,9 @@ pub(crate) enum RpcFailure {
     /// Too many requests at once. Nothing was done.
     #[error("rpc error: server is busy")]
     Busy,
+    /// A rate limit refuses the write of a program. Nothing was done. Only sent to callers that name the program.
+    #[error("rate limit exceeded, try again later or against a different server")]
+    RateLimited,
     /// This version does not know the request. Nothing was done.
     #[error("rpc error: the server does not know this request; is it an older version?")]
     Unknown,
@@ -302,4 +314,20 @@ pub struct ApiResponse {
     /// Chunks of the body, as they arrive.
     #[serde(skip)]
     pub rest: Option<mpsc::Receiver<io::Result<Bytes>>>,
+}
+
+impl ApiResponse {
+    /// The response to a blocking query beyond a limit of their number.
+    pub(crate) fn too_many_watches(limit: usize) -> Self {
+        let text = format!("too many blocking queries: at most {limit} may be open at a time, try again later");
+        let headers = vec![("content-type".to_owned(), "text/plain; charset=utf-8".to_owned())];
+        Self { status: 429, headers, body: text.into_bytes(), ..Self::default() }
+    }
+}
+
+/// Whether a request of the HTTP API waits for a change. `uri` is its path and query.
+pub fn is_blocking_query(method: &str, uri: &str) -> bool {
+    let parameters = uri.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'));
+    let mut pairs = parameters.filter_map(|parameter| parameter.split_once('='));
+    method == "GET" && pairs.any(|(name, value)| matches!(name, "index" | "hash") && !matches!(value, "" | "0"))
 }

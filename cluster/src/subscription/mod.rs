@@ -10,13 +10,14 @@
 //! - `update_feed`: the server's side. `subscriber_acl`: filters updates by the subscriber's tokens.
 //!   `datacenter_relay`: relays other datacenters' catalogs.
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
-//!   runs one of them. `write_history`: what this agent wrote.
+//!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
 //! - `upstream_servers`: the servers in use. `server_monitor`: polls the current one for its applied index and leader.
 //! - `server_selector`: the choice of the server. `upstream`: the RPCs to it. Both are traits, so that this module does
 //!   not depend on the transport.
 
 mod datacenter_relay;
 mod partial_catalog;
+mod saved_copy;
 mod server_monitor;
 pub(crate) mod server_selector;
 mod subscriber_acl;
@@ -32,6 +33,7 @@ mod write_history;
 pub use self::subscription_cache::SubscriptionCache;
 pub(crate) use self::{
     datacenter_relay::{relay_once, relay_updates},
+    saved_copy::CopyFile,
     subscriber_acl::SubscriberAcl,
     subscription_cache::RemoteCacheOptions,
     update_feed::{UpdateFeed, current_update},

@@ -11,8 +11,10 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{SubscriptionKey, SubscriptionUpdate};
-use usher_catalog::{Catalog, CatalogState, ChangeSet, SubscriptionUsage, authz::AclResolver};
+use super::{SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
+use usher_catalog::{
+    Catalog, CatalogState, ChangeSet, SubscriptionUsage, authz::AclResolver, virtual_node::VirtualNode,
+};
 
 /// Maximum number of subscriptions. At the limit the least used ones end, those without data first, so that queries for
 /// random names do not evict what is in use. Not more than the removed names that a state remembers.
@@ -47,7 +49,8 @@ pub(super) enum ApplyResult {
 /// A partial catalog.
 pub(super) struct PartialCatalog {
     catalog: Arc<Catalog>,
-    /// The agent's own node. Its subscription never ends, as the agent compares its registrations with it.
+    /// The agent's own node. Its subscription never ends, as the agent compares its registrations with it. Nor does that
+    /// to the names of its datacenter's services, which spares all names that do not exist a subscription.
     own_node: SubscriptionKey,
     /// Has the agent's own tokens, whose permissions are always kept.
     acl_resolver: Arc<AclResolver>,
@@ -60,6 +63,8 @@ struct SubscribedContent {
     /// The next state to publish.
     state: CatalogState,
     subscriptions: HashMap<SubscriptionKey, CachedSubscription>,
+    /// Number of updates from servers so far.
+    updates: u64,
 }
 
 /// One subscription.
@@ -78,10 +83,17 @@ pub(super) struct NewSubscription {
     pub(super) end: CancellationToken,
 }
 
+/// The parts that a client agent always has, to tell which names do not exist: all services, and the TXT records of DNS
+/// updates.
+pub(super) fn names_of_all() -> [SubscriptionKey; 2] {
+    [SubscriptionKey::Services, SubscriptionKey::node(VirtualNode::DNS_TXT.name())]
+}
+
 impl PartialCatalog {
     /// Publishes to `catalog`.
     pub(super) fn new(catalog: Arc<Catalog>, own_node: &str, acl_resolver: Arc<AclResolver>, is_relayed: bool) -> Self {
-        let content = SubscribedContent { state: CatalogState::new_subscribed(), subscriptions: HashMap::new() };
+        let content =
+            SubscribedContent { state: CatalogState::new_subscribed(), subscriptions: HashMap::new(), updates: 0 };
         Self {
             catalog,
             own_node: SubscriptionKey::node(own_node),
@@ -129,7 +141,7 @@ impl PartialCatalog {
         let SubscriptionUpdate { interest: key, applied_index, restored, content: data, .. } = update;
         let absent = data.is_absent();
         let mut content = self.content.lock();
-        let SubscribedContent { state, subscriptions } = &mut *content;
+        let SubscribedContent { state, subscriptions, updates } = &mut *content;
         let is_older = state.subscription_index(&key).is_some_and(|held| held > applied_index);
         if is_older && !force && self.is_relayed && state.subscription_snapshot(&key) == data {
             // The content is unchanged: a relay with an older index is as good as the one before.
@@ -141,6 +153,7 @@ impl PartialCatalog {
             return ApplyResult::Stale;
         }
         subscription.absent = absent;
+        *updates += 1;
         if applied_index > state.applied_index() {
             state.set_applied_index(applied_index);
         }
@@ -148,6 +161,42 @@ impl PartialCatalog {
         self.catalog.publish(state.clone(), changes);
         subscription.progress.send_if_modified(|progress| !std::mem::replace(&mut progress.filled, true));
         ApplyResult::Applied
+    }
+
+    /// Publishes data from before a restart, each part with its age, for the subscriptions that have none yet.
+    pub(super) fn fall_back(&self, parts: Vec<(SubscriptionKey, SubscriptionSnapshot, Duration)>) {
+        let (mut content, mut changes, mut filled) = (self.content.lock(), ChangeSet::default(), Vec::new());
+        let SubscribedContent { state, subscriptions, .. } = &mut *content;
+        for (key, data, age) in parts {
+            let Some(subscription) = subscriptions.get_mut(&key).filter(|it| !it.progress.borrow().filled) else {
+                continue;
+            };
+            subscription.absent = data.is_absent();
+            // With the index 0, any data of a server replaces it.
+            if state.apply_subscription(&key, 0, data, false, &mut changes) {
+                filled.push((subscription.progress.clone(), age));
+            }
+        }
+        self.catalog.publish(state.clone(), changes);
+        let now = Instant::now();
+        for (progress, age) in filled {
+            progress
+                .send_replace(SubscriptionProgress { filled: true, stale_since: now.checked_sub(age).or(Some(now)) });
+        }
+    }
+
+    /// The keys of all subscriptions that have data, in order.
+    pub(super) fn filled_keys(&self) -> Vec<SubscriptionKey> {
+        let content = self.content.lock();
+        let filled = content.subscriptions.iter().filter(|(_, subscription)| subscription.progress.borrow().filled);
+        let mut keys: Vec<_> = filled.map(|(key, _)| key.clone()).collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    /// Number of updates from servers so far.
+    pub(super) fn update_count(&self) -> u64 {
+        self.content.lock().updates
     }
 
     /// Records the servers' applied index.
@@ -175,13 +224,15 @@ impl PartialCatalog {
         self.content.lock().subscriptions.get(key).map(|subscription| *subscription.progress.borrow())
     }
 
-    /// Ends the subscriptions that were not read for long enough.
+    /// Ends the subscriptions that were not read for long enough. Data that no server could send again stays.
     pub(super) fn sweep(&self) {
         let mut content = self.content.lock();
         let idle = content.note_used();
         let ended: Vec<_> = idle
             .filter(|(key, subscription, idle)| {
-                !self.is_pinned(key) && *idle >= if subscription.absent { IDLE_ABSENT } else { IDLE }
+                let progress = *subscription.progress.borrow();
+                let is_last_copy = progress.filled && progress.stale_since.is_some();
+                !self.is_pinned(key) && !is_last_copy && *idle >= if subscription.absent { IDLE_ABSENT } else { IDLE }
             })
             .map(|(key, ..)| key.clone())
             .collect();
@@ -221,7 +272,7 @@ impl PartialCatalog {
     fn is_pinned(&self, key: &SubscriptionKey) -> bool {
         match key {
             SubscriptionKey::Rights(secret) => self.acl_resolver.is_agent_token(secret),
-            key => *key == self.own_node,
+            key => *key == self.own_node || !self.is_relayed && names_of_all().contains(key),
         }
     }
 

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     SubscriptionContext, SubscriptionKey,
-    partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress},
+    partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, names_of_all},
     server_monitor,
     server_selector::ServerSelector,
     subscription_task,
@@ -29,7 +29,6 @@ use super::{
 };
 use crate::rpc::ServerConnections;
 use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver};
-use usher_raft::ProposeError;
 use usher_runtime::tasks::Tasks;
 
 /// Interval at which reads are checked.
@@ -60,7 +59,7 @@ pub(crate) struct RemoteCacheOptions {
 
 /// The subscriptions of an agent to one datacenter.
 pub struct SubscriptionCache {
-    context: Arc<SubscriptionContext>,
+    pub(super) context: Arc<SubscriptionContext>,
     /// Held during a fetch, so that concurrent callers share its result.
     fetching: tokio::sync::Mutex<()>,
     tasks: Tasks,
@@ -81,7 +80,9 @@ impl SubscriptionCache {
     ) -> Arc<Self> {
         let upstream = Arc::new(RpcUpstream { connections, relayed: None, acl_resolver: acl_resolver.clone() });
         let catalog = PartialCatalog::new(catalog, own_node, acl_resolver, false);
-        Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::LOCAL), tasks, &stop)
+        let cache = Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::LOCAL), tasks, &stop);
+        names_of_all().iter().for_each(|key| _ = cache.start_subscription(key));
+        cache
     }
 
     /// [`SubscriptionCache::new`] for another datacenter, where this agent has no node.
@@ -121,6 +122,11 @@ impl SubscriptionCache {
         self.context.writes.begin_next();
     }
 
+    /// Time since the parts that this agent always has were last known to be current; `None` before it has any.
+    pub(crate) fn copy_age(&self) -> Option<Duration> {
+        self.age(self.context.catalog.own_node()).max(self.age(&SubscriptionKey::Services))
+    }
+
     /// The writes so far. A write that begins now belongs to their history.
     pub(crate) fn writes(&self) -> HistoryWrites {
         self.context.writes.current()
@@ -134,9 +140,9 @@ impl SubscriptionCache {
     /// Waits until the own node is as of log entry `at_least` or later, and fetches it from a server if needed; with 0
     /// always. Waits some seconds for a server that responds. An index beyond this agent's last write is one of an
     /// earlier history.
-    pub(crate) async fn refresh_own_node(&self, at_least: u64) -> Result<(), ProposeError> {
+    pub(crate) async fn refresh_own_node(&self, at_least: u64) -> Result<(), NoServers> {
         let at_least = at_least.min(self.writes().last_index);
-        tokio::time::timeout(REFRESH_DEADLINE, self.fetch_own_node(at_least)).await.map_err(|_| ProposeError::NoLeader)
+        tokio::time::timeout(REFRESH_DEADLINE, self.fetch_own_node(at_least)).await.map_err(|_| NoServers)
     }
 
     async fn fetch_own_node(&self, at_least: u64) {
@@ -172,7 +178,7 @@ impl SubscriptionCache {
     }
 
     /// Starts a subscription unless there is one. Returns its progress.
-    fn start_subscription(&self, key: &SubscriptionKey) -> watch::Receiver<SubscriptionProgress> {
+    pub(super) fn start_subscription(&self, key: &SubscriptionKey) -> watch::Receiver<SubscriptionProgress> {
         let (progress, new) = self.context.catalog.begin(key, &self.stop);
         if let Some(new) = new {
             self.tasks.spawn(subscription_task::run(Arc::clone(&self.context), key.clone(), new));
@@ -201,15 +207,17 @@ impl SubscriptionSource for SubscriptionCache {
             if let Some(pin) = catalog.published().load().pin_subscription(&key) {
                 return Ok(pin);
             }
-            if !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
+            let is_cut_off = catalog.published().doubt().is_some_and(|doubt| doubt.knowledge.is_cut_off);
+            if is_cut_off || !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
                 return Err(NoServers);
             }
             let mut progress = self.start_subscription(&key);
-            let filled = progress.wait_for(|progress| progress.filled);
-            match tokio::time::timeout(SUBSCRIBE_DEADLINE, filled).await {
-                Ok(Ok(_)) => catalog.published().load().pin_subscription(&key).ok_or(NoServers),
-                _ => Err(NoServers),
+            tokio::select! {
+                _ended = progress.wait_for(|progress| progress.filled) => {}
+                () = catalog.published().wait_until_cut_off() => {}
+                () = tokio::time::sleep(SUBSCRIBE_DEADLINE) => {}
             }
+            catalog.published().load().pin_subscription(&key).ok_or(NoServers)
         }
         .boxed()
     }

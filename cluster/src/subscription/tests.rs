@@ -34,7 +34,7 @@ use usher_catalog::{
     command::{Command, Registration},
     model::Service,
 };
-use usher_raft::{Leadership, ProposeError};
+use usher_raft::Leadership;
 use usher_runtime::tasks::Tasks;
 
 /// A server: its catalog, and counts of its requests.
@@ -452,7 +452,7 @@ async fn the_own_node_shows_what_was_written() {
     assert_eq!(node(), Some(1), "it stays though nobody reads it");
     client.cluster.kill(1);
     for at_least in [0, index + 1] {
-        assert!(matches!(client.cache.refresh_own_node(at_least).await, Err(ProposeError::NoLeader)));
+        assert!(matches!(client.cache.refresh_own_node(at_least).await, Err(NoServers)));
     }
     client.end().await;
 }

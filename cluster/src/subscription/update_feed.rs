@@ -22,8 +22,12 @@ use usher_runtime::tasks::Tasks;
 /// Pause after an update for each item in it: a large service that changes constantly is sent less often, a small one
 /// at once.
 const REST_FOR_EACH: Duration = Duration::from_micros(20);
+/// The same for each name in the list of services, which goes to every agent.
+const REST_FOR_EACH_NAME: Duration = Duration::from_micros(200);
 /// Longest such pause.
 const MAX_REST: Duration = Duration::from_millis(500);
+/// The same for the list of services.
+const MAX_REST_OF_NAMES: Duration = Duration::from_secs(2);
 
 /// Shortest time that a request for the applied index is held, for each one that waits. So a server responds to 64 a
 /// second at most, until it has so many client agents that [`PROGRESS_HOLD`] limits the time.
@@ -147,7 +151,7 @@ pub(super) fn follow(
     acl: SubscriberAcl,
 ) -> BoxStream<'static, SubscriptionUpdate> {
     let watches = key.topics().into_iter().map(|topic| catalog.watch(topic)).collect();
-    let updates = CatalogUpdates { watches, catalog, key, acl, next_at: None, near: None };
+    let updates = CatalogUpdates { watches, catalog, key, acl, next_at: None, last: None };
     stream::unfold(updates, async |mut updates| {
         let update = updates.next().await;
         Some((update, updates))
@@ -163,18 +167,18 @@ struct CatalogUpdates {
     watches: Vec<TopicWatch>,
     /// Earliest time of the next update; `None` before the first.
     next_at: Option<Instant>,
-    /// The last update of a subscription to the nearest instances. Coordinates change constantly, their order seldom:
-    /// equal updates are not repeated.
-    near: Option<SubscriptionSnapshot>,
+    /// The last update of a list of names. Coordinates and tags change far more often than these lists: equal updates are
+    /// not repeated.
+    last: Option<SubscriptionSnapshot>,
 }
 
 impl CatalogUpdates {
     async fn next(&mut self) -> SubscriptionUpdate {
         loop {
             let update = self.next_update().await;
-            let is_new = self.near.as_ref() != Some(&update.content);
-            if matches!(update.content, SubscriptionSnapshot::Near(_)) {
-                self.near = Some(update.content.clone());
+            let is_new = self.last.as_ref() != Some(&update.content);
+            if matches!(update.content, SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Services(_)) {
+                self.last = Some(update.content.clone());
             }
             if is_new {
                 return update;
@@ -192,9 +196,12 @@ impl CatalogUpdates {
             tokio::time::sleep_until(next_at).await;
         }
         let update = self.acl.filter(current_update(&self.catalog, self.key.clone()));
-        let pause =
-            u32::try_from(update.content.item_count()).map_or(MAX_REST, |size| REST_FOR_EACH.saturating_mul(size));
-        self.next_at = Some(Instant::now() + pause.min(MAX_REST));
+        let (each, most) = match self.key {
+            SubscriptionKey::Services => (REST_FOR_EACH_NAME, MAX_REST_OF_NAMES),
+            _ => (REST_FOR_EACH, MAX_REST),
+        };
+        let pause = u32::try_from(update.content.item_count()).map_or(most, |size| each.saturating_mul(size));
+        self.next_at = Some(Instant::now() + pause.min(most));
         update
     }
 }

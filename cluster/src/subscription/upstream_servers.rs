@@ -21,7 +21,7 @@ pub(super) struct ServerTimeouts {
     pub(super) first_update: Duration,
     /// Longest pause between attempts, in a small datacenter.
     pub(super) retry_pause_max: Duration,
-    /// Whether a query waits for a server while none is alive.
+    /// Whether a query waits for a server while none is alive, until the agent knows that it is cut off.
     pub(super) waits_for_server: bool,
     /// Whether a server that does not report its progress is abandoned as one without a leader is. A relay fails so when
     /// it is cut off from the other datacenter, while gossip shows it as alive.

@@ -9,16 +9,17 @@ pub(crate) fn has_all_priorities(qtype: u16) -> bool {
 }
 
 /// Orders the instances in `picker.order`. If all have the same priority and weight (`is_uniform`), any random
-/// order is right.
+/// order is right, unless the name `fails_open`.
 pub(super) fn order_instances(
     rendered_service: &RenderedService,
     is_uniform: bool,
+    fails_open: bool,
     qtype: u16,
     context: &AnswerContext<'_>,
     picker: &mut InstancePicker,
 ) {
     picker.is_ordered = false;
-    if is_uniform || !context.config.policy.is_rfc_mode() {
+    if (is_uniform && !fails_open) || !context.config.policy.is_rfc_mode() {
         return;
     }
     let rendered = |index: u32| rendered_service.instances.get(index as usize);
@@ -27,6 +28,6 @@ pub(super) fn order_instances(
         picker.order.retain(|index| rendered(*index).map(|rendered| rendered.priority) == best);
     }
     picker.shuffle_by_weight(|index| {
-        rendered(index).map_or((u16::MAX, 0), |rendered| (rendered.priority, rendered.weight))
+        rendered(index).map_or((u16::MAX, 0), |rendered| (rendered.priority, rendered.srv_weight(fails_open)))
     });
 }

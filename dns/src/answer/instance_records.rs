@@ -39,6 +39,8 @@ pub(super) struct ServiceLookup<'a, 'v> {
     pub(super) records_max: usize,
     /// Whether critical instances may be selected.
     pub(super) may_be_critical: bool,
+    /// Whether they are, because the name fails open.
+    pub(super) fails_open: bool,
     /// The name of the requested port.
     pub(super) port_name: Option<&'v str>,
     pub(super) query: &'v RecordQuery<'a>,
@@ -48,7 +50,9 @@ pub(super) struct ServiceLookup<'a, 'v> {
 impl<'a> ServiceLookup<'a, '_> {
     /// Whether records of this kind may occur more than once.
     fn may_repeat(&self, group: usize) -> bool {
-        self.may_be_critical || self.rendered_service.has_duplicates.get(group).copied().unwrap_or(true)
+        self.may_be_critical
+            || self.fails_open
+            || self.rendered_service.has_duplicates.get(group).copied().unwrap_or(true)
     }
 
     /// Whether the limit on answers is reached.
@@ -317,7 +321,7 @@ impl<'a> ServiceLookup<'a, '_> {
     fn srv(&self, rendered: &RenderedInstance, target: RecordName<'a>) -> ResourceRecord<'a> {
         let named_port = self.port_name.and_then(|port| self.instance(rendered)?.service.port_named(port));
         let port = named_port.map_or(rendered.port, low_word);
-        let srv = Srv { priority: rendered.priority, weight: rendered.weight, port, target };
+        let srv = Srv { priority: rendered.priority, weight: rendered.srv_weight(self.fails_open), port, target };
         ResourceRecord { owner: self.query.owner, ttl: self.ttl, data: RecordData::Srv(srv) }
     }
 

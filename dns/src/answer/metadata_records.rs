@@ -174,7 +174,14 @@ impl<'a> ServiceLookup<'a, '_> {
         picker
             .order
             .extend(self.rendered_service.answerable().iter().filter(is_selected).map(|rendered| rendered.index));
-        order_instances(self.rendered_service, self.rendered_service.is_uniform, rtype::SRV, self.context, picker);
+        order_instances(
+            self.rendered_service,
+            self.rendered_service.is_uniform,
+            false,
+            rtype::SRV,
+            self.context,
+            picker,
+        );
     }
 
     /// Answers with the records that the instances in `picker.order` have at the prefix.

@@ -21,6 +21,7 @@
 //! | RFC mode: service browsing (RFC 6763) | [`mod@dns_sd`] |
 //! | RFC mode: records from metadata, as HTTPS, TLSA and SSHFP | [`mod@metadata_records`] |
 //! | critical instances are left out, with `only_passing` also warning ones; the order is random, without duplicates | [`mod@service`] |
+//! | a name with too few healthy instances may return failing ones | [`fail_open`] |
 //! | RFC mode: services with dots in their names | [`dotted_services`] |
 //! | prepared queries: selection, nearest first, limit | [`mod@prepared_query`] |
 //! | an address that is a host name: CNAME and the records of its target; in RFC mode own names give addresses | [`chase`] |
@@ -42,6 +43,7 @@ mod dns_sd;
 pub(crate) mod dotted_services;
 pub(crate) mod ede;
 mod external_names;
+pub(crate) mod fail_open;
 mod instance_labels;
 mod instance_order;
 mod instance_picker;
@@ -165,15 +167,37 @@ pub fn answer<'a>(
     if request.qtype == rtype::ANY && config.policy.minimal_any {
         minimize_any(config, out);
     }
-    if let Some(seconds) = context.stale_seconds.filter(|_| out.authoritative) {
-        let code =
-            if out.rcode == rcode::NXDOMAIN { info_code::STALE_NXDOMAIN_ANSWER } else { info_code::STALE_ANSWER };
-        // Replaces any other reason, because a missing name may exist by now.
-        out.ede = None;
-        out.set_ede(code, format_args!("this data is {seconds} s old: no leader or no reachable server since"));
+    if out.authoritative {
+        mark_old_data(context, out);
     }
     // An answer for class ANY is never authoritative (RFC 1035 section 6.2).
     out.authoritative &= request.qclass == IN || !is_rfc_mode;
+}
+
+/// Says so if the answer rests on data that may be old, or that the agent has overruled.
+fn mark_old_data(context: &AnswerContext<'_>, out: &mut Answer<'_>) {
+    let code = if out.rcode == rcode::NXDOMAIN { info_code::STALE_NXDOMAIN_ANSWER } else { info_code::STALE_ANSWER };
+    let is_overruled = out.service.is_some_and(|service| context.catalog.is_overruled(service));
+    if let Some(seconds) = context.stale_seconds {
+        let overruled = if is_overruled { "; corrected by this agent's checks and gossip" } else { "" };
+        let open = if out.fails_open { "; the service fails open" } else { "" };
+        // Replaces any other reason, because a missing name may exist by now.
+        out.ede = None;
+        out.set_ede(
+            code,
+            format_args!("this data is {seconds} s old: no leader or no reachable server since{overruled}{open}"),
+        );
+    } else if is_overruled {
+        out.set_ede(code, format_args!("after an outage, this agent's checks and gossip overrule the catalog"));
+    } else if out.has_instances && context.catalog.is_held_back() {
+        out.set_ede(
+            code,
+            format_args!("most hosts are silent for the servers, which hold back: instances may have failed"),
+        );
+    } else {
+        return;
+    }
+    out.is_stale = true;
 }
 
 /// Replaces the answers to ANY by one small record: the CNAME record if there is one, which is then the only one, else

@@ -23,12 +23,13 @@ use super::{
     InstancePicker,
     context::AnswerContext,
     ede::info_code,
+    fail_open,
     instance_order::order_instances,
     instance_records::ServiceLookup,
     negative::{answer_nodata, answer_nxdomain},
     read_scope::ReadScope,
     record_query::RecordQuery,
-    rendered::RenderedService,
+    rendered::{RenderedInstance, RenderedService},
     response::{Answer, DatacenterChoice},
     service::{NamingStyle, answer_selected},
 };
@@ -68,9 +69,22 @@ pub(super) fn answer<'a>(
         return;
     }
     let found = find_instances(&query.service, &service, &scope, context, picker, out);
+    let has_none = found.is_none() || picker.order.is_empty();
+    if out.rcode != rcode::NOERROR || has_none && try_failover(&query.service, record_query, context, out) {
+        return;
+    }
+    if let Some((entry, rendered_service)) = found {
+        let visible = rendered_service.visible_instances(entry, &scope);
+        let health = |rendered: &RenderedInstance| {
+            let instance =
+                rendered.instance(entry).filter(|_| visible.as_ref().is_none_or(|it| it.contains(rendered)))?;
+            query.service.selects(instance).then(|| query.service.considers_healthy(instance))
+        };
+        fail_open::add_failing(&service, (entry, rendered_service), health, context, picker, out);
+    }
     let Some((entry, rendered_service)) = found.filter(|_| !picker.order.is_empty()) else {
-        if out.rcode != rcode::NOERROR || try_failover(&query.service, record_query, context, out) {
-            return;
+        if context.catalog.has_only_own_instances(&service) {
+            return out.need_subscription(SubscriptionKey::service(&service));
         }
         match found {
             None => out.set_ede(info_code::OTHER, format_args!("prepared query {name:?}: no service {service:?}")),
@@ -85,7 +99,7 @@ pub(super) fn answer<'a>(
     };
     let may_be_critical = !query.service.ignore_checks.is_empty();
     let is_uniform = rendered_service.is_uniform && !may_be_critical;
-    order_instances(rendered_service, is_uniform, record_query.qtype, context, picker);
+    order_instances(rendered_service, is_uniform, out.fails_open, record_query.qtype, context, picker);
     if let Some(near) = near {
         out.is_nearest_first = true;
         let rendered = |index: u32| rendered_service.instances.get(index as usize);
@@ -99,6 +113,7 @@ pub(super) fn answer<'a>(
         ttl: ttl(&query, &service, context),
         records_max: usize::try_from(query.service.limit).unwrap_or(usize::MAX),
         may_be_critical,
+        fails_open: out.fails_open,
         port_name: None,
         query: record_query,
         context,

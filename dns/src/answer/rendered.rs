@@ -103,7 +103,9 @@ pub(super) struct RenderedInstance {
     /// Its SRV priority.
     pub(super) priority: u16,
     /// Its SRV weight, which depends on its status.
-    pub(super) weight: u16,
+    weight: u16,
+    /// Its weight in a name that fails open, where a critical instance counts as one with a warning.
+    open_weight: u16,
     /// Its port.
     pub(super) port: u16,
     /// Whether all its checks are passing.
@@ -343,6 +345,11 @@ impl RenderedService {
 }
 
 impl RenderedInstance {
+    /// Its SRV weight in a name that `fails_open`, or in another one.
+    pub(super) fn srv_weight(&self, fails_open: bool) -> u16 {
+        if fails_open { self.open_weight } else { self.weight }
+    }
+
     fn new(index: u32, entry_index: u32, instance: &ServiceInstance, service: &Service, bytes: &mut Vec<u8>) -> Self {
         let addresses = AddressFamily::ALL.map(|family| render_address(&instance.node, Some(service), family, bytes));
         let node_name = render_name_head(bytes, &instance.node.name, "node");
@@ -372,7 +379,11 @@ impl RenderedInstance {
             node_txt: render_txt_records(&instance.node.meta, bytes),
             txt: render_txt_strings(&instance.service.meta, bytes),
             priority: instance.service.srv_priority(),
-            weight: weight(instance),
+            weight: weight(instance, &instance.status),
+            open_weight: match &instance.status {
+                HealthStatus::Critical => weight(instance, &HealthStatus::Warning),
+                status => weight(instance, status),
+            },
             port: low_word(service.port),
             passing: instance.status == HealthStatus::Passing,
         }
@@ -548,13 +559,13 @@ fn render_txt_strings(pairs: &BTreeMap<String, String>, bytes: &mut Vec<u8>) -> 
     byte_range(start, bytes.len())
 }
 
-/// The weight for the aggregated status. A custom status counts as 1.
-fn weight(instance: &ServiceInstance) -> u16 {
+/// The weight for an aggregated status. A custom status counts as 1.
+fn weight(instance: &ServiceInstance, status: &HealthStatus) -> u16 {
     let weights = &instance.service.weights;
     if instance.service.draining {
         return 0;
     }
-    match instance.status {
+    match status {
         HealthStatus::Passing => low_word(weights.passing),
         HealthStatus::Warning => low_word(weights.warning),
         HealthStatus::Critical => 0,

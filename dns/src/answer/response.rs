@@ -55,6 +55,10 @@ pub struct Answer<'a> {
     pub needs_stream: bool,
     /// Whether the query's name stands for instances, even if none has a record of the query's type.
     pub has_instances: bool,
+    /// Whether failing instances are among them.
+    pub(crate) fails_open: bool,
+    /// Whether the answer rests on data that may be old, or that the agent has overruled.
+    pub(crate) is_stale: bool,
     /// The service that the query is for, if it exists.
     pub service: Option<&'a str>,
     /// Whether the response can carry an extended DNS error.

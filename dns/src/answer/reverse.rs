@@ -35,6 +35,14 @@ pub(super) fn answer<'a>(
 ) {
     let address = if let ReverseTarget::Address(address) = reversed { Some(address) } else { None };
     if let Some(address) = address.filter(|address| !context.catalog.is_address_loaded(*address)) {
+        // No server can be asked, and the address is hardly one of the catalog.
+        let is_external = context.catalog.is_in_other_network(address)
+            && query.may_recurse
+            && context.config.has_recursors_for(query.owner_wire)
+            && context.config.zone_cut_of(name).is_none();
+        if is_external {
+            return answer_external_name(query, context.config, out);
+        }
         return out.need_subscription(SubscriptionKey::Address(address));
     }
     if let ReadScope::NeedsSubscription(subscription_key) = context.read_scope {

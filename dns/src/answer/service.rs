@@ -8,6 +8,7 @@ use super::{
     InstancePicker,
     context::AnswerContext,
     ede::info_code,
+    fail_open,
     instance_order::order_instances,
     instance_records::ServiceLookup,
     metadata::has_metadata_at_names,
@@ -68,19 +69,27 @@ pub(super) fn answer<'a>(
         return;
     };
     let visible = rendered_service.visible_instances(entry, &context.read_scope);
-    select_instances(entry, rendered_service, visible.as_deref(), filter, query.qtype, context, picker);
+    let selector = InstanceSelector::new(entry, rendered_service, visible.as_deref(), filter, context);
+    selector.select_healthy(picker);
+    let prefix = PortPrefix::of(filter).filter(|_| context.config.policy.is_rfc_mode());
+    if picker.order.is_empty() && prefix.is_none() && try_failover(name, query, context, out) {
+        return;
+    }
+    fail_open::add_failing(name, (entry, rendered_service), |it| selector.health(it), context, picker, out);
+    order_instances(rendered_service, rendered_service.is_uniform, out.fails_open, query.qtype, context, picker);
     let lookup = ServiceLookup {
         entry,
         rendered_service,
         ttl: context.config.service_ttl(name),
         records_max: 0,
         may_be_critical: false,
+        fails_open: out.fails_open,
         port_name: filter.port_name,
         query,
         context,
     };
     if picker.order.is_empty() {
-        if let Some(prefix) = PortPrefix::of(filter).filter(|_| context.config.policy.is_rfc_mode()) {
+        if let Some(prefix) = prefix {
             lookup.select_at_prefix(prefix, visible.as_deref(), picker);
             if !picker.order.is_empty() {
                 return answer_selected(lookup, NamingStyle::AtPrefix(prefix), picker, out);
@@ -88,6 +97,9 @@ pub(super) fn answer<'a>(
         }
         if try_failover(name, query, context, out) {
             return;
+        }
+        if context.catalog.has_only_own_instances(name) {
+            return out.need_subscription(SubscriptionKey::Service(name.to_owned()));
         }
         if visible.is_some() {
             out.service = None;
@@ -146,7 +158,14 @@ fn add_records<'a>(lookup: &ServiceLookup<'a, '_>, picker: &mut InstancePicker, 
             if !lookup.answer_from_metadata(picker, out) {
                 // As for any other type without records: addresses of the lowest priority.
                 let rendered_service = lookup.rendered_service;
-                order_instances(rendered_service, rendered_service.is_uniform, rtype::ANY, lookup.context, picker);
+                order_instances(
+                    rendered_service,
+                    rendered_service.is_uniform,
+                    out.fails_open,
+                    rtype::ANY,
+                    lookup.context,
+                    picker,
+                );
                 lookup.add_addresses(picker, out);
             }
         }
@@ -258,37 +277,61 @@ impl fmt::Display for TagList<'_> {
     }
 }
 
-/// Selects the instances by health, filter and permissions into `picker.order`. In RFC mode only the lowest priority is
-/// used for addresses, and the order is by weight.
-fn select_instances(
-    entry: &ServiceEntry,
-    rendered_service: &RenderedService,
-    visible: Option<&VisibleInstances>,
-    filter: InstanceFilter<'_>,
-    qtype: u16,
-    context: &AnswerContext<'_>,
-    picker: &mut InstancePicker,
-) {
-    let only_passing = context.config.policy.only_passing;
-    let is_any = matches!(filter, InstanceFilter { tags: TagFilter::Any, port_name: None, label: None });
-    let labels = filter.label.and_then(|label| Some((rendered_service.labels(entry)?, label)));
-    let is_match = |rendered: &RenderedInstance| {
+/// Selects the instances of a service by health, filter and permissions.
+struct InstanceSelector<'s> {
+    entry: &'s ServiceEntry,
+    rendered_service: &'s RenderedService,
+    visible: Option<&'s VisibleInstances>,
+    filter: InstanceFilter<'s>,
+    /// Whether the filter selects all instances.
+    is_any: bool,
+    only_passing: bool,
+}
+
+impl<'s> InstanceSelector<'s> {
+    fn new(
+        entry: &'s ServiceEntry,
+        rendered_service: &'s RenderedService,
+        visible: Option<&'s VisibleInstances>,
+        filter: InstanceFilter<'s>,
+        context: &AnswerContext<'_>,
+    ) -> Self {
+        let is_any = matches!(filter, InstanceFilter { tags: TagFilter::Any, port_name: None, label: None });
+        Self { entry, rendered_service, visible, filter, is_any, only_passing: context.config.policy.only_passing }
+    }
+
+    /// Selects the healthy instances into `picker.order`.
+    fn select_healthy(&self, picker: &mut InstancePicker) {
+        let is_healthy =
+            |rendered: &&RenderedInstance| (rendered.passing || !self.only_passing) && self.is_visible(rendered);
+        picker.order.clear();
+        let healthy = self.rendered_service.answerable().iter().filter(is_healthy);
+        if self.is_any {
+            picker.order.extend(healthy.map(|rendered| rendered.index));
+        } else {
+            picker.order.extend(healthy.filter(|rendered| self.is_match(rendered)).map(|rendered| rendered.index));
+        }
+    }
+
+    /// Whether an instance is healthy; `None` if the name does not stand for it.
+    fn health(&self, rendered: &RenderedInstance) -> Option<bool> {
+        let is_critical = rendered.index as usize >= self.rendered_service.answerable().len();
+        let is_selected = self.is_visible(rendered) && (self.is_any || self.is_match(rendered));
+        is_selected.then_some(!is_critical && (rendered.passing || !self.only_passing))
+    }
+
+    fn is_visible(&self, rendered: &RenderedInstance) -> bool {
+        self.visible.is_none_or(|visible| visible.contains(rendered))
+    }
+
+    fn is_match(&self, rendered: &RenderedInstance) -> bool {
+        let Self { entry, filter, .. } = self;
+        let labels = filter.label.and_then(|label| Some((self.rendered_service.labels(entry)?, label)));
         if labels.is_some_and(|(labels, label)| !labels.matches(rendered.index, label)) {
             return false;
         }
         let service = rendered.instance(entry).map(|instance| &instance.service);
         let has_port = |service: &Service| filter.port_name.is_none_or(|port| service.port_named(port).is_some());
         service.is_some_and(|it| filter.tags.matches(it.tags.iter().map(String::as_str)) && has_port(it))
-    };
-    let is_healthy = |rendered: &&RenderedInstance| {
-        (rendered.passing || !only_passing) && visible.is_none_or(|visible| visible.contains(rendered))
-    };
-    picker.order.clear();
-    let healthy = rendered_service.answerable().iter().filter(is_healthy);
-    if is_any {
-        picker.order.extend(healthy.map(|rendered| rendered.index));
-    } else {
-        picker.order.extend(healthy.filter(|rendered| is_match(rendered)).map(|rendered| rendered.index));
     }
-    order_instances(rendered_service, rendered_service.is_uniform, qtype, context, picker);
 }

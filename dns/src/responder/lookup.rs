@@ -69,6 +69,20 @@ impl LookupFailure {
         extra_text: "no server of the cluster is reachable",
         is_authoritative: false,
     };
+    /// The copy of this datacenter's catalog is older than the settings allow.
+    pub const CATALOG_STALE: Self = Self {
+        rcode: rcode::SERVFAIL,
+        info_code: 22,
+        extra_text: "this agent has had no leader or no reachable server for longer than max_stale",
+        is_authoritative: false,
+    };
+    /// No instance is known, but a datacenter of the failover cannot be asked.
+    pub const FAILOVER_UNREACHABLE: Self = Self {
+        rcode: rcode::SERVFAIL,
+        info_code: 22,
+        extra_text: "no instance is known, and a datacenter to fail over to is not reachable",
+        is_authoritative: true,
+    };
     /// No recursor answered.
     pub const NO_RECURSOR: Self =
         Self { rcode: rcode::SERVFAIL, info_code: 22, extra_text: "no recursor answered", is_authoritative: false };

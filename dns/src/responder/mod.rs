@@ -274,6 +274,8 @@ impl Responder {
                 if let Some(service) = response.service {
                     service_counters.count_query(service, response.answers.is_empty());
                 }
+                counters.stale += u64::from(response.is_stale);
+                counters.failed_open += u64::from(response.fails_open);
                 if let Some(signer) = context.signer {
                     self.response_signer.sign_response(request, signer, context, &limit, &mut response);
                     counters.signatures += self.response_signer.take_signatures_made();

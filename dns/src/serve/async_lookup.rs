@@ -67,9 +67,9 @@ pub(crate) fn try_from_memory(
             None => state.recursors().cached_reply(packet)?,
         },
         AsyncLookup::AskDatacenter(choice) => return try_other_datacenter(state, packet, client, choice),
-        AsyncLookup::CheckTsig | AsyncLookup::Subscribe(_) | AsyncLookup::ResolveNames(_) | AsyncLookup::Update => {
-            return None;
-        }
+        // Nobody waits for servers that are known to be unreachable.
+        AsyncLookup::Subscribe(_) => Err(state.snapshot(None).cut_off_failure()?),
+        AsyncLookup::CheckTsig | AsyncLookup::ResolveNames(_) | AsyncLookup::Update => return None,
     };
     let reply = match cached {
         Ok(cached_reply) => recursor_reply(state, packet, cached_reply, client),
@@ -234,7 +234,7 @@ impl LookupRounds<'_> {
     ) -> Result<Vec<u8>, LookupFailure> {
         // The same seed for every attempt selects the same instances, which need the same names.
         let seed = rand::random();
-        let mut name_rounds = 0;
+        let (mut name_rounds, mut has_failed) = (0, false);
         let wants_recursion = read_u16(packet, 2).is_some_and(|flags| flags & flag::RD != 0);
         let name_time_max = if wants_recursion { TIME_MAX } else { REPLACED_ALIAS_TIME_MAX };
         for _ in 0..ROUNDS_MAX {
@@ -260,7 +260,11 @@ impl LookupRounds<'_> {
                 AsyncLookup::Subscribe(subscription_keys) => {
                     if let Err(error) = self.subscribe(subscription_keys).await {
                         tracing::debug!(%error, datacenter = self.search.datacenter(), "cannot answer a DNS query");
-                        self.search.on_unavailable()?;
+                        // What this host knows itself may answer by now.
+                        let is_alone = self.search.datacenter().is_none() && self.state.catalog().doubt().is_some();
+                        if !is_alone || std::mem::replace(&mut has_failed, true) {
+                            self.search.on_unavailable()?;
+                        }
                     }
                 }
                 // Already done: the next attempt shows what else is needed.

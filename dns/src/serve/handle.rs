@@ -45,9 +45,9 @@ impl DnsHandle {
                     AsyncLookup::AskDatacenter(choice) => Some(choice.clone()),
                     _ => None,
                 };
-                reply = match self.state.lookups.clone().try_acquire_owned() {
-                    Ok(_permit) => async_lookup::run(&self.state, &query.packet, lookup, &client).await,
-                    Err(_) => async_lookup::failure_reply(
+                reply = match self.state.permit_for(&lookup) {
+                    Some(_permit) => async_lookup::run(&self.state, &query.packet, lookup, &client).await,
+                    None => async_lookup::failure_reply(
                         &self.state,
                         &query.packet,
                         LookupFailure::TOO_MANY_LOOKUPS,

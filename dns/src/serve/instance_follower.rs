@@ -43,6 +43,7 @@ pub struct InstanceFollower {
     /// Changes of the service in this datacenter, and in the one that answers.
     changes: [Option<TopicWatch>; 2],
     query_changes: TopicWatch,
+    knowledge_changes: TopicWatch,
     reloads: watch::Receiver<()>,
     has_looked: bool,
 }
@@ -70,6 +71,7 @@ impl DnsHandle {
             source: InstanceSource::default(),
             changes: [None, None],
             query_changes: self.state.catalog().watch(Topic::Queries),
+            knowledge_changes: self.state.catalog().watch(Topic::Knowledge),
             reloads: self.state.reloads.subscribe(),
             has_looked: false,
         }
@@ -85,6 +87,7 @@ impl InstanceFollower {
                 () = changed(here) => {}
                 () = changed(there) => {}
                 () = self.query_changes.changed() => {}
+                () = self.knowledge_changes.changed() => {}
                 _ = self.reloads.changed() => {}
                 () = sleep(LOOK_INTERVAL) => {}
             }
@@ -156,7 +159,7 @@ async fn find_instances(
                 }
             }
         }
-        let Ok(_permit) = state.lookups.clone().try_acquire_owned() else {
+        let Some(_permit) = state.permit_for(&lookup) else {
             return (source, Err(LookupFailure::TOO_MANY_LOOKUPS));
         };
         // The response is not needed, but what the lookup has fetched for it.

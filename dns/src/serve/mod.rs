@@ -7,7 +7,7 @@
 //! | TLS | [`mod@tcp`]: one task per connection | as TCP |
 //! | HTTPS | [`mod@tcp`]: one task per connection and request | as TCP; 100 concurrent requests per connection |
 //! | QUIC | [`mod@quic`]: one task per connection and request | as HTTPS |
-//! | lookups ([`mod@async_lookup`]) | one task per request | 1024 at once, then SERVFAIL |
+//! | lookups ([`mod@async_lookup`]) | one task per request | 1024 for servers, 1024 for recursors, then SERVFAIL |
 //! | zone transfers ([`mod@zone_transfer`]) | over TCP and TLS, as fast as the client reads | 10 at once, then REFUSED |
 //!
 //! All sockets are bound before any is served, so an error leaves nothing half started. Listening on `::` includes IPv4
@@ -188,11 +188,6 @@ impl DnsServer {
         self.state.set_update_route(route);
     }
 
-    /// Returns the handle for reporting a stale catalog.
-    pub fn staleness(&self) -> CatalogStaleness {
-        CatalogStaleness { state: self.state.clone() }
-    }
-
     /// Returns the handle for the agent's API.
     pub fn handle(&self) -> DnsHandle {
         DnsHandle { state: self.state.clone() }
@@ -245,25 +240,6 @@ impl DnsServer {
         self.failover_prefetch.abort();
         self.zone_publisher.abort();
         self.signer_refresh.abort();
-    }
-}
-
-/// Reports to the server how stale the catalog may be.
-pub struct CatalogStaleness {
-    state: Arc<DnsServerState>,
-}
-
-impl CatalogStaleness {
-    /// Sets for how long the catalog may have been stale; `None` if it is current. Answers then have an extended DNS
-    /// error (RFC 8914).
-    pub fn set_stale(&self, since: Option<Duration>) {
-        self.state.set_stale(since);
-    }
-
-    /// Sets whether other servers are known to have newer data. Queries for the catalog then fail (SERVFAIL), so that
-    /// resolvers use another server.
-    pub fn set_outdated(&self, is_outdated: bool) {
-        self.state.set_outdated(is_outdated);
     }
 }
 

@@ -8,6 +8,9 @@
 //! During a failover the first datacenter with instances answers for every type: if these have no IPv6 address, the
 //! name still exists, and a denial would make resolvers forget the IPv4 address, too (RFC 2308 section 5).
 //!
+//! In RFC mode, datacenters that are cut off come last, after this one, with the instances that they were last known to
+//! have. Without any, the name is not denied: they may have some.
+//!
 //! Catalog and datacenter name are those of the remote datacenter. The zone's serial and the prepared queries that fail
 //! over are those of this one. Missing parts of the remote catalog are fetched by `async_lookup`. The client's token is one
 //! of this datacenter, with the permissions that it has in the remote one.
@@ -51,6 +54,12 @@ pub(super) struct DatacenterSearch<'s> {
     remote: Option<AnsweringDatacenter>,
     /// During a failover: the service, and the datacenters not tried yet.
     failover: Option<(SubscriptionKey, vec::IntoIter<String>)>,
+    /// The service of a failover, and the datacenters whose data of it is old, until all others were tried.
+    cut_off: Option<(SubscriptionKey, Vec<String>)>,
+    /// Whether these are being tried.
+    uses_old_data: bool,
+    /// Whether a datacenter of a failover could not be asked.
+    is_uncertain: bool,
     /// The first response of a datacenter without instances where the name exists, because names are below it.
     existing_name_reply: Option<Vec<u8>>,
     /// Whether the query has been redirected already.
@@ -66,6 +75,9 @@ impl<'s> DatacenterSearch<'s> {
             datacenters: state.datacenters(),
             remote: None,
             failover: None,
+            cut_off: None,
+            uses_old_data: false,
+            is_uncertain: false,
             existing_name_reply: None,
             has_switched: false,
         }
@@ -94,6 +106,9 @@ impl<'s> DatacenterSearch<'s> {
                     self.datacenters.as_ref().map(|datacenters| datacenters.names_by_distance()).unwrap_or_default();
                 let names: Vec<String> =
                     candidates.select_datacenters(&others).into_iter().map(str::to_owned).collect();
+                self.is_uncertain = self
+                    .unknown_datacenters(&DatacenterChoice::Failover { service: service.clone(), candidates })
+                    .is_some();
                 self.failover = Some((SubscriptionKey::service(&service), names.into_iter()));
                 self.try_next();
             }
@@ -101,15 +116,23 @@ impl<'s> DatacenterSearch<'s> {
     }
 
     /// Switches to the next failover datacenter, after the last one back to this one. Datacenters with stale data are
-    /// skipped: the instances may be gone.
+    /// put off: the instances may be gone.
     fn try_next(&mut self) {
         self.remote = None;
         while let Some((subscription_key, name)) = self.next() {
             let Some(remote) = self.find_remote(&name) else { continue };
             let is_held = remote.catalog.load().subscription_index(&subscription_key).is_some();
-            if !is_held || remote.catalog.is_current(&subscription_key) {
+            let is_usable = match self.uses_old_data {
+                true => remote.age_of(&subscription_key).is_ok(),
+                false => !is_held || remote.catalog.is_current(&subscription_key),
+            };
+            if is_usable {
                 self.remote = Some(remote);
                 return;
+            }
+            self.is_uncertain = true;
+            if !self.uses_old_data {
+                self.cut_off.get_or_insert((subscription_key, Vec::new())).1.push(name);
             }
         }
         self.failover = None;
@@ -131,7 +154,7 @@ impl<'s> DatacenterSearch<'s> {
     pub(super) fn source(&self) -> Option<Arc<dyn SubscriptionSource>> {
         match &self.remote {
             Some(remote) if self.missing_permissions().is_none() => remote.catalog.subscription_source(),
-            _ => self.state.source(),
+            _ => self.state.source().filter(|_| self.state.snapshot(None).cut_off_failure().is_none()),
         }
     }
 
@@ -147,13 +170,14 @@ impl<'s> DatacenterSearch<'s> {
     /// Handles a failed subscription: a failover continues with the next datacenter, otherwise the lookup fails.
     pub(super) fn on_unavailable(&mut self) -> Result<(), LookupFailure> {
         if self.failover.is_some() {
+            self.is_uncertain = true;
             self.try_next();
             return Ok(());
         }
         Err(if self.remote.is_some() {
             LookupFailure::DATACENTER_UNREACHABLE
         } else {
-            LookupFailure::NO_SERVER_REACHABLE
+            self.state.snapshot(None).cut_off_failure().unwrap_or(LookupFailure::NO_SERVER_REACHABLE)
         })
     }
 
@@ -182,6 +206,13 @@ impl<'s> DatacenterSearch<'s> {
             let is_empty = outcome == ResponderOutcome::Replied && read_u16(&reply, 6) == Some(0);
             let existence = responder.name_existence();
             if self.failover.is_none() {
+                let may_exist = self.is_uncertain && self.state.is_rfc_mode();
+                if is_empty && existence != NameExistence::HasInstances && may_exist {
+                    let (subscription_key, names) = self.cut_off.take().ok_or(LookupFailure::FAILOVER_UNREACHABLE)?;
+                    (self.failover, self.uses_old_data) = (Some((subscription_key, names.into_iter())), true);
+                    self.try_next();
+                    continue;
+                }
                 let is_denial = is_empty && existence == NameExistence::Missing;
                 return Ok((outcome, self.existing_name_reply.take().filter(|_| is_denial).unwrap_or(reply)));
             }
@@ -208,7 +239,11 @@ impl<'s> DatacenterSearch<'s> {
             let may_redirect = local.remote.may_redirect && !self.has_switched;
             return Ok(callback(&AnswerContext { remote: RemoteContext { may_redirect, ..local.remote }, ..local }));
         };
-        let stale_seconds = if self.failover.is_some() { None } else { remote.stale_seconds(packet)? };
+        let stale_seconds = match &self.failover {
+            Some((subscription_key, _)) if self.uses_old_data => remote.age_of(subscription_key)?,
+            Some(_) => None,
+            None => remote.stale_seconds(packet)?,
+        };
         let state = remote.catalog.state();
         let authorizer = snapshot.authorizer_in(&remote.name);
         let remote_context = RemoteContext {
@@ -241,10 +276,16 @@ impl AnsweringDatacenter {
             QueryTarget::PreparedQuery { name: Some(name), .. } => SubscriptionKey::query(name),
             _ => return Ok(None),
         };
+        self.age_of(&subscription_key)
+    }
+
+    /// For how many seconds the data of a subscription may have been stale.
+    fn age_of(&self, subscription_key: &SubscriptionKey) -> Result<Option<u32>, LookupFailure> {
         let age = self
             .catalog
             .subscription_source()
-            .and_then(|source| source.age(&subscription_key))
+            // A service that does not exist may be known from the list of all.
+            .and_then(|source| source.age(subscription_key).or_else(|| source.age(&SubscriptionKey::Services)))
             .filter(|age| *age >= CURRENT_AGE_MAX);
         if age.is_some_and(|age| age > self.config.policy.stale_max) {
             return Err(LookupFailure::DATACENTER_STALE);

@@ -3,23 +3,21 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicBool, AtomicU32, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, watch},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
 };
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     AclVersion, Catalog, CatalogState, RemoteDatacenters, RevisionFeed, SubscriptionSource,
     acl::Secret,
     authz::{AclResolver, AgentTokens, DnsClientMatcher},
+    knowledge::KnownCatalog,
 };
 
 use super::{
@@ -39,18 +37,17 @@ use crate::{
     policy::DnsPolicy,
     query_stats::QueryStatsTable,
     recurse::{Recursors, self_detection},
+    responder::{AsyncLookup, LookupFailure},
     transferable_zones::TransferableZones,
     wire::name::display_name,
     zone_transfer::ZoneVersion,
 };
 
-/// Maximum number of concurrent lookups. Further requests get SERVFAIL.
+/// Maximum number of concurrent lookups that wait for servers, and of those that wait for recursors. Further requests get
+/// SERVFAIL.
 const LOOKUPS_MAX: u32 = 1024;
 /// Maximum number of concurrent zone transfers, as in BIND. Further ones are refused, and the client retries.
 const TRANSFERS_MAX: usize = 10;
-/// The value of `stale_seconds` for a catalog that is current.
-const CURRENT: u32 = u32::MAX;
-
 /// State shared by the threads and tasks of a DNS server.
 pub(crate) struct DnsServerState {
     catalog: Arc<Catalog>,
@@ -70,16 +67,12 @@ pub(crate) struct DnsServerState {
     cookie_secret: [u8; 16],
     runtime: Handle,
     no_external_names: ExternalNames,
-    /// Permits for lookups.
-    pub(crate) lookups: Arc<Semaphore>,
+    /// Permits for lookups that wait for servers.
+    server_lookups: Arc<Semaphore>,
+    /// Permits for lookups that wait for recursors.
+    recursor_lookups: Arc<Semaphore>,
     /// Cancelled when lookups have to stop.
     pub(crate) ending: CancellationToken,
-    /// For how many seconds the catalog may have been stale; [`CURRENT`] if it is not.
-    stale_seconds: AtomicU32,
-    /// Whether other servers are known to have newer data.
-    is_outdated: AtomicBool,
-    /// Replaces an outdated catalog: a state that has no data and knows that.
-    unknown_state: Arc<CatalogState>,
     /// Counters of all transports but UDP.
     pub(crate) stream_counters: SharedCounters,
     /// Counters of lookups over UDP.
@@ -153,6 +146,13 @@ impl PartialEq for AnswerInputs {
 }
 
 impl AnswerSnapshot {
+    /// The reason why no server can send what the catalog lacks; `None` if one may.
+    pub(crate) fn cut_off_failure(&self) -> Option<LookupFailure> {
+        let failure =
+            if self.catalog.is_too_old() { LookupFailure::CATALOG_STALE } else { LookupFailure::NO_SERVER_REACHABLE };
+        self.catalog.is_cut_off().then_some(failure)
+    }
+
     /// Configuration and permissions of this snapshot.
     pub(crate) fn inputs(&self) -> AnswerInputs {
         AnswerInputs(self.config.clone(), self.acl_snapshot.clone())
@@ -200,7 +200,8 @@ impl DnsServerState {
             cookie_secret,
             runtime,
             no_external_names: ExternalNames::default(),
-            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
+            server_lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
+            recursor_lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
             ending,
             stream_counters: SharedCounters::default(),
             udp_lookup_counters: Arc::default(),
@@ -210,9 +211,6 @@ impl DnsServerState {
             secondaries: SecondaryTable::default(),
             update_route: OnceLock::new(),
             reloads: watch::Sender::new(()),
-            stale_seconds: AtomicU32::new(CURRENT),
-            is_outdated: AtomicBool::new(false),
-            unknown_state: Arc::new(CatalogState::new_subscribed()),
         })
     }
 
@@ -249,6 +247,11 @@ impl DnsServerState {
         let config = Arc::new(config);
         self.lock_remote_configs().insert(datacenter.to_owned(), config.clone());
         Some(config)
+    }
+
+    /// Whether answers follow the RFCs where Consul does not.
+    pub(crate) fn is_rfc_mode(&self) -> bool {
+        self.config.load().policy.is_rfc_mode()
     }
 
     fn lock_remote_configs(&self) -> MutexGuard<'_, HashMap<String, Arc<AnswerConfig>>> {
@@ -364,28 +367,33 @@ impl DnsServerState {
     /// A snapshot of catalog, configuration and permissions. Pass the client if it is known: its permissions may
     /// differ.
     pub(crate) fn snapshot(&self, client: Option<&DnsClient>) -> AnswerSnapshot {
-        match self.is_outdated.load(Ordering::Relaxed) {
-            false => self.snapshot_of(self.catalog.load(), client),
-            true => self.snapshot_of(Guard::from_inner(self.unknown_state.clone()), client),
-        }
+        let config = self.config.load();
+        self.snapshot_of(self.catalog.known(config.policy.stale_max), config, client)
     }
 
     /// A snapshot with an earlier state of the catalog, without a client.
     pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot {
-        self.snapshot_of(Guard::from_inner(state), None)
+        let age = self.catalog.doubt().and_then(|doubt| doubt.age);
+        self.snapshot_of(KnownCatalog { state: Guard::from_inner(state), age }, self.config.load(), None)
     }
 
-    fn snapshot_of(&self, state: Guard<Arc<CatalogState>>, client: Option<&DnsClient>) -> AnswerSnapshot {
+    fn snapshot_of(
+        &self,
+        known: KnownCatalog,
+        config: Guard<Arc<AnswerConfig>>,
+        client: Option<&DnsClient>,
+    ) -> AnswerSnapshot {
+        let KnownCatalog { state, age } = known;
         let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // The time is also a serial, which has 32 bits and wraps.
         let now = u32::try_from(unix_time.as_secs() & u64::from(u32::MAX)).unwrap_or_default();
-        let stale_seconds = Some(self.stale_seconds.load(Ordering::Relaxed)).filter(|seconds| *seconds != CURRENT);
+        let stale_seconds = age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX));
         let permissions = self.acl_snapshot(&state, unix_time);
         let client_index =
             client.zip(permissions.as_ref()).and_then(|(client, permissions)| permissions.client_index_of(client));
         AnswerSnapshot {
             catalog: state,
-            config: self.config.load(),
+            config,
             acl_snapshot: permissions,
             signer: self.signer.load_full(),
             client_index,
@@ -425,17 +433,6 @@ impl DnsServerState {
         Some(permissions)
     }
 
-    /// Sets for how long the catalog may have been stale; `None` if it is current.
-    pub(crate) fn set_stale(&self, since: Option<Duration>) {
-        let seconds = |age: Duration| u32::try_from(age.as_secs()).unwrap_or(CURRENT).min(CURRENT - 1);
-        self.stale_seconds.store(since.map_or(CURRENT, seconds), Ordering::Relaxed);
-    }
-
-    /// Sets whether other servers are known to have newer data.
-    pub(crate) fn set_outdated(&self, is_outdated: bool) {
-        self.is_outdated.store(is_outdated, Ordering::Relaxed);
-    }
-
     /// The context for an answer, with the external names resolved so far.
     pub(crate) fn context<'a>(
         &'a self,
@@ -464,7 +461,21 @@ impl DnsServerState {
     /// Cancels all lookups and waits until they have ended, because they hold sockets.
     pub(crate) async fn cancel_lookups(&self) {
         self.ending.cancel();
-        let _all_of_them = self.lookups.acquire_many(LOOKUPS_MAX).await;
+        let _for_servers = self.server_lookups.acquire_many(LOOKUPS_MAX).await;
+        let _for_recursors = self.recursor_lookups.acquire_many(LOOKUPS_MAX).await;
+    }
+
+    /// A permit for a lookup; `None` if too many of its kind are in progress. Dead servers must not hold up external names,
+    /// nor dead recursors those of the catalog.
+    pub(crate) fn permit_for(&self, lookup: &AsyncLookup) -> Option<OwnedSemaphorePermit> {
+        let permits = match lookup {
+            AsyncLookup::Forward | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
+            AsyncLookup::Subscribe(_)
+            | AsyncLookup::AskDatacenter(_)
+            | AsyncLookup::Update
+            | AsyncLookup::CheckTsig => &self.server_lookups,
+        };
+        permits.clone().try_acquire_owned().ok()
     }
 
     /// Counts the response of a lookup.

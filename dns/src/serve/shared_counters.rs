@@ -148,6 +148,8 @@ impl MetricsReporter {
             }
         }
         metrics::counter!("dns.limited").increment(all.limited);
+        metrics::counter!("dns.stale_queries").increment(all.stale);
+        metrics::counter!("dns.failed_open").increment(all.failed_open);
         metrics::counter!("dns.signatures").increment(all.signatures);
         let overloaded = self.udp.iter().map(|counters| counters.overloaded()).sum::<u64>();
         metrics::counter!("dns.overloaded").increment(overloaded.wrapping_sub(self.overloaded));

@@ -38,7 +38,7 @@ pub(super) async fn answer_request(state: &Arc<DnsServerState>, packet: &[u8], c
     if let Some(cached) = async_lookup::try_from_memory(state, packet, client, &lookup) {
         return Some(cached).filter(|reply| !reply.is_empty());
     }
-    let Ok(_permit) = state.lookups.clone().try_acquire_owned() else {
+    let Some(_permit) = state.permit_for(&lookup) else {
         return Some(async_lookup::failure_reply(state, packet, LookupFailure::TOO_MANY_LOOKUPS, client));
     };
     Some(async_lookup::run(state, packet, lookup, client).await).filter(|reply| !reply.is_empty())

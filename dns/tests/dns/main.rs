@@ -19,6 +19,7 @@ mod fitting;
 mod hostile;
 mod identities;
 mod large_sets;
+mod outages;
 mod parts;
 mod queries;
 mod quic;

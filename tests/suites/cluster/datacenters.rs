@@ -194,8 +194,12 @@ fn another_datacenter_answers_where_nobody_is_left() {
     let explained = cluster["s1"].cli_ok(&["dns", "explain", "web-a.service.consul"]);
     assert!(explained.contains("datacenter \"dc2\" answers") && explained.contains("10.2.0.1"), "{explained}");
     cut(&cluster);
-    answered(&cluster["s1"], "any.query.consul A", &[]);
-    answered(&cluster["c1"], "web-a.service.consul A", &[]);
+    for (host, question) in [("s1", "any.query.consul A"), ("c1", "web-a.service.consul A")] {
+        eventually("the last known instance, marked as old", || match with_reason(&cluster[host], question)? {
+            (1, 3, _) => Ok(()),
+            other => Err(format!("{host}: {other:?}")),
+        });
+    }
 }
 
 /// A server whose bind address is not reachable from elsewhere is reached at its advertised address, and so are

@@ -30,6 +30,7 @@ use super::{
     reply::{ApiError, Consistency, Reply, ReplyBody},
     route::{AnsweredBy, Route, RouteHandler, UI_PATH},
     snapshot::SNAPSHOT,
+    state::ApiState,
     wan_addresses,
     warnings::WARNING_HEADER,
 };
@@ -90,7 +91,7 @@ pub(super) fn requested_datacenter<'a>(route: &Route, params: &'a QueryParams, t
 /// Forwards a request to another datacenter. Returns `None` if that is unreachable, and puts the reason into
 /// `cx.datacenter` for the handler.
 pub(super) async fn forward_to_datacenter(
-    agent: &Agent,
+    api: &ApiState,
     cx: &mut RequestContext,
     forwarded: ForwardedRequest,
     datacenter: &str,
@@ -123,8 +124,8 @@ pub(super) async fn forward_to_datacenter(
         body,
     };
     let result = tokio::select! {
-        result = agent.forward_to_datacenter(datacenter, request) => result,
-        () = cx.shutdown.cancelled() => return Err(ApiError::internal("the agent is stopping").with_read_headers()),
+        result = api.agent.forward_to_datacenter(datacenter, request) => result,
+        () = cx.shutdown.cancelled() => return Err(ended_early(api)),
     };
     match result {
         Ok(response) if cx.options.translate_wan_addrs => {
@@ -212,7 +213,7 @@ async fn subscribe_for_read(
 
 /// Forwards a request to another agent of this datacenter. Dropping the future cancels the request there, too.
 pub(super) async fn forward_to_agent(
-    agent: &Agent,
+    api: &ApiState,
     cx: RequestContext,
     forwarded: ForwardedRequest,
     destination: Destination,
@@ -235,10 +236,18 @@ pub(super) async fn forward_to_agent(
         body: cx.body.to_vec(),
     };
     let result = tokio::select! {
-        result = agent.forward(request, destination) => result.map_err(|error| error.to_string()),
-        () = cx.shutdown.cancelled() => Err("the agent is stopping".to_owned()),
+        result = api.agent.forward(request, destination) => result,
+        () = cx.shutdown.cancelled() => return Err(ended_early(api)),
     };
-    result.map(reply_from_agent).map_err(|text| ApiError::internal(text).with_read_headers())
+    result.map(reply_from_agent).map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
+}
+
+/// The error for a forwarded request that is given up: the agent stops, or the client has closed its connection.
+fn ended_early(api: &ApiState) -> ApiError {
+    match api.stopping.is_cancelled() {
+        true => ApiError::internal("the agent is stopping").with_read_headers(),
+        false => ApiError::new(StatusCode::REQUEST_TIMEOUT, "the client has closed its side of the connection"),
+    }
 }
 
 /// Method and URI of a request to forward.

@@ -27,6 +27,7 @@ mod eureka;
 mod eureka_deltas;
 mod event;
 mod event_buffer;
+mod fail_open;
 mod forward;
 mod health;
 mod history;
@@ -76,6 +77,7 @@ pub use self::{
     cluster_secrets::{ClusterSecrets, SecretsStep},
     eureka_deltas::EurekaDeltas,
     event_buffer::EventBuffer,
+    fail_open::FailOpenView,
     limits::MAX_VALUE_LIMIT,
     live_pages::LivePages,
     metrics::{AgentMetrics, MetricsFilter, MetricsSinks},

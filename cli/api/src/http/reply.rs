@@ -239,6 +239,7 @@ impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::Denied(denied) => denied.into(),
+            ProposeError::RateLimited => Self::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
             error => Self::internal(error.to_string()),
         }
     }

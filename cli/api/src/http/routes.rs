@@ -11,8 +11,8 @@ use usher_catalog::SubscriptionKey;
 use super::{
     acl, agent,
     body_limit::BodyLimit,
-    catalog, catalog_write, coordinate, eureka, event, health, history, internal, kv, operator, params, prepared,
-    remote_action,
+    catalog, catalog_write, coordinate, eureka, event, fail_open, health, history, internal, kv, operator, params,
+    prepared, remote_action,
     route::{AnsweredBy, Auth, Route, RouteHandler, delete, get, post, put},
     secrets, security, session, snapshot, status, txn, ui, usage,
 };
@@ -125,6 +125,11 @@ pub(super) static ROUTES: &[Route] = &[
     get("/v1/catalog/node-services/", Auth::Filtered, Datacenter(|cx| Box::pin(catalog::node_services(cx))))
         .by(AnsweredBy::Subscription(SubscriptionKey::node)),
     get("/v1/catalog/history/", Auth::Filtered, Datacenter(|cx| Box::pin(history::service(cx)))).by(AnsweredBy::Server),
+    get("/v1/catalog/fail-open", Auth::Filtered, Datacenter(|cx| Box::pin(fail_open::list(cx)))).by(AnsweredBy::Server),
+    put("/v1/catalog/fail-open/", Auth::InHandler, Datacenter(|cx| Box::pin(fail_open::set(cx))))
+        .by(AnsweredBy::Server),
+    delete("/v1/catalog/fail-open/", Auth::InHandler, Datacenter(|cx| Box::pin(fail_open::remove(cx))))
+        .by(AnsweredBy::Server),
     put("/v1/catalog/register", Auth::InHandler, Datacenter(|cx| Box::pin(catalog_write::register(cx)))),
     put("/v1/catalog/deregister", Auth::InHandler, Datacenter(|cx| Box::pin(catalog_write::deregister(cx)))),
     get("/v1/coordinate/nodes", Auth::Filtered, Datacenter(|cx| Box::pin(coordinate::nodes(cx))))
@@ -162,6 +167,7 @@ pub(super) static ROUTES: &[Route] = &[
     get("/ui/login", Auth::Public, Agent(|cx| Box::pin(ui::login(cx)))),
     post("/ui/login", Auth::Public, Agent(|cx| Box::pin(ui::submit_login(cx)))),
     get("/ui/names", Auth::AgentRead, Agent(|cx| Box::pin(ui::names(cx)))),
+    get("/ui/agent", Auth::Public, Agent(|cx| Box::pin(ui::this_agent(cx)))),
     get("/ui/events", Auth::Filtered, Agent(|cx| Box::pin(ui::events(cx)))),
     get("/ui/forwards", Auth::AgentRead, Agent(|cx| Box::pin(ui::forwards(cx)))),
     get("/ui/assets/", Auth::Public, Agent(|cx| Box::pin(ui::asset(cx)))),

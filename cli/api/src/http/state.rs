@@ -42,6 +42,8 @@ pub struct ApiState {
     pub control: mpsc::Sender<Control>,
     /// The effective configuration without secrets, for `/v1/agent/self`.
     pub debug_config: serde_json::Value,
+    /// Cancelled when the API stops.
+    pub stopping: tokio_util::sync::CancellationToken,
 }
 
 /// A command to the agent's process, with the channel for its result.

@@ -1,6 +1,8 @@
 //! Warnings of requests that succeed. They go to the log, and to the caller in a header: Consul's clients expect the
 //! bodies unchanged.
 
+use usher_cluster::agent::Agent;
+
 use super::reply::Reply;
 
 /// Header of a response with its warnings.
@@ -19,6 +21,17 @@ pub(super) fn report(reply: Reply, warnings: &[String]) -> Reply {
         tracing::warn!(target: "agent", "{line}");
     }
     if lines.is_empty() { reply } else { reply.with_header(WARNING_HEADER, lines.join(WARNING_SEPARATOR)) }
+}
+
+/// The reply to a change of this agent's registrations, with a warning if the catalog does not have it yet.
+pub(super) fn report_unsent(agent: &Agent) -> Reply {
+    let warning = agent.local().unsent_reason().map(|reason| {
+        let reason = agent.last_call_error().unwrap_or(reason);
+        format!(
+            "This has no effect on other hosts yet. The agent has stored it, and sends it as soon as it can: {reason}"
+        )
+    });
+    report(Reply::empty(), warning.as_slice())
 }
 
 /// A warning with escapes for the characters that a header cannot have.

@@ -10,11 +10,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use usher_catalog::SubscriptionKey;
 use usher_cluster::agent::{Agent, Options, ReloadableConfig};
-use usher_dns::serve::{
-    CatalogStaleness, DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity,
-};
+use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
 use usher_runtime::tasks;
 
@@ -51,9 +48,6 @@ const CONTROL_QUEUE: usize = 8;
 const LEAVE_TIME: Duration = Duration::from_secs(15);
 /// Maximum time that open HTTP requests may take to end.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
-
-/// Interval at which DNS learns how stale the catalog is.
-const FRESHNESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All parts of a running agent.
 pub(super) struct RunningAgent {
@@ -107,6 +101,7 @@ impl RunningAgent {
         }
         forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref())?;
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
+        let stop_http = CancellationToken::new();
         let api = Arc::new(ApiState {
             agent: agent.clone(),
             dns: dns.as_ref().map(DnsServer::handle),
@@ -120,8 +115,8 @@ impl RunningAgent {
             metrics,
             control: control_sender.clone(),
             debug_config: config.debug_config(agent.node_id()),
+            stopping: stop_http.clone(),
         });
-        let stop_http = CancellationToken::new();
         let http = tasks::spawn(http::serve(http_sockets.listeners, api.clone(), stop_http.clone()));
         certificates.watch_files(stop_http.clone());
         if config.process.auto_reload {
@@ -150,13 +145,9 @@ impl RunningAgent {
         Ok(running)
     }
 
-    /// Starts the tasks that warn while there is no leader or server, and tell DNS how stale the catalog is.
+    /// Starts the task that warns while there is no leader or server.
     fn watch_servers(&self) {
         let (agent, stop) = (self.agent.clone(), self.stop_http.clone());
-        if let Some(dns) = &self.dns {
-            let node = self.config.agent.node_name.clone();
-            tasks::spawn(report_freshness(agent.clone(), node, dns.staleness(), stop.clone()));
-        }
         if !self.config.agent.server {
             tasks::spawn(startup_hints::warn_while_serverless(agent, stop));
         } else if agent.options().bootstrap_expect == 0 {
@@ -400,25 +391,6 @@ async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<
 fn notify_service_manager(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         warn!(target: "agent", %error, "cannot notify the service manager");
-    }
-}
-
-/// Reports to DNS how stale the catalog is. A server's is stale without a leader, a client agent's without a reachable
-/// server. A server whose disk hangs knows that the others have newer data: its clients are better served by them.
-async fn report_freshness(agent: Agent, node: String, freshness: CatalogStaleness, stop: CancellationToken) {
-    let own_node = SubscriptionKey::node(&node.to_ascii_lowercase());
-    let mut ticks = tokio::time::interval(FRESHNESS_INTERVAL);
-    while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        let stale = match agent.catalog().subscription_source() {
-            Some(source) => source.age(&own_node).filter(|age| *age >= FRESHNESS_INTERVAL),
-            None => {
-                let status = agent.status();
-                let has_leader = status.is_leader || status.leader.is_some();
-                if has_leader { None } else { Some(status.last_contact.unwrap_or_default()) }
-            }
-        };
-        freshness.set_stale(stale);
-        freshness.set_outdated(agent.leadership().misses_entries);
     }
 }
 

@@ -66,8 +66,10 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         let is_missing = is_missing(&id, client).await;
         let request =
             client.agent_request("/v1/agent/service/deregister").segment(&id).with_nonempty("ns", &args.namespace);
-        client.put(request, None).await.context(format!("Error deregistering service \"{id}\""))?;
+        let warnings = client.put_for_warnings(request, None).await;
+        let warnings = warnings.context(format!("Error deregistering service \"{id}\""))?;
         out.step(format!("Deregistered service: {id}"))?;
+        warnings.into_iter().for_each(|warning| out.problem(warning));
         if is_missing {
             out.problem(format!("This agent has no service \"{id}\". Deregister a service at the agent that has it."));
         }

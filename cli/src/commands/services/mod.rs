@@ -7,6 +7,7 @@
 pub mod check_flags;
 pub mod definition_files;
 pub mod deregister;
+pub mod fail_open;
 pub mod lease;
 pub mod register;
 pub mod request_body;
@@ -25,11 +26,13 @@ use crate::output::Output;
 ///     usher services register -name=web -port=8080
 ///     usher services register web.json
 ///     usher services deregister -id=web
+///     usher services fail-open web -below=50
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
 #[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     Deregister(Box<deregister::Args>),
+    FailOpen(Box<fail_open::Args>),
     Register(Box<register::Args>),
 }
 
@@ -38,6 +41,7 @@ impl Command {
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Deregister(args) => block_on(deregister::run(&args, &cluster_client(&args.cluster)?, out)),
+            Self::FailOpen(args) => block_on(fail_open::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::Register(args) => block_on(register::run(&args, &cluster_client(&args.cluster)?, out)),
         }
     }

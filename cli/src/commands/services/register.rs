@@ -7,7 +7,7 @@ use usher_cluster::local::definition::ServiceDefinition;
 
 use super::{check_flags::CheckFlags, definition_files, lease, request_body::registration_body};
 use crate::{
-    client::{ApiClient, api::AgentMember, flags::ClusterFlags},
+    client::{ApiClient, ClientError, api::AgentMember, flags::ClusterFlags},
     commands::{
         catalog::KeyValue,
         error::{CommandError, ErrorContext},
@@ -87,39 +87,39 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     for service in services {
         let request = client.agent_request("/v1/agent/service/register").with_nonempty("ns", &args.namespace);
         let body = registration_body(&service);
-        let warnings = client.put_for_warnings(request, &body).await;
+        let warnings = client.put_for_warnings(request, Some(&body)).await;
         for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {
             out.problem(warning);
         }
         // Without a leader the agent keeps the registration, but others cannot find the service yet.
-        if has_leader(client).await {
+        let leader: Result<String, _> = client.get(client.agent_request("/v1/status/leader")).await;
+        if leader.as_ref().is_ok_and(|leader| !leader.is_empty()) {
             out.step(format!("Registered service: {}", service.name))?;
         } else {
             out.step(format!(
                 "Stored by the agent, and added to the catalog as soon as there is a leader: {}",
                 service.name
             ))?;
-            out.problem(leader_hint(client).await);
+            out.problem(leader_hint(client, leader.err()).await);
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn has_leader(client: &ApiClient) -> bool {
-    let leader: Result<String, _> = client.get(client.agent_request("/v1/status/leader")).await;
-    leader.is_ok_and(|leader| !leader.is_empty())
-}
-
-/// Explains why there may be no leader.
-async fn leader_hint(client: &ApiClient) -> &'static str {
+/// Explains why there may be no leader. `error` is that of the request for it.
+async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
     let members: Result<Vec<AgentMember>, _> = client.get(client.agent_request("/v1/agent/members")).await;
     let members = members.unwrap_or_default();
     let is_server = |member: &AgentMember| member.tags.get("role").is_some_and(|role| role == "consul");
+    if let Some(error) = error.filter(|_| members.iter().any(is_server)) {
+        return format!("This agent cannot ask its servers for the leader: {error}");
+    }
     // An empty list only says that the token may not see members.
     if members.is_empty() || members.iter().any(is_server) {
         "The cluster has no leader. The logs of its servers contain the reason (is -bootstrap-expect missing?)."
+            .to_owned()
     } else {
-        "This agent has not found a server. Set retry_join (-retry-join) in its configuration."
+        "This agent has not found a server. Set retry_join (-retry-join) in its configuration.".to_owned()
     }
 }
 

@@ -133,6 +133,7 @@ settings! {
         help: "Number of log entries between Raft snapshots." }
     raft_trailing_logs: u64 { default: "10240", min: Some(1), debug: "RaftTrailingLogs",
         help: "Number of log entries that are kept after a Raft snapshot." }
+    hold_back: HoldBack {}
     autopilot: Autopilot {}
     domain: String { default: "consul.", reload: Now, flags: &["domain"], help: "Domain that DNS answers for." }
     alt_domain: String { reload: Now, flags: &["alt-domain"], debug: "DNSAltDomain",
@@ -262,6 +263,17 @@ settings! {
 }
 
 settings! {
+    /// Hosts that fall silent together.
+    pub(crate) struct HoldBack {}
+    percent: usize { default: "75", min: Some(1), max: Some(100),
+        help: "Percentage of the hosts of client agents that have to fall silent at once for the leader to [hold back](outages.md#the-servers-lose-their-hosts)." }
+    min_hosts: usize { default: "3", min: Some(1),
+        help: "Number of hosts that have to be silent for that." }
+    max_time: DurationNs { default: "30m",
+        help: "Time after which the leader marks these hosts as failed. With 0 it never holds back." }
+}
+
+settings! {
     /// Management of unhealthy servers.
     pub(crate) struct Autopilot { ineffective: unsupported::AUTOPILOT }
     cleanup_dead_servers: bool { default: "true", debug: "AutopilotCleanupDeadServers",
@@ -304,7 +316,7 @@ settings! {
     failover: BTreeMap<String, Vec<String>> { reload: Now, debug: "DNSFailover",
         help: "Datacenters that answer for a service [without instances here](datacenters.md#failover), by its name. `web*` and `*` are patterns, and the most specific one applies." }
     max_stale: DurationNs { default: "87600h", reload: Now, debug: "DNSMaxStale",
-        help: "Maximum age of answers for a datacenter that is not reachable." }
+        help: "Maximum age of the data in answers while there is no leader or server, or another datacenter is not reachable." }
     soa: Soa {}
     zone_cuts: Vec<String> { reload: Now, debug: "DNSZoneCuts",
         help: "Zones that are delegated to this server, each with its own SOA and NS records." }

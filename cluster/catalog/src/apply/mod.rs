@@ -12,6 +12,7 @@
 //!
 //! Data that a command leaves unchanged keeps its indexes and wakes no watchers: agents repeat their registrations forever.
 
+pub(super) mod fail_open;
 mod instance_writer;
 pub(super) mod kv;
 pub(super) mod node_coordinates;

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use crate::{
     acl::{RulesCache, Secret},
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
+    fail_open::FailOpenRule,
     folded_name::{FoldedName, folded_name},
     rules::TokenRules,
+    service_names::ServiceNames,
     state::CatalogState,
     subscription::{
         AddressNames, CachedTokenRules, SubscribedQuery, SubscribedTables, SubscriptionKey, SubscriptionMeta,
@@ -47,9 +49,10 @@ impl CatalogState {
         match (key, snapshot) {
             (
                 SubscriptionKey::Service(name),
-                SubscriptionSnapshot::Service { instances, index, checks_index, below },
+                SubscriptionSnapshot::Service { instances, index, checks_index, below, fail_open },
             ) => {
                 let name = folded_name(name);
+                self.replace_fail_open_rules(&name, fail_open, changes);
                 self.replace_services_below(&name, below, changes);
                 self.subscribed_mut().services.insert(name.clone(), meta);
                 let entry = (!instances.is_empty()).then(|| {
@@ -94,7 +97,11 @@ impl CatalogState {
                 changes.add(Topic::Acl);
             }
             (SubscriptionKey::Services, SubscriptionSnapshot::Services(names)) => {
-                self.subscribed_mut().service_names = Some((meta, names.into()));
+                let names = Arc::new(ServiceNames::new(names));
+                if let Some((_, earlier)) = self.subscribed_mut().service_names.replace((meta, names.clone())) {
+                    // These were known not to exist, without a subscription of their own.
+                    names.added_since(&earlier).for_each(|name| changes.add(Topic::Service(name.clone())));
+                }
             }
             (SubscriptionKey::Signing, SubscriptionSnapshot::Signing(keys)) => {
                 self.subscribed_mut().signing_keys = Some((meta, keys));
@@ -114,6 +121,7 @@ impl CatalogState {
             SubscriptionKey::Service(name) => {
                 let name = folded_name(name);
                 self.subscribed_mut().services.remove(&name);
+                self.subscribed_mut().fail_open.remove(&name);
                 self.services.remove(&name);
                 self.service_tombstones.remove(&name);
                 self.service_ancestors.set_has_below(&name, false);
@@ -149,7 +157,7 @@ impl CatalogState {
         }
     }
 
-    fn subscribed_mut(&mut self) -> &mut SubscribedTables {
+    pub(crate) fn subscribed_mut(&mut self) -> &mut SubscribedTables {
         Arc::make_mut(self.subscribed.get_or_insert_default())
     }
 
@@ -163,6 +171,17 @@ impl CatalogState {
         if self.service_ancestors.set_has_below(name, below) {
             changes.add(Topic::ServicesBelow(name.clone()));
         }
+    }
+
+    fn replace_fail_open_rules(&mut self, name: &FoldedName, rules: Vec<FailOpenRule>, changes: &mut ChangeSet) {
+        if self.fail_open_rules_of(name).eq(&rules) {
+            return;
+        }
+        match rules.is_empty() {
+            true => self.subscribed_mut().fail_open.remove(name),
+            false => self.subscribed_mut().fail_open.insert(name.clone(), rules.into()),
+        };
+        changes.add(Topic::Service(name.clone()));
     }
 
     fn replace_token_rules(&mut self, secret: &Secret, token_rules: Option<Arc<TokenRules>>, meta: SubscriptionMeta) {

@@ -9,6 +9,7 @@ use super::acl_resolver::{Authorizer, PermissionDenied};
 use crate::{
     command::Command,
     entry::NodeEntry,
+    fail_open::{FailOpenChange, FailOpenRule},
     folded_name::fold_case,
     kv::{KvOperation, KvVerb},
     model::{Check, SERF_HEALTH, Service},
@@ -53,6 +54,14 @@ impl Authorizer {
             Command::Key(operation) => require(kv_permission(operation)),
             Command::Session(change) => self.authorize_session_change(change, state),
             Command::Transaction(operations) => self.authorize_transaction(operations, state),
+            Command::FailOpen(FailOpenChange::Set(FailOpenRule { pattern, .. }) | FailOpenChange::Delete(pattern)) => {
+                let pattern = fold_case(pattern);
+                match FailOpenRule::prefix_of(&pattern) {
+                    Some(prefix) => require(Permission::write_service_prefix(prefix)),
+                    None => self.require_service_write(&pattern),
+                }
+            }
+            Command::FailOpen(FailOpenChange::Expire(_)) => require(Permission::write_service_prefix("")),
             Command::Signing(_) => require(Permission::write(Resource::Keyring, "")),
             Command::Restore(_) | Command::Access(_) => require(Permission::write(Resource::Acl, "")),
             Command::Query(change) => self.authorize_query_change(change, state),

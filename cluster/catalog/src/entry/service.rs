@@ -34,6 +34,11 @@ impl ServiceEntry {
         entry
     }
 
+    /// A copy without the reader cache.
+    pub(crate) fn to_changeable(&self) -> Self {
+        Self { reader_cache: ReaderCache::new(), ..self.clone() }
+    }
+
     /// A service with these instances.
     pub(crate) fn from_instances(
         instances: impl IntoIterator<Item = Arc<ServiceInstance>>,

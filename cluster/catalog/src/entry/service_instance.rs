@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{HostAddress, NodeEntry};
-use crate::model::{Check, HealthStatus, Node, Service};
+use crate::model::{Check, HealthStatus, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
 
 /// One instance for readers: the service, its node and its health, rebuilt when any of them changes.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,6 +56,22 @@ impl ServiceInstance {
     /// Its own checks, without those of its node.
     pub fn own_checks(&self) -> impl Iterator<Item = &Arc<Check>> {
         self.checks.iter().filter(|check| !check.service_id.is_empty())
+    }
+
+    /// The status of its node's `serfHealth`; `None` on a node without an agent.
+    pub(crate) fn host_health(&self) -> Option<&HealthStatus> {
+        self.checks.iter().find(|check| check.id == SERF_HEALTH).map(|check| &check.status)
+    }
+
+    /// Whether its agent is gone, or has given it up without saying why.
+    pub(crate) fn is_on_dead_host(&self) -> bool {
+        self.host_health() == Some(&HealthStatus::Critical)
+            || self.own_checks().any(|check| check.id.starts_with(UNREPORTED_PREFIX))
+    }
+
+    /// Whether it or its node is in maintenance mode.
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.checks.iter().any(|check| is_maintenance(&check.id))
     }
 
     /// The address it registered itself, if that is an IP address.

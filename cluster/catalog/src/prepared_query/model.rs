@@ -127,8 +127,12 @@ impl ServiceQuery {
 
     /// Whether an instance of the service matches: healthy, with these tags and metadata.
     pub fn matches(&self, instance: &ServiceInstance) -> bool {
+        self.considers_healthy(instance) && self.selects(instance)
+    }
+
+    /// Whether the query is for an instance, whatever its health.
+    pub fn selects(&self, instance: &ServiceInstance) -> bool {
         !self.connect
-            && self.considers_healthy(instance)
             && self.tags.iter().all(|tag| matches_tag(tag, &instance.service.tags))
             && has_pairs(&self.node_meta, &instance.node.meta)
             && has_pairs(&self.service_meta, &instance.service.meta)

@@ -47,6 +47,7 @@
 
 mod acl;
 mod distances;
+mod fail_open;
 mod kv;
 mod prepared_query;
 mod session;

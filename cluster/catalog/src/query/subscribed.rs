@@ -37,6 +37,7 @@ impl CatalogState {
                     index: found.index,
                     checks_index: entry.map_or(found.index, |entry| entry.checks_index),
                     below: self.has_services_below(name),
+                    fail_open: self.fail_open_rules_of(name).cloned().collect(),
                 }
             }
             SubscriptionKey::Node(name) => {
@@ -98,6 +99,7 @@ impl CatalogState {
     pub fn is_service_loaded(&self, name: &str) -> bool {
         let Some(subscribed) = &self.subscribed else { return true };
         touch_subscription(subscribed.services.get(name))
+            || subscribed.service_names.as_ref().is_some_and(|(_, names)| !names.mentions(name))
     }
 
     /// Whether the node with that name (lower case) can be read, whether or not it exists. Counts as a read.
@@ -144,7 +146,7 @@ impl CatalogState {
         };
         let Some((meta, names)) = &subscribed.service_names else { return Err(SubscriptionKey::Services) };
         meta.usage.touch();
-        Ok(names.iter().map(String::as_str).collect())
+        Ok(names.sorted.iter().map(String::as_str).collect())
     }
 
     /// Distances between `origin` and the nodes of a service; an error is the subscription that is needed for them.

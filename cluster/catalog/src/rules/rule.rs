@@ -177,6 +177,11 @@ impl<'a> Permission<'a> {
     pub fn write_prefix(prefix: &'a str) -> Self {
         Self { is_prefix: true, ..Self::write(Resource::Key, prefix) }
     }
+
+    /// Permission to write every service whose name has a prefix.
+    pub fn write_service_prefix(prefix: &'a str) -> Self {
+        Self { is_prefix: true, ..Self::write(Resource::Service, prefix) }
+    }
 }
 
 /// For example `'service:write' on "web"`.

@@ -29,6 +29,7 @@ use super::{
     acl::AclRecord,
     autopilot::StoredAutopilotConfig,
     entry::NodeEntry,
+    fail_open::FailOpenRule,
     index_offset::IndexOffset,
     kv::KvPair,
     model::{Check, Node, Service},
@@ -121,6 +122,8 @@ pub enum SnapshotRecord {
     Access(AclRecord),
     /// The DNSSEC keys.
     Signing(Arc<SigningKeys>),
+    /// A rule by which services fail open.
+    FailOpen(FailOpenRule),
     /// The indexes of the tables. Always the last record.
     Indexes {
         /// Indexes of whole-table queries.
@@ -158,6 +161,7 @@ impl CatalogState {
             coordinates,
             acl,
             signing_keys,
+            fail_open,
             table_indexes,
             // These follow from nodes and services.
             node_ids: _,
@@ -169,6 +173,7 @@ impl CatalogState {
             leases: _,
             // A partial state is not recorded, and a snapshot has its index beside the records.
             subscribed: _,
+            corrections: _,
             applied_index: _,
         } = self;
         let service_indexes = sorted_by_name(services).into_iter().map(|(name, entry)| {
@@ -213,6 +218,7 @@ impl CatalogState {
             .chain(coordinates.map(SnapshotRecord::Coordinate))
             .chain(acl.records().into_iter().map(SnapshotRecord::Access))
             .chain((signing_keys.index > 0).then(|| SnapshotRecord::Signing(signing_keys.clone())))
+            .chain(fail_open.rules().cloned().map(SnapshotRecord::FailOpen))
             .chain([last])
     }
 
@@ -275,6 +281,10 @@ impl StateBuilder {
                 refuse_second(state.signing_keys.index > 0, "the keys that DNS answers are signed with")?;
                 state.signing_keys = keys;
             }
+            SnapshotRecord::FailOpen(rule) => {
+                let what = format!("the fail-open rule {:?}", rule.pattern);
+                refuse_second(state.fail_open.put(rule).is_some(), &what)?;
+            }
             SnapshotRecord::Indexes {
                 lists,
                 unknown_node,
@@ -333,6 +343,7 @@ impl SnapshotRecord {
             Self::Access(AclRecord::Binding(_)) => "BindingRule",
             Self::Access(AclRecord::Meta { .. }) => "Standing",
             Self::Signing(_) => "SigningKeys",
+            Self::FailOpen(_) => "FailOpenRule",
             Self::Indexes { .. } => "Indexes",
         }
     }

@@ -170,7 +170,7 @@ async fn tags_reach_everybody() {
     let (one, two) = (TestMember::start("n1").await, TestMember::start("n2").await);
     one.gossip.join(two.address).await.unwrap();
     let tags: BTreeMap<_, _> = [("role".to_owned(), "consul".to_owned())].into();
-    one.gossip.set_tags(tags.clone());
+    tags.iter().for_each(|(key, value)| one.gossip.set_tag(key, Some(value.clone())));
     two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && it.tags == (&tags).into())).await;
 }
 
@@ -251,7 +251,7 @@ async fn keys_are_rotated_in_a_running_pool() {
     assert_eq!(report.keys, [(B.to_owned(), 2)].into());
     assert_eq!(report.primary_keys, report.keys);
     // The members still understand each other.
-    one.gossip.set_tags([("key".to_owned(), "b".to_owned())].into());
+    one.gossip.set_tag("key", Some("b".to_owned()));
     two.until("news under the new key", |members| members[0].tags.contains_key("key")).await;
     let refused = one.gossip.apply_keyring_operation(KeyringOperation::Remove(B.into()), None).await;
     assert_eq!((refused.nodes, refused.errors), (2, 2));
@@ -367,7 +367,7 @@ async fn garbage_changes_nothing() {
             let _ = tcp.write_all(&sealed).await;
         }
     }
-    one.gossip.set_tags([("still".to_owned(), "here".to_owned())].into());
+    one.gossip.set_tag("still", Some("here".to_owned()));
     two.until("news", |members| members[0].tags.contains_key("still")).await;
     let statuses: Vec<_> = one.gossip.members().iter().map(|it| (it.name.clone(), it.status)).collect();
     assert_eq!(statuses, [("n1".to_owned(), MemberStatus::Alive), ("n2".to_owned(), MemberStatus::Alive)]);

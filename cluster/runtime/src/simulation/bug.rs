@@ -67,8 +67,14 @@ bugs! {
     ConfiguredKeyIsIgnored,
     /// The files of a registration that replaces another one are written without a journal.
     TornReplacement,
+    /// The leader marks hosts as failed although all of them have fallen silent at once.
+    SilentHostsAreMarked,
     /// Members believe what a host says of others when it returns from a partition.
     ReturningHostsAreBelieved,
+    /// A client agent starts without its last copy of the catalog.
+    CopyIsForgotten,
+    /// An old copy of the catalog counts more than the agent's own checks and gossip.
+    OldCopyIsTrusted,
 }
 
 impl Bug {

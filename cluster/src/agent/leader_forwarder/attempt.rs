@@ -35,6 +35,7 @@ impl From<CallError> for AttemptError {
             CallError::Lost { .. } | CallError::Deadline { .. } | CallError::Failed(RpcFailure::OutcomeUnknown) => {
                 Self::Failed(ProposeError::OutcomeUnknown)
             }
+            CallError::Failed(RpcFailure::RateLimited) => Self::Failed(ProposeError::RateLimited),
             CallError::Failed(failure) => {
                 let text = failure.to_string();
                 Self::Failed(PermissionDenied::parse(&text).map_or(ProposeError::Refused(text), ProposeError::Denied))
@@ -56,6 +57,11 @@ pub(super) trait RequestRoute {
 
     /// Longest wait for a server or a leader.
     fn hold(&self) -> Duration;
+
+    /// The error when that wait is over.
+    fn timeout_error(&self) -> ProposeError {
+        ProposeError::NoLeader
+    }
 }
 
 /// Calls servers until one responds. A request that may have taken effect is repeated only if it is `repeatable`.
@@ -82,7 +88,7 @@ pub(super) async fn call_until_answered(
                 },
             }
         }
-        next_attempt(&mut attempts).await?;
+        next_attempt(route, &mut attempts).await?;
     }
 }
 
@@ -126,6 +132,6 @@ pub(super) fn retries(hold: Duration) -> Retries {
 }
 
 /// Waits until the next attempt is due. Fails when the time is over.
-pub(super) async fn next_attempt(retries: &mut Retries) -> Result<(), ProposeError> {
-    if retries.wait().await { Ok(()) } else { Err(ProposeError::NoLeader) }
+pub(super) async fn next_attempt(route: &impl RequestRoute, retries: &mut Retries) -> Result<(), ProposeError> {
+    if retries.wait().await { Ok(()) } else { Err(route.timeout_error()) }
 }

@@ -2,9 +2,12 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::StreamExt as _;
+
 use super::{
     CommandCaller,
     attempt::{AttemptError, RequestRoute, call_until_answered, next_attempt, propose_at, retries, unexpected},
+    pending_writes::{PendingWrites, STALL_TIME},
 };
 use crate::{
     archive::SnapshotStream,
@@ -30,6 +33,7 @@ pub(in crate::agent) struct ClientForwarder {
     pub(in crate::agent) connections: ServerConnections,
     /// Longest wait for a server.
     pub(in crate::agent) hold: Duration,
+    pub(in crate::agent) pending_writes: PendingWrites,
 }
 
 impl RequestRoute for ClientForwarder {
@@ -54,6 +58,11 @@ impl RequestRoute for ClientForwarder {
     fn hold(&self) -> Duration {
         self.hold
     }
+
+    fn timeout_error(&self) -> ProposeError {
+        // Without a living server the cluster has no leader, as far as this agent can tell.
+        if self.servers.has_alive() { self.connections.timeout_error() } else { ProposeError::NoLeader }
+    }
 }
 
 impl ClientForwarder {
@@ -61,10 +70,11 @@ impl ClientForwarder {
     pub(super) async fn propose(
         &self,
         caller: &CommandCaller,
+        client: Option<&str>,
         command: Command,
         hold: Duration,
     ) -> Result<AppliedCommand, ProposeError> {
-        let (command, mut attempts) = (Box::new(command), retries(hold));
+        let (command, mut attempts, _pending) = (Box::new(command), retries(hold), self.pending_writes.begin());
         loop {
             if let Some(server) = self.servers.pick() {
                 let (begun, left) = (self.cache.writes(), attempts.time_left());
@@ -73,8 +83,14 @@ impl ClientForwarder {
                     hold_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
                     forwarded: false,
                     token: caller.secret(&self.catalog),
+                    client: client.map(str::to_owned),
                 };
-                match propose_at(self, server, &request, left).await {
+                let proposed = tokio::select! {
+                    biased;
+                    proposed = propose_at(self, server, &request, left) => proposed,
+                    () = self.wait_until_failed(server) => Err(AttemptError::Failed(ProposeError::OutcomeUnknown)),
+                };
+                match proposed {
                     Ok(applied) => {
                         self.cache.record_write(begun, applied.index);
                         return Ok(applied);
@@ -83,7 +99,25 @@ impl ClientForwarder {
                     Err(AttemptError::Again) => {}
                 }
             }
-            next_attempt(&mut attempts).await?;
+            next_attempt(self, &mut attempts).await?;
+        }
+    }
+
+    /// Waits until a write is stalled, and gossip has only other servers as alive. Later changes of health wait behind it.
+    async fn wait_until_failed(&self, server: SocketAddr) {
+        tokio::time::sleep(STALL_TIME).await;
+        let has_only_others =
+            |alive: Vec<SocketAddr>| std::future::ready(!alive.is_empty() && !alive.contains(&server));
+        if !self.servers.watch_alive().any(has_only_others).await {
+            std::future::pending().await
+        }
+    }
+
+    /// The reason why no server is reached, in words.
+    pub(in crate::agent) fn describe_outage(&self) -> String {
+        match self.connections.outage().filter(|_| self.servers.has_alive()) {
+            Some(outage) => outage.error,
+            None => "gossip knows no living server".to_owned(),
         }
     }
 
@@ -95,7 +129,9 @@ impl ClientForwarder {
 
     /// Waits until the local catalog shows this agent's own node as of log entry `at_least`.
     pub(super) async fn refresh_own_node(&self, at_least: u64) -> Result<(), ProposeError> {
-        self.cache.refresh_own_node(at_least).await
+        // A write waits for this before it is sent.
+        let _pending = self.pending_writes.begin();
+        self.cache.refresh_own_node(at_least).await.map_err(|_| self.timeout_error())
     }
 
     /// Has a server judge a user event by the token, and fire it. `None` if the servers' version does not do that.
@@ -176,7 +212,7 @@ impl ClientForwarder {
                     },
                 }
             }
-            next_attempt(&mut attempts).await?;
+            next_attempt(self, &mut attempts).await?;
         }
     }
 }

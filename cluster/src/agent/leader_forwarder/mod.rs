@@ -12,13 +12,14 @@
 
 mod attempt;
 mod client;
+mod pending_writes;
 mod server;
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 
-pub(super) use self::{client::ClientForwarder, server::ServerForwarder};
+pub(super) use self::{client::ClientForwarder, pending_writes::PendingWrites, server::ServerForwarder};
 use crate::{
     local::Proposer,
     rpc::message::{ApiRequest, ApiResponse},
@@ -50,6 +51,8 @@ impl CommandCaller {
 pub(crate) struct LeaderForwarder {
     role: ForwarderRole,
     caller: CommandCaller,
+    /// The program that the commands come from, for the servers' rate limits.
+    client: Option<Arc<str>>,
     /// Longest wait for a leader.
     hold: Duration,
 }
@@ -63,17 +66,22 @@ enum ForwarderRole {
 impl LeaderForwarder {
     /// Forwards the commands of a server itself.
     pub(super) fn of_server(server: Arc<ServerForwarder>, hold: Duration) -> Self {
-        Self { role: ForwarderRole::Server(server), caller: CommandCaller::Agent, hold }
+        Self { role: ForwarderRole::Server(server), caller: CommandCaller::Agent, client: None, hold }
     }
 
     /// Forwards the commands of a client agent itself.
     pub(super) fn of_client(client: Arc<ClientForwarder>, hold: Duration) -> Self {
-        Self { role: ForwarderRole::Client(client), caller: CommandCaller::Agent, hold }
+        Self { role: ForwarderRole::Client(client), caller: CommandCaller::Agent, client: None, hold }
     }
 
     /// The same forwarder with a caller's token: a server checks its permissions.
     pub(super) fn on_behalf(&self, token: &str) -> Self {
         Self { caller: CommandCaller::Token(token.into()), ..self.clone() }
+    }
+
+    /// The same forwarder for the requests of a program, which the servers' rate limits count.
+    pub(super) fn for_client(self, client: Option<Arc<str>>) -> Self {
+        Self { client, ..self }
     }
 
     /// Commits and applies a command. Waits up to `hold` for a leader.
@@ -84,7 +92,7 @@ impl LeaderForwarder {
     ) -> Result<AppliedCommand, ProposeError> {
         match &self.role {
             ForwarderRole::Server(server) => server.propose(&self.caller, command, hold).await,
-            ForwarderRole::Client(client) => client.propose(&self.caller, command, hold).await,
+            ForwarderRole::Client(client) => client.propose(&self.caller, self.client.as_deref(), command, hold).await,
         }
     }
 

@@ -81,7 +81,7 @@ impl ServerForwarder {
             match self.propose_once(caller, &command, attempts.time_left()).await {
                 Ok(applied) => return Ok(readable(applied, authorizer.as_ref())),
                 Err(AttemptError::Failed(error)) => return Err(error),
-                Err(AttemptError::Again) => next_attempt(&mut attempts).await?,
+                Err(AttemptError::Again) => next_attempt(self, &mut attempts).await?,
             }
         }
     }
@@ -142,7 +142,13 @@ impl ServerForwarder {
             Err(LeaderOnlyError::Stopped(reason)) => return Err(AttemptError::Failed(ProposeError::Stopped(reason))),
         };
         let token = caller.secret(&self.catalog);
-        let request = RpcRequest::Propose { command: Box::new(command.clone()), hold_ms: 0, forwarded: true, token };
+        let request = RpcRequest::Propose {
+            command: Box::new(command.clone()),
+            hold_ms: 0,
+            forwarded: true,
+            token,
+            client: None,
+        };
         propose_at(self, leader, &request, time_left).await
     }
 
@@ -177,7 +183,7 @@ impl ServerForwarder {
             match self.read_index().await {
                 Ok(index) => return self.wait_until_applied(index).await,
                 Err(AttemptError::Failed(error)) => return Err(error),
-                Err(AttemptError::Again) => next_attempt(&mut attempts).await?,
+                Err(AttemptError::Again) => next_attempt(self, &mut attempts).await?,
             }
         }
     }

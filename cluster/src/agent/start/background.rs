@@ -10,7 +10,7 @@ use crate::{
         auto_join::JoinTargets,
         bootstrap::{Bootstrap, JoinFirst},
         cluster_id::CLUSTER_TAG,
-        identity,
+        freshness, identity,
         retry_join::RetryJoinTask,
         revisions,
     },
@@ -52,6 +52,8 @@ impl Inner {
         self.tasks.spawn(local::run_check_sync(self.local.clone(), self.leaving.clone()));
         let compare = compare_on_new_servers(members.clone(), self.local.clone());
         self.tasks.spawn_until(&self.stop, compare);
+        self.tasks.spawn(local::run_repair(self.local.clone(), self.leaving.clone()));
+        self.tasks.spawn(freshness::run(self.clone(), members.clone()));
         self.retry_joins(members);
     }
 
@@ -104,6 +106,9 @@ impl Inner {
             members: members.clone(),
             connections: self.connections.clone(),
             autopilot: options.autopilot.clone(),
+            gossip: self.lan.clone(),
+            hold_back: options.hold_back,
+            reconnect_timeout: options.reconnect_timeout,
             health_report: self.health_report.clone(),
             renewals: self.renewals.clone(),
             acl: options.acl.clone(),

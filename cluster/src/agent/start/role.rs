@@ -10,7 +10,7 @@ use crate::{
         events::EventService,
         host_admission::ServerAdmission,
         identity,
-        leader_forwarder::{ClientForwarder, LeaderForwarder, ServerForwarder},
+        leader_forwarder::{ClientForwarder, LeaderForwarder, PendingWrites, ServerForwarder},
         rpc_handler::{ApiHandlerSlot, ServerRpcHandler},
         snapshot_service::SnapshotService,
     },
@@ -45,6 +45,7 @@ impl AgentRole {
             catalog: base.catalog.clone(),
             connections: base.connections.clone(),
             hold,
+            pending_writes: PendingWrites::default(),
         });
         Ok((Self::Client(client.clone()), LeaderForwarder::of_client(client, hold)))
     }

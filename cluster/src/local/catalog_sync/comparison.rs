@@ -19,11 +19,8 @@ use crate::local::{
 use usher_catalog::{
     NodeEntry,
     command::{Command, Deregistration, Registration},
-    model::{Check, SERF_HEALTH, Service},
+    model::{CONSUL_SERVICE, Check, SERF_HEALTH, Service},
 };
-
-/// Id and name of the service that consists of the servers, by which they are found.
-pub(crate) const CONSUL_SERVICE: &str = "consul";
 
 /// Reason for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

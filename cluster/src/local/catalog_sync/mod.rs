@@ -105,6 +105,8 @@ pub(super) struct CatalogSync {
     writes: OwnWrites,
     /// Requests a full sync from the task `anti_entropy`.
     full_sync_requested: Notify,
+    /// The error of the last change that could not be sent, until one can.
+    unsent_reason: parking_lot::Mutex<Option<String>>,
 }
 
 /// Dependencies of a [`CatalogSync`].
@@ -134,6 +136,7 @@ impl CatalogSync {
             locks: [const { Mutex::const_new(()) }; LOCKS],
             writes: OwnWrites::default(),
             full_sync_requested: Notify::new(),
+            unsent_reason: parking_lot::Mutex::default(),
         }
     }
 
@@ -152,6 +155,15 @@ impl CatalogSync {
         }
     }
 
+    /// The error of the last change that could not be sent, until one can.
+    pub(super) fn unsent_reason(&self) -> Option<String> {
+        self.unsent_reason.lock().clone()
+    }
+
+    pub(super) fn has_access_control(&self) -> bool {
+        self.acl_resolver.settings().enabled
+    }
+
     /// Requests a full sync.
     pub(super) fn request_full_sync(&self) {
         self.full_sync_requested.notify_one();
@@ -166,7 +178,7 @@ impl CatalogSync {
     pub(super) async fn change(&self, operation: RegistrationOperation) -> Result<OperationEffect, LocalError> {
         let before = self.registrations.load();
         let effect = self.registrations.change(operation).await?;
-        if self.acl_resolver.settings().enabled {
+        if self.has_access_control() {
             let after = self.registrations.load();
             for target in effect.targets.iter().filter(|target| after.token_of(target).is_none()) {
                 if let Some(registered) = before.token_of(target) {
@@ -194,7 +206,9 @@ impl CatalogSync {
         targets.extend(self.former_tokens.targets());
         targets.sort_unstable();
         targets.dedup();
-        self.push_targets(targets, SyncMode::AntiEntropy).await
+        self.push_targets(targets, SyncMode::AntiEntropy).await?;
+        *self.unsent_reason.lock() = None;
+        Ok(())
     }
 
     /// Calls `look` with the current registrations and the catalog's entry of this node.
@@ -212,7 +226,7 @@ impl CatalogSync {
             server: self.is_server,
             is_output_pending: &is_output_pending,
             are_tags_pending: &are_tags_pending,
-            is_node_separate: self.acl_resolver.settings().enabled,
+            is_node_separate: self.has_access_control(),
         })
     }
 
@@ -248,7 +262,7 @@ impl CatalogSync {
         mode: SyncMode,
     ) -> Result<Vec<SyncTarget>, ProposeError> {
         // With ACLs enabled, each target has its own token.
-        if targets.len() < 2 || self.acl_resolver.settings().enabled {
+        if targets.len() < 2 || self.has_access_control() {
             return Ok(Vec::from_iter(targets));
         }
         let _locks = self.lock_all(&targets).await;
@@ -315,6 +329,7 @@ impl CatalogSync {
                         "Registration is stored and will be synchronised later: {}",
                         describe(target)
                     );
+                    *self.unsent_reason.lock() = Some(error.to_string());
                     self.request_full_sync();
                     return outcome;
                 }
@@ -467,6 +482,7 @@ impl CatalogSync {
                 _ => self.proposer.propose_with_token(token.reveal(), command).await?,
             };
             self.writes.record_write([target], applied.index);
+            *self.unsent_reason.lock() = None;
             refusal = refusal.or(applied.outcome.err());
         }
         if refusal.is_none() {

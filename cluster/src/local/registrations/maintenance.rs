@@ -5,19 +5,10 @@ use super::{
     super::definition::CheckSpec, super::from_definition::fold_id, LocalError, OperationEffect, RegistrationSource,
     RegistrationTable,
 };
-use usher_catalog::model::HealthStatus;
+use usher_catalog::model::{HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX};
 
-/// Id of the node's maintenance check.
-pub(crate) const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
-/// Prefix of the ids of service maintenance checks, followed by the service id.
-const SERVICE_MAINTENANCE_PREFIX: &str = "_service_maintenance:";
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";
-
-/// Whether a folded id is that of a maintenance check.
-pub(super) fn is_maintenance_check(key: &str) -> bool {
-    key == NODE_MAINTENANCE_ID || key.starts_with(SERVICE_MAINTENANCE_PREFIX)
-}
 
 impl RegistrationTable {
     /// Enables or disables maintenance mode for the service with this id, or for the node. If it is enabled already,

@@ -18,7 +18,6 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
-    maintenance::NODE_MAINTENANCE_ID,
     results::{CheckResult, ResultChange},
     undo::UndoRecord,
 };
@@ -340,7 +339,7 @@ impl RegistrationTable {
             let declared: HashSet<String> = specs.iter().map(|spec| fold_id(&spec.id)).collect();
             let old = self.services.get(&key).map(|entry| entry.checks.clone()).unwrap_or_default();
             for check in
-                old.iter().filter(|check| !declared.contains(*check) && !maintenance::is_maintenance_check(check))
+                old.iter().filter(|check| !declared.contains(*check) && !usher_catalog::model::is_maintenance(check))
             {
                 self.remove_check(check, effect);
             }
@@ -434,7 +433,7 @@ impl RegistrationTable {
         let kind = match spec.kind() {
             _ if source == RegistrationSource::Config && service.is_none() => "",
             Some(kind) => kind.name(),
-            None if maintenance::is_maintenance_check(&key) => maintenance::KIND,
+            None if usher_catalog::model::is_maintenance(&key) => maintenance::KIND,
             None => "",
         };
         let spec = Arc::new(spec);

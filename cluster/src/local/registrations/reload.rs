@@ -8,7 +8,7 @@ use super::{
         from_definition,
         from_definition::fold_id,
     },
-    FileChange, OperationEffect, RegistrationSource, RegistrationTable, maintenance,
+    FileChange, OperationEffect, RegistrationSource, RegistrationTable,
 };
 use usher_catalog::model::{Check, HealthStatus};
 
@@ -46,7 +46,7 @@ impl RegistrationTable {
             .checks
             .iter()
             .filter(|(key, entry)| {
-                is_replaced(entry.source) && !checks_now.contains(*key) && !maintenance::is_maintenance_check(key)
+                is_replaced(entry.source) && !checks_now.contains(*key) && !usher_catalog::model::is_maintenance(key)
             })
             .map(|(key, _)| key.clone())
             .collect();

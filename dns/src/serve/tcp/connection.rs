@@ -294,13 +294,13 @@ impl<S: MessageStream> StreamConnection<S> {
                 {
                     frames::push(batch, &cached);
                 }
-                ResponderOutcome::NeedsLookup(lookup) => match state.lookups.clone().try_acquire_owned() {
-                    Ok(permit) => {
+                ResponderOutcome::NeedsLookup(lookup) => match state.permit_for(&lookup) {
+                    Some(permit) => {
                         let (state, request, client) = (state.clone(), request.to_vec(), client.clone());
                         self.lookups
                             .spawn(async move { (async_lookup::run(&state, &request, lookup, &client).await, permit) });
                     }
-                    Err(_) => {
+                    None => {
                         reply.clear();
                         responder.respond_with_failure(
                             request,

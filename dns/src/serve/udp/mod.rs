@@ -153,7 +153,7 @@ impl UdpWorker {
 
     /// Starts a task for the lookup. Returns false if there are too many.
     fn spawn_lookup(&self, packet: &[u8], peer: DatagramPeer, client: DnsClient, lookup: AsyncLookup) -> bool {
-        let Ok(permit) = self.state.lookups.clone().try_acquire_owned() else { return false };
+        let Some(permit) = self.state.permit_for(&lookup) else { return false };
         let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
         self.runtime.spawn(async move {
             let _permit = permit;

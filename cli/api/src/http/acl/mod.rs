@@ -81,7 +81,7 @@ async fn require_existing<T>(
 
 /// Commits a change. An invalid one gets status 500, as from Consul.
 async fn write(datacenter: &Datacenter, change: AclChange) -> Result<(), ApiError> {
-    datacenter.write(Command::Access(change)).await?.outcome.map(drop).map_err(refusal_error)
+    datacenter.write_and_apply(Command::Access(change)).await?.outcome.map(drop).map_err(refusal_error)
 }
 
 pub(super) fn refusal_error(refusal: CommandRefusal) -> ApiError {

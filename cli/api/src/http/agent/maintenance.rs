@@ -8,6 +8,7 @@ use crate::{
     http::{
         context::AgentContext,
         reply::{ApiError, Reply},
+        warnings,
     },
     values::go_bool,
 };
@@ -45,5 +46,5 @@ async fn set(cx: &AgentContext, service_id: Option<&str>, enable: bool) -> Resul
         LocalError::UnknownService(id) => unknown_service(&id),
         error => error.into(),
     })?;
-    Ok(Reply::empty())
+    Ok(warnings::report_unsent(&cx.api.agent))
 }

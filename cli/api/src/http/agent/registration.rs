@@ -54,7 +54,7 @@ pub(in crate::http) async fn deregister_service(cx: AgentContext) -> Result<Repl
         None => reject_unknown_id(&cx, StatusCode::INTERNAL_SERVER_ERROR, "service")?,
     }
     local.deregister_service(&cx.path_param).await?;
-    Ok(Reply::empty())
+    Ok(warnings::report_unsent(&cx.api.agent))
 }
 
 /// `PUT /v1/agent/check/register`.
@@ -80,7 +80,7 @@ pub(in crate::http) async fn deregister_check(cx: AgentContext) -> Result<Reply,
         None => reject_unknown_id(&cx, StatusCode::NOT_FOUND, "check")?,
     }
     local.deregister_check(&cx.path_param).await?;
-    Ok(Reply::empty())
+    Ok(warnings::report_unsent(&cx.api.agent))
 }
 
 /// With ACLs enabled, an unknown ID is an error: the permission it needs depends on the service.

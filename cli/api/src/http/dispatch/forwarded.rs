@@ -1,6 +1,9 @@
 //! Answers requests that other agents forward, as if a client had sent them.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Instant,
+};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -46,6 +49,13 @@ impl ApiHandler for ForwardedRequestHandler {
             response::to_api_response(outcome)
         }
         .boxed()
+    }
+
+    fn admit_write(&self, client: &str) -> bool {
+        let admits = |api: Arc<ApiState>| {
+            api.request_limiter.take(&api.options.load().rate_limits, client, false, false, Instant::now()).is_ok()
+        };
+        self.api.upgrade().is_none_or(admits)
     }
 
     fn answer_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {

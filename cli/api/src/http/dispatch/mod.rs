@@ -55,7 +55,7 @@ use super::{
     params::QueryParams,
     reply::{ApiError, Reply, ReplyBody, RequestSource},
     response::{self, ResponseBody, ResponseFormat},
-    route::{AnsweredBy, Auth, Route, RouteHandler},
+    route::{AnsweredBy, Auth, Route, RouteHandler, UI_PATH},
     state::ApiState,
     ui,
 };
@@ -302,7 +302,7 @@ async fn forward_or_run(
 ) -> Result<Reply, ApiError> {
     let datacenter = forward::requested_datacenter(route, &cx.params, &cx.path_param).to_owned();
     if api.agent.is_remote_datacenter(&datacenter) {
-        return match forward::forward_to_datacenter(&api.agent, &mut cx, forwarded, &datacenter).await? {
+        return match forward::forward_to_datacenter(api, &mut cx, forwarded, &datacenter).await? {
             Some(reply) => Ok(reply),
             // The datacenter is unreachable; the handler reports that in its own format.
             None => run_handler(api, route, cx).await,
@@ -310,7 +310,13 @@ async fn forward_or_run(
     }
     match forward::decide(route, &api.agent, &cx).await? {
         ForwardDecision::ForwardTo(destination) => {
-            return forward::forward_to_agent(&api.agent, cx, forwarded, destination).await;
+            let own_page = (route.pattern == UI_PATH).then(|| ui::redirect_to_agent_page(&cx));
+            let is_cut_off = || api.agent.server_outage().is_some();
+            return match own_page {
+                Some(page) if is_cut_off() => Ok(page),
+                Some(page) => forward::forward_to_agent(api, cx, forwarded, destination).await.or(Ok(page)),
+                None => forward::forward_to_agent(api, cx, forwarded, destination).await,
+            };
         }
         ForwardDecision::AnswerFromSubscription(subscription) => cx.subscription = Some(subscription),
         ForwardDecision::AnswerLocally => {}
@@ -318,10 +324,14 @@ async fn forward_or_run(
     run_handler(api, route, cx).await
 }
 
-async fn run_handler(api: &Arc<ApiState>, route: &'static Route, cx: RequestContext) -> Result<Reply, ApiError> {
+async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
     if api.agent.is_server() && is_limited(route) {
         let (reads, leader_only) = (route.method == "GET", matches!(route.answered_by, AnsweredBy::Leader));
-        api.request_limiter.take(&cx.options.rate_limits, reads, leader_only, Instant::now())?;
+        api.request_limiter.take(&cx.options.rate_limits, &client_name(&cx), reads, leader_only, Instant::now())?;
+    } else if route.method != "GET" && is_limited(route) {
+        // The server that gets the write counts it.
+        let client = client_name(&cx);
+        cx.datacenter = cx.datacenter.map(|datacenter| datacenter.for_client(&client));
     }
     let (filtered, authorizer, access) = (cx.filtered_by_acls.clone(), cx.authorizer.clone(), cx.access.clone());
     let response = match route.handler {
@@ -353,11 +363,18 @@ fn end_when_revoked(reply: Reply, access: Arc<GrantedAccess>) -> Reply {
 }
 
 /// Whether requests to the route count towards `limits.request_limits`: those for catalog data, except for endpoints
-/// that operators need in an emergency.
+/// that operators need in an emergency, and for renewals, whose refusal would end sessions and leases.
 fn is_limited(route: &Route) -> bool {
     let is_operators =
         matches!(route.auth, Auth::Public | Auth::OperatorRead | Auth::OperatorWrite | Auth::AclRead | Auth::AclWrite);
-    matches!(route.handler, RouteHandler::Datacenter(_)) && !is_operators
+    let is_renewal = route.method == "PUT" && [eureka::PATH, "/v1/session/renew/"].contains(&route.pattern);
+    let is_emergency = route.pattern.starts_with("/v1/catalog/fail-open");
+    matches!(route.handler, RouteHandler::Datacenter(_)) && !is_operators && !is_renewal && !is_emergency
+}
+
+/// The client as rate limits tell it from others: its address, at the agent that it uses.
+fn client_name(cx: &RequestContext) -> String {
+    cx.client_ip.map_or_else(|| cx.source_node.clone(), |address| format!("{} {address}", cx.source_node))
 }
 
 /// Checks the permission that a route requires. `node` is the name of this agent's node.

@@ -20,7 +20,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture};
-use http::{Request, Response, header::CONTENT_TYPE};
+use http::{HeaderValue, Request, Response, StatusCode, header::CONNECTION, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::{
     body::{Body as _, Incoming},
@@ -36,6 +36,7 @@ use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
+use usher_cluster::rpc::message::is_blocking_query;
 use usher_runtime::tasks::Tasks;
 use usher_tls::TlsConfigurator;
 
@@ -46,9 +47,11 @@ use super::{
     event,
     limits::{GRACE, MAX_CONNECTIONS_PER_CLIENT, MAX_FIELDS, MAX_LOCAL_CONNECTIONS, TCP_KEEPALIVE},
     metrics::{SEND_INTERVAL, UPKEEP_INTERVAL},
+    reply::ApiError,
     reply::RequestSource,
     request_line_repair::RequestLineRepair,
     response::ResponseBody,
+    response::{self, ResponseFormat},
     state::ApiState,
     write_timeout::WriteTimeoutStream,
 };
@@ -99,6 +102,7 @@ pub fn serve(listeners: Vec<HttpListener>, api: Arc<ApiState>, shutdown: Cancell
             cache_misses: CacheMissTracker::default(),
             shutdown: shutdown.clone(),
             clients: Arc::default(),
+            watches: Arc::default(),
         });
         let accepting = Tasks::default();
         let connections = Tasks::default();
@@ -124,6 +128,8 @@ struct HttpServer {
     cache_misses: CacheMissTracker,
     shutdown: CancellationToken,
     clients: Arc<ConnectionCounts>,
+    /// Those of their connections that a blocking query occupies.
+    watches: Arc<ConnectionCounts>,
 }
 
 async fn run_metrics_upkeep(server: Arc<HttpServer>) {
@@ -215,10 +221,7 @@ fn admit(
     peer: RequestSource,
     connections: &Tasks,
 ) {
-    let key = match peer {
-        RequestSource::Tcp(address) => Some(address.ip().to_canonical()),
-        RequestSource::Unix | RequestSource::Agent => None,
-    };
+    let key = client_key(peer);
     let limit = connection_limit(server.api.options.load().http_max_conns_per_client, stream.is_local(key));
     let Some(slot) = server.clients.acquire(key, limit) else {
         server.record_refusal(peer, "429", "too many concurrent connections of this client");
@@ -250,14 +253,48 @@ fn refuse_connection(stream: &ClientStream) {
 }
 
 /// Serves a connection until either side closes it.
-async fn serve_connection(server: Arc<HttpServer>, stream: impl ClientSocket, peer: RequestSource, _slot: ClientSlot) {
+async fn serve_connection(server: Arc<HttpServer>, stream: impl ClientSocket, peer: RequestSource, slot: ClientSlot) {
     let stream = SharedSocket::new(stream);
     let client = stream.clone();
     let own = Arc::clone(&server);
-    let service = service_fn(move |request| respond(Arc::clone(&own), peer, client.clone(), request));
+    let limit = slot.limit;
+    let service = service_fn(move |request| respond_within(limit, Arc::clone(&own), peer, client.clone(), request));
     let stream =
         TokioIo::new(RequestLineRepair::new(WriteTimeoutStream::new(stream, server.api.options.load().write_timeout)));
     server.drive(server.http1().half_close(true).serve_connection(stream, service)).await;
+}
+
+/// Responds to a request over HTTP/1, where a blocking query occupies its connection. An eighth of the client's
+/// `connection_limit` stays free for other requests, such as the reports of its checks.
+async fn respond_within(
+    connection_limit: usize,
+    server: Arc<HttpServer>,
+    peer: RequestSource,
+    client: impl HalfCloseSignal,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, Infallible> {
+    let uri = request.uri().path_and_query().map_or("", |uri| uri.as_str());
+    let limit = connection_limit - connection_limit / 8;
+    let slot =
+        is_blocking_query(request.method().as_str(), uri).then(|| server.watches.acquire(client_key(peer), limit));
+    if let Some(None) = slot {
+        let text = format!("too many blocking queries: this client may have {limit} open at a time, try again later");
+        server.record_refusal(peer, "429", &text);
+        let (refusal, options) = (ApiError::new(StatusCode::TOO_MANY_REQUESTS, text), server.api.options.load_full());
+        let format = ResponseFormat { pretty: false, gzip: false };
+        let mut response = Box::pin(response::build(Err(refusal), format, &options, server.shutdown.clone())).await;
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        return Ok(response);
+    }
+    respond(server, peer, client, request).await
+}
+
+/// The client as limits tell it from others. All Unix sockets count as one.
+fn client_key(peer: RequestSource) -> Option<IpAddr> {
+    match peer {
+        RequestSource::Tcp(address) => Some(address.ip().to_canonical()),
+        RequestSource::Unix | RequestSource::Agent => None,
+    }
 }
 
 /// Responds to a request. If the client has closed its sending side, and may be gone, a blocking query ends early.
@@ -359,7 +396,7 @@ impl ConnectionCounts {
             return None;
         }
         *count += 1;
-        Some(ClientSlot { clients: Arc::downgrade(self), client })
+        Some(ClientSlot { clients: Arc::downgrade(self), client, limit })
     }
 }
 
@@ -367,6 +404,8 @@ impl ConnectionCounts {
 struct ClientSlot {
     clients: Weak<ConnectionCounts>,
     client: Option<IpAddr>,
+    /// The limit that it counts towards.
+    limit: usize,
 }
 
 impl Drop for ClientSlot {

@@ -17,7 +17,7 @@ use usher_tls::{FIRST_BYTE, TlsConfigurator, certificate};
 
 use super::{
     ClientSlot, ClientSocket, HttpServer, NoHalfClose, RequestLineRepair, RequestSource, SharedSocket,
-    WriteTimeoutStream, http2, respond,
+    WriteTimeoutStream, http2, respond_within,
 };
 use crate::http::reply::ClientCertificate;
 
@@ -39,8 +39,9 @@ pub(super) async fn serve_connection(
     stream: impl ClientSocket,
     tls: TlsConfigurator,
     peer: RequestSource,
-    _slot: ClientSlot,
+    slot: ClientSlot,
 ) {
+    let limit = slot.limit;
     let options = server.api.options.load_full();
     let stream = WriteTimeoutStream::new(SharedSocket::new(stream), options.write_timeout);
     let handshake = timeout(options.https_handshake_timeout, accept(stream, &tls));
@@ -61,7 +62,13 @@ pub(super) async fn serve_connection(
     }
     let own = Arc::clone(&server);
     let service = service_fn(move |request| {
-        respond(Arc::clone(&own), peer, NoHalfClose, ClientCertificate::attach(certificate.as_ref(), request))
+        respond_within(
+            limit,
+            Arc::clone(&own),
+            peer,
+            NoHalfClose,
+            ClientCertificate::attach(certificate.as_ref(), request),
+        )
     });
     server.drive(server.http1().serve_connection(TokioIo::new(RequestLineRepair::new(stream)), service)).await;
 }

@@ -165,7 +165,10 @@ async fn without_a_server_a_client_answers_from_subscriptions_with_their_age() {
     assert_eq!((response.status, instances(&response), response.header("X-Consul-Knownleader")), (200, 1, "false"));
     for path in ["/v1/health/service/web", "/v1/catalog/nodes?stale", "/v1/health/service/web?max_stale=1ms"] {
         let response = pair.get(path).await;
-        assert_eq!((response.status, response.body.as_str()), (500, "No cluster leader"), "{path}");
+        // The second is the reason once gossip has the server as failed.
+        let has_reason =
+            ["cannot reach server 127.0.0.1:", "No cluster leader"].iter().any(|it| response.body.contains(it));
+        assert!(response.status == 500 && has_reason, "{path}: {}", response.body);
         assert_eq!(response.header("X-Consul-Knownleader"), "false", "{path}");
     }
     pair.end().await;

@@ -42,6 +42,7 @@ pub(super) async fn start_server(options: Options, socket: Option<&Path>) -> Tes
 
 pub(super) async fn serve_agent(agent: Agent, options: Options, socket: Option<&Path>) -> TestServer {
     let (control, commands) = mpsc::channel(1);
+    let shutdown = CancellationToken::new();
     let api = Arc::new(ApiState {
         agent,
         dns: None,
@@ -56,12 +57,12 @@ pub(super) async fn serve_agent(agent: Agent, options: Options, socket: Option<&
         metrics: AgentMetrics::default(),
         control,
         debug_config: json!({}),
+        stopping: shutdown.clone(),
     });
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mut listeners = vec![ListenSocket::Tcp(listener).into()];
     listeners.extend(socket.map(|path| ListenSocket::Unix(UnixListener::bind(path).unwrap()).into()));
-    let shutdown = CancellationToken::new();
     let serving = tokio::spawn(serve(listeners, Arc::clone(&api), shutdown.clone()));
     TestServer { api, port, shutdown, serving, control: commands }
 }

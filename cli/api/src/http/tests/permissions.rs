@@ -130,6 +130,9 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /v1/catalog/node/", "n1", "", ToSee(&["node", "service"])),
     ("GET /v1/catalog/node-services/", "n1", "", ToSee(&["node", "service"])),
     ("GET /v1/catalog/history/", "web", "", ToSee(&["node", "service"])),
+    ("GET /v1/catalog/fail-open", "", "", ToSee(&["service"])),
+    ("PUT /v1/catalog/fail-open/", "web", r#"{"Below":50}"#, All(&["service"])),
+    ("DELETE /v1/catalog/fail-open/", "web", "", All(&["service"])),
     ("PUT /v1/catalog/register", "", r#"{"Node":"x","Address":"10.0.0.1"}"#, All(&["node"])),
     ("PUT /v1/catalog/deregister", "", r#"{"Node":"y"}"#, All(&["node"])),
     ("GET /v1/coordinate/nodes", "", "", ToSee(&["node"])),
@@ -156,6 +159,7 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /ui/login", "", "", Nothing),
     ("POST /ui/login", "", "token=", Nothing),
     ("GET /ui/names", "", "", All(&["agent"])),
+    ("GET /ui/agent", "", "", Nothing),
     ("GET /ui/events", "", "", ToSee(&["event"])),
     ("GET /ui/forwards", "", "", All(&["agent"])),
     ("GET /ui/assets/", "style.css", "", Nothing),
@@ -311,6 +315,7 @@ async fn each_route_requires_exactly_its_permissions() {
     for (rule, _, _, needs) in SAMPLES {
         // Restores what earlier samples deleted.
         acl_server.as_management("PUT", "/v1/agent/service/register", &json!({"Name": "web", "Check": check})).await;
+        acl_server.as_management("PUT", "/v1/catalog/fail-open/web", &json!({"Below": 50})).await;
         acl_server.as_management("PUT", "/v1/kv/a", &json!(1)).await;
         let session =
             acl_server.as_management("PUT", "/v1/session/create", &json!({})).await["ID"].as_str().unwrap().to_owned();

@@ -58,6 +58,8 @@ pub(super) struct Site<'a> {
     others: Vec<String>,
     /// Set if there is no leader.
     leaderless: Option<Leadership>,
+    /// Whether the leader leaves silent hosts unmarked.
+    is_held_back: bool,
     /// Label of the link to the login; `None` for no link.
     user: Option<String>,
     /// Whether to say that more is shown after a login.
@@ -66,12 +68,25 @@ pub(super) struct Site<'a> {
 
 impl<'a> Site<'a> {
     pub(super) fn new(root_path: &'a str, datacenter: &'a str) -> Self {
-        Self { root_path, datacenter, others: Vec::new(), leaderless: None, user: None, has_login_notice: false }
+        Self {
+            root_path,
+            datacenter,
+            others: Vec::new(),
+            leaderless: None,
+            is_held_back: false,
+            user: None,
+            has_login_notice: false,
+        }
     }
 
     /// Warns that the page may be out of date, if there is no leader.
     pub(super) fn with_leadership(self, leadership: Leadership) -> Self {
         Self { leaderless: (!leadership.is_known).then_some(leadership), ..self }
+    }
+
+    /// Warns that dead hosts may be shown as healthy, if the leader holds back.
+    pub(super) fn with_hold_back(self, is_held_back: bool) -> Self {
+        Self { is_held_back, ..self }
     }
 
     /// Sets the label of the link to the login.
@@ -154,6 +169,13 @@ impl<'a> Site<'a> {
                     p #done role="status" hidden {}
                     main #main {
                         @if let Some(leaderless) = self.leaderless { (out_of_date(leaderless.last_contact)) }
+                        @if self.is_held_back {
+                            p.warning role="status" {
+                                "Nearly all hosts have fallen silent at once, so the servers may be cut off from them. The leader "
+                                "holds back: it marks none of them as failed, and DNS goes on returning their instances. Remove "
+                                "hosts that are really gone with " code { "usher force-leave" } "."
+                            }
+                        }
                         h1 { (title) }
                         @if self.has_login_notice && section != UiSection::Login {
                             p role="note" {

@@ -4,6 +4,7 @@
 //! ```text
 //!   /ui/DATACENTER/services, nodes, kv, overview ─► a server ─► one version of its catalog ─► a view
 //!   /ui/names?name=…                             ─► the agent that receives the request ─► its own DNS
+//!   /ui/agent                                    ─► the same ─► what it knows without a server
 //! ```
 //!
 //! The paths are those of Consul's page, so that bookmarks keep working. Registered data remains text: the templates
@@ -24,9 +25,10 @@ mod problems;
 mod queries;
 mod services;
 mod sessions;
+mod this_agent;
 mod time;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use self::frame::Site;
 pub(super) use self::{
@@ -35,6 +37,7 @@ pub(super) use self::{
     live::stream_changes,
     login::{explain_refusal, login, submit_login},
     names::names,
+    this_agent::{redirect_to_agent_page, this_agent},
 };
 use super::{
     context::{AgentContext, RequestContext},
@@ -139,8 +142,9 @@ pub(super) async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
     query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
     let site = site_for(&cx, datacenter.name())
         .with_leadership(datacenter.leadership())
+        .with_hold_back(datacenter.is_held_back())
         .with_datacenters(datacenter.other_datacenters());
-    let state = datacenter.catalog().state();
+    let state = Arc::clone(&datacenter.catalog().known(Duration::MAX).state);
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
     Ok(match (section, rest) {
         ("" | "services", "") => services::list(&cx, &site, &state, datacenter),

@@ -1,5 +1,6 @@
 //! Current problems, at the head of the first page: services without a healthy instance, failed hosts,
-//! servers that lag, definitions that agents left out, and failing checks with their output.
+//! hosts that reach no server, services that fail open, servers that lag,
+//! definitions that agents left out, and failing checks with their output.
 
 use std::{collections::HashSet, time::SystemTime};
 
@@ -7,6 +8,7 @@ use maud::{Markup, html};
 use usher_catalog::{
     CatalogState,
     authz::{Permission, Resource},
+    fail_open::FailingOpen,
     model::{Check, HealthStatus, INVALID_DEFINITIONS, SERF_HEALTH},
 };
 use usher_cluster::agent::Datacenter;
@@ -33,6 +35,7 @@ pub(super) fn section(
     state: &CatalogState,
     datacenter: &Datacenter,
     unanswered: &[&str],
+    failing_open: &[(&str, FailingOpen)],
 ) -> Markup {
     let mut critical = state.checks_in_state(Some(&HealthStatus::Critical)).value;
     critical.retain(|check| !is_maintenance(&check.id));
@@ -47,7 +50,10 @@ pub(super) fn section(
     let health = datacenter.server_health().filter(|_| may_see_servers);
     let servers: Vec<_> = health.iter().flat_map(|health| &health.servers).filter(|it| !it.healthy).collect();
     let invalid = invalid_definitions(cx, state);
-    let counts = [unanswered.len(), hosts.len(), servers.len(), invalid.len(), checks.len()];
+    let mut cut_off = datacenter.cut_off_agents();
+    cx.retain_readable(&mut cut_off, |name| ItemPermission::node(name));
+    let counts =
+        [unanswered.len(), failing_open.len(), cut_off.len(), hosts.len(), servers.len(), invalid.len(), checks.len()];
     let since = |check: &Check| {
         let changes = datacenter.history().map(|history| history.of(&check.service_name)).unwrap_or_default();
         let last = changes.into_iter().find(|change| change.node == check.node && change.id == check.service_id);
@@ -63,6 +69,18 @@ pub(super) fn section(
                     li data-key={ "service " (name) } {
                         (frame::status("critical")) " No instance of "
                         a href=(site.link(&["services", name])) { (name) } " is returned by DNS."
+                    }
+                }
+                @for (name, open) in failing_open.iter().take(MAX_SHOWN) {
+                    li data-key={ "open " (name) } {
+                        (frame::status("warning")) " " a href=(site.link(&["services", name])) { (name) } " fails open: "
+                        (open.healthy) " of " (open.total) " instances are healthy, so DNS returns failing ones, too."
+                    }
+                }
+                @for name in cut_off.iter().take(MAX_SHOWN) {
+                    li data-key={ "cut off " (name) } {
+                        (frame::status("warning")) " Host " a href=(site.link(&["nodes", name])) { (name) }
+                        " gossips, but reaches no server. Its log has the server's port and the error."
                     }
                 }
                 @for host in hosts.iter().take(MAX_SHOWN) {

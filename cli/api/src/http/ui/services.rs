@@ -3,7 +3,7 @@
 use std::{collections::HashMap, time::SystemTime};
 
 use maud::{Markup, html};
-use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, model::HealthStatus};
+use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, fail_open::FailingOpen, model::HealthStatus};
 use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
@@ -17,6 +17,7 @@ use super::{
 };
 use crate::http::{
     context::{ItemPermission, RequestContext},
+    fail_open::failing_open,
     reply::Reply,
     views::aggregated_status,
 };
@@ -33,11 +34,12 @@ struct ServiceRow<'s> {
     passing: usize,
     warning: usize,
     critical: usize,
+    failing_open: Option<FailingOpen>,
 }
 
 impl<'s> ServiceRow<'s> {
     /// Counts the instances that the caller may read.
-    fn new(cx: &RequestContext, entry: &'s ServiceEntry) -> Self {
+    fn new(cx: &RequestContext, state: &CatalogState, entry: &'s ServiceEntry) -> Self {
         let (all, answerable, passing) = match cx.authorizer.settings().enabled {
             false => (entry.instances.len(), entry.non_critical().len(), entry.passing().len()),
             true => {
@@ -48,7 +50,14 @@ impl<'s> ServiceRow<'s> {
             }
         };
         let tags = entry.tags().collect();
-        Self { name: entry.name(), tags, passing, warning: answerable - passing, critical: all - answerable }
+        Self {
+            name: entry.name(),
+            tags,
+            passing,
+            warning: answerable - passing,
+            critical: all - answerable,
+            failing_open: failing_open(state, entry),
+        }
     }
 
     /// Whether each word is part of the name or of a tag.
@@ -95,14 +104,16 @@ pub(super) fn list(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, d
     let (filter, status, by) = (cx.params.value("filter"), cx.params.value("status"), cx.params.value("sort"));
     let words: Vec<String> = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
     let listed = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
-    let mut rows: Vec<ServiceRow<'_>> = listed.map(|entry| ServiceRow::new(cx, entry)).collect();
+    let mut rows: Vec<ServiceRow<'_>> = listed.map(|entry| ServiceRow::new(cx, state, entry)).collect();
     let (all, with_critical) = (rows.len(), rows.iter().filter(|row| row.critical > 0).count());
-    let is_unanswered = |row: &&ServiceRow<'_>| row.critical > 0 && row.passing + row.warning == 0;
+    let is_unanswered =
+        |row: &&ServiceRow<'_>| row.critical > 0 && row.passing + row.warning == 0 && row.failing_open.is_none();
+    let open: Vec<_> = rows.iter().filter_map(|row| Some((row.name, row.failing_open?))).collect();
     let unanswered: Vec<&str> = rows.iter().filter(is_unanswered).map(|row| row.name).collect();
     let problems = if all == 0 {
         html! {}
     } else {
-        problems::section(cx, site, state, datacenter, &unanswered)
+        problems::section(cx, site, state, datacenter, &unanswered, &open)
     };
     rows.retain(|row| row.has_status(status) && row.matches(&words));
     sort(&mut rows, by);
@@ -250,7 +261,12 @@ pub(super) fn show(
     };
     let dns_name = format!("{name}.service.{}", cx.options.ui.domain);
     let healthy = instances.iter().filter(|it| is_healthy(it)).count();
+    let open = failing_open(state, entry);
     let content = html! {
+        @if let Some(open) = open {
+            p.warning { "Fewer than " (open.below) " % of the instances are healthy, so this service fails open: DNS returns failing ones, too." }
+        }
+        @if state.is_overruled(name) { p.warning { "This server's own checks and gossip overrule its copy of this service." } }
         @if let Some(template) = &cx.options.ui.dashboard {
             p { a href=(dashboard::link(template, site.datacenter(), name)) rel="noreferrer" { "Metrics" } }
         }
@@ -261,7 +277,7 @@ pub(super) fn show(
         h2 { (instances.len()) @if instances.len() == 1 { " instance" } @else { " instances" } }
         (status_form(wanted, &["critical", "warning", "maintenance", "passing"]))
         @for instance in instances.iter().filter(is_shown).take(MAX_INSTANCES) {
-            (details(site, instance, since(instance), healthy - usize::from(is_healthy(instance))))
+            (details(site, instance, since(instance), healthy - usize::from(is_healthy(instance)), open))
         }
         @if instances.iter().filter(is_shown).count() > MAX_INSTANCES { p { "The first " (MAX_INSTANCES) " are shown." } }
     };
@@ -283,11 +299,20 @@ fn is_healthy(instance: &ServiceInstance) -> bool {
 }
 
 /// An instance; `others` is the number of other healthy ones.
-fn details(site: &Site<'_>, instance: &ServiceInstance, since: Option<SystemTime>, others: usize) -> Markup {
+fn details(
+    site: &Site<'_>,
+    instance: &ServiceInstance,
+    since: Option<SystemTime>,
+    others: usize,
+    open: Option<FailingOpen>,
+) -> Markup {
     let service = &*instance.service;
     let address = if service.address.is_empty() { &instance.node.address } else { &service.address };
     let state = aggregated_status(instance);
     let effect = match others {
+        _ if !is_healthy(instance) && open.is_some_and(|open| open.admits(instance)) => {
+            "DNS returns this instance although it fails.".to_owned()
+        }
         _ if !is_healthy(instance) => "DNS does not return this instance at the moment.".to_owned(),
         0 => format!("It is the last healthy instance of {}.", service.name),
         1 => "One other healthy instance remains.".to_owned(),
@@ -317,7 +342,7 @@ mod tests {
     use super::*;
 
     fn row(name: &'static str, tag: &'static str, [passing, warning, critical]: [usize; 3]) -> ServiceRow<'static> {
-        ServiceRow { name, tags: vec![tag], passing, warning, critical }
+        ServiceRow { failing_open: None, name, tags: vec![tag], passing, warning, critical }
     }
 
     #[test]

@@ -131,7 +131,10 @@ impl LeasedService<'_> {
     /// Registers the service, and returns the agent's warnings.
     async fn register(&self) -> Result<Vec<String>, ClientError> {
         self.client
-            .put_for_warnings(self.client.agent_request("/v1/agent/service/register"), &registration_body(self.service))
+            .put_for_warnings(
+                self.client.agent_request("/v1/agent/service/register"),
+                Some(&registration_body(self.service)),
+            )
             .await
     }
 

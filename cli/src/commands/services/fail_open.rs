@@ -1,0 +1,101 @@
+//! `usher services fail-open`.
+
+use std::{process::ExitCode, time::Duration};
+
+use serde_json::json;
+
+use crate::{
+    client::{ApiClient, flags::ClusterFlags},
+    commands::error::{CommandError, ErrorContext},
+    output::{Output, columns::columns, one_line},
+};
+use usher_api::{http::FailOpenView, values::go_duration};
+use usher_files::duration;
+
+/// Path of the rules in the API.
+const PATH: &str = "/v1/catalog/fail-open";
+
+/// Let DNS return failing instances of a service
+///
+/// When something that all instances depend on makes their checks fail, an empty
+/// name helps nobody. While fewer than a percentage of a name's instances are
+/// healthy, DNS and forwards return failing ones, too: never those in maintenance,
+/// and those on dead hosts only if there are no others. The rule is stored in the
+/// catalog, and holds on every agent. Without arguments this lists the rules.
+///
+/// Do not use it for a service whose check tells the primary from its replicas.
+///
+/// Examples:
+///     usher services fail-open web -below=50
+///     usher services fail-open 'web*' -below=50 -for=2h
+///     usher services fail-open web -off
+///     usher services fail-open
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct Args {
+    /// Name of the service, or the beginning of names and *. The most specific rule applies.
+    #[arg(value_name = "service")]
+    service: Option<String>,
+    /// Percentage of healthy instances below which failing ones are returned, 1 to 100.
+    #[arg(long, value_name = "percent", value_parser = percentage)]
+    below: Option<u8>,
+    /// Time after which the rule ends, such as 2h. The default is never.
+    #[arg(long = "for", value_name = "time", value_parser = go_duration)]
+    time: Option<Duration>,
+    /// Remove the rule.
+    #[arg(long)]
+    off: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterFlags,
+}
+
+/// Runs the command.
+pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    match (&args.service, args.below, args.time, args.off) {
+        (None, None, None, false) => list(client, out).await?,
+        (Some(service), Some(below), time, false) => set(service, below, time, client, out).await?,
+        (Some(service), None, None, true) => {
+            let _done: bool = client
+                .delete(client.cluster_request(PATH).segment(service))
+                .await
+                .context("Error removing the rule")?;
+            out.step(format!("There is no fail-open rule for {service:?} any more"))?;
+        }
+        _ => return Err(CommandError::Usage("Give a service with -below or with -off, or nothing for a list.".into())),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn set(
+    service: &str,
+    below: u8,
+    time: Option<Duration>,
+    client: &ApiClient,
+    out: &mut Output,
+) -> Result<(), CommandError> {
+    let body = json!({ "Below": below, "For": time.map(duration::format) });
+    let warnings = client.put_for_warnings(client.cluster_request(PATH).segment(service), Some(&body)).await;
+    let warnings = warnings.context("Error storing the rule")?;
+    let end = time.map(|time| format!(", for {}", duration::format(time))).unwrap_or_default();
+    out.step(format!("{service:?} fails open while fewer than {below} % of its instances are healthy{end}"))?;
+    warnings.into_iter().for_each(|warning| out.problem(warning));
+    Ok(())
+}
+
+async fn list(client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
+    let rules: Vec<FailOpenView> = client.get(client.cluster_request(PATH)).await.context("Error listing the rules")?;
+    if rules.is_empty() {
+        return Ok(out.line("No service fails open.")?);
+    }
+    let row = |rule: FailOpenView| {
+        let open = if rule.open.is_empty() { "-".to_owned() } else { one_line(&rule.open.join(",")) };
+        vec![one_line(&rule.service), format!("{} %", rule.below), rule.until.unwrap_or_else(|| "-".to_owned()), open]
+    };
+    let head = ["Service", "Below", "Until", "Open now"].map(str::to_owned).to_vec();
+    Ok(out.line(columns(std::iter::once(head).chain(rules.into_iter().map(row))))?)
+}
+
+fn percentage(text: &str) -> Result<u8, String> {
+    let number = text.trim_end_matches('%').parse().ok().filter(|number| (1..=100).contains(number));
+    number.ok_or_else(|| "expected a percentage from 1 to 100".to_owned())
+}

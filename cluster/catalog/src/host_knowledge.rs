@@ -1,0 +1,47 @@
+//! The facts with which an agent corrects an old copy of the catalog, and the record of those corrections in a state.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::Arc,
+};
+
+use super::{entry::NodeEntry, folded_name::FoldedName};
+
+/// What an agent knows besides its copy of the catalog.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HostKnowledge {
+    /// Its own node, with its registrations and the results of its checks.
+    pub own_node: Option<Arc<NodeEntry>>,
+    /// Nodes whose agents are gone, in lower case.
+    pub dead_nodes: BTreeSet<String>,
+    /// Nodes that were healthy when the doubt began and that gossip has as alive, in lower case. Servers that were cut
+    /// off from them may have marked them as failed.
+    pub living_nodes: BTreeSet<String>,
+    /// The networks of the members, each as [`network_of`] gives it.
+    pub networks: BTreeSet<IpAddr>,
+    /// Whether no server can be reached for what the copy lacks.
+    pub is_cut_off: bool,
+    /// Whether the leader leaves silent hosts unmarked.
+    pub is_held_back: bool,
+}
+
+/// The corrections in a state.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Corrections {
+    pub(crate) knowledge: Arc<HostKnowledge>,
+    /// Whether the copy is left out for its age.
+    pub(crate) is_too_old: bool,
+    /// Services that differ from the copy.
+    pub(crate) overruled: HashSet<FoldedName>,
+    /// Services of which only this host's instances are known.
+    pub(crate) incomplete: HashSet<FoldedName>,
+}
+
+/// The network that an address is taken to be in: its first 24 bits, or 64 of IPv6.
+pub fn network_of(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() >> 8 << 8).into(),
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+    }
+}

@@ -1,0 +1,287 @@
+//! What an agent knows while its copy of the catalog may be old: the copy, corrected by its own host's checks and by
+//! gossip. DNS, forwards, explanations and the page read the result.
+//!
+//! ```text
+//!   copy ──────────┐
+//!   HostKnowledge ─┴─► CatalogState::overruled_by ─► a state, read like any other ─► Catalog::known
+//! ```
+//!
+//! While all is well there is no [`CatalogDoubt`], and readers get the copy itself.
+
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use arc_swap::{ArcSwapOption, Guard};
+use tokio::sync::watch::Sender;
+
+pub use super::host_knowledge::{HostKnowledge, network_of};
+use super::{
+    Catalog,
+    entry::{NodeEntry, ServiceEntry, ServiceInstance},
+    folded_name::{fold_case, folded_name},
+    host_knowledge::Corrections,
+    model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service},
+    state::CatalogState,
+    subscription::{AddressNames, SubscriptionMeta},
+};
+
+/// Reasons not to take the copy of the catalog as it is.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CatalogDoubt {
+    /// Time since the copy was last known to be current; `None` if it is.
+    pub age: Option<Duration>,
+    /// Whether other servers are known to have newer data, so that clients are better served by them.
+    pub is_outdated: bool,
+    /// The agent's own knowledge.
+    pub knowledge: Arc<HostKnowledge>,
+}
+
+/// The catalog as the agent knows it.
+pub struct KnownCatalog {
+    /// The state to answer from.
+    pub state: Guard<Arc<CatalogState>>,
+    /// Time since the copy in it was last known to be current; `None` if it is.
+    pub age: Option<Duration>,
+}
+
+/// The doubt about a catalog, and the last state that was made with it.
+#[derive(Default)]
+pub(crate) struct DoubtSlot {
+    /// Spares readers a look at `doubt` while there is none.
+    is_set: AtomicBool,
+    doubt: ArcSwapOption<CatalogDoubt>,
+    /// A copy, and that copy with its corrections.
+    corrected: ArcSwapOption<(Arc<CatalogState>, Arc<CatalogState>)>,
+    is_cut_off: Sender<bool>,
+}
+
+impl Catalog {
+    /// Sets the doubt about this catalog. `None` ends it.
+    pub fn set_doubt(&self, doubt: Option<CatalogDoubt>) {
+        let slot = &self.doubt;
+        let knowledge = |doubt: &CatalogDoubt| doubt.knowledge.clone();
+        let (before, after) = (slot.doubt.load().as_deref().map(knowledge), doubt.as_ref().map(knowledge));
+        let doubt = doubt.map(|doubt| match &before {
+            // Equal knowledge keeps the corrected state.
+            Some(known) if *known == doubt.knowledge => CatalogDoubt { knowledge: known.clone(), ..doubt },
+            _ => doubt,
+        });
+        slot.doubt.store(doubt.map(Arc::new));
+        slot.is_set.store(after.is_some(), Ordering::Release);
+        if before == after {
+            return;
+        }
+        slot.corrected.store(None);
+        slot.is_cut_off.send_replace(after.is_some_and(|knowledge| knowledge.is_cut_off));
+        self.watchers.wake_topic(&super::Topic::Knowledge);
+    }
+
+    /// The current doubt, if there is one.
+    pub fn doubt(&self) -> Option<Arc<CatalogDoubt>> {
+        self.doubt.doubt.load_full()
+    }
+
+    /// Waits until no server can be reached for what this catalog lacks.
+    pub async fn wait_until_cut_off(&self) {
+        // The sender lives in `self`: the wait cannot fail.
+        let _reached = self.doubt.is_cut_off.subscribe().wait_for(|is_cut_off| *is_cut_off).await.is_ok();
+    }
+
+    /// The catalog as this agent knows it (`Topic::Knowledge`). A copy that is older than `max_age` is left out.
+    pub fn known(&self, max_age: Duration) -> KnownCatalog {
+        let doubt = if self.doubt.is_set.load(Ordering::Acquire) { self.doubt() } else { None };
+        let Some(doubt) = doubt else { return KnownCatalog { state: self.load(), age: None } };
+        if doubt.is_outdated {
+            return KnownCatalog { state: Guard::from_inner(Arc::new(CatalogState::new_subscribed())), age: doubt.age };
+        }
+        let (copy, is_too_old) = (self.state(), doubt.age.is_some_and(|age| age > max_age));
+        let is_usable = |(base, corrected): &&(Arc<CatalogState>, Arc<CatalogState>)| {
+            let fits =
+                |it: &Arc<Corrections>| Arc::ptr_eq(&it.knowledge, &doubt.knowledge) && it.is_too_old == is_too_old;
+            Arc::ptr_eq(base, &copy) && corrected.corrections.as_ref().is_some_and(fits)
+        };
+        let cached = self.doubt.corrected.load().as_deref().filter(is_usable).map(|(_, state)| state.clone());
+        let state = cached.unwrap_or_else(|| {
+            let state = Arc::new(copy.overruled_by(&doubt.knowledge, is_too_old));
+            self.doubt.corrected.store(Some(Arc::new((copy.clone(), state.clone()))));
+            state
+        });
+        KnownCatalog { state: Guard::from_inner(state), age: doubt.age }
+    }
+}
+
+impl CatalogState {
+    /// This copy with the corrections that follow from `knowledge`. Of a copy that `is_too_old` nothing remains.
+    #[must_use]
+    pub fn overruled_by(&self, knowledge: &Arc<HostKnowledge>, is_too_old: bool) -> Self {
+        let mut state = if is_too_old { Self::new_subscribed() } else { self.clone() };
+        let mut corrections = Corrections { knowledge: knowledge.clone(), is_too_old, ..Corrections::default() };
+        state.correct_instances(&mut corrections);
+        if let Some(own) = &knowledge.own_node {
+            let is_alone = knowledge.is_cut_off || is_too_old;
+            own.services.iter().for_each(|service| state.add_own_instance(own, service, is_alone, &mut corrections));
+            if is_alone {
+                state.add_own_node(own);
+            }
+        }
+        Self { corrections: Some(Arc::new(corrections)), ..state }
+    }
+
+    /// Removes the instances that this host no longer has, and sets the health of other hosts.
+    fn correct_instances(&mut self, corrections: &mut Corrections) {
+        let knowledge = &corrections.knowledge;
+        if knowledge.own_node.is_none() && knowledge.dead_nodes.is_empty() && knowledge.living_nodes.is_empty() {
+            return;
+        }
+        for (name, copied) in &self.services.clone() {
+            let mut entry = None;
+            for instance in &copied.instances {
+                match knowledge.judge(instance) {
+                    Correction::None => {}
+                    Correction::Remove => {
+                        entry
+                            .get_or_insert_with(|| copied.to_changeable())
+                            .remove(&instance.node.name, &instance.service.id);
+                    }
+                    Correction::HostHealth(status, output) => {
+                        entry
+                            .get_or_insert_with(|| copied.to_changeable())
+                            .put(with_host_health(instance, status, output));
+                    }
+                }
+            }
+            let Some(entry) = entry else { continue };
+            corrections.overruled.insert(name.clone());
+            match entry.instances.is_empty() {
+                true => self.services.remove(name),
+                false => self.services.insert(name.clone(), Arc::new(entry)),
+            };
+        }
+    }
+
+    /// Adds an instance of this host, unless the copy has it as it is. The other instances of its service may be unknown
+    /// only if the agent `is_alone`: otherwise a server is asked for all of them.
+    fn add_own_instance(
+        &mut self,
+        own: &NodeEntry,
+        service: &Arc<Service>,
+        is_alone: bool,
+        corrections: &mut Corrections,
+    ) {
+        let name = folded_name(&service.name);
+        if !self.is_service_loaded(&name) {
+            if !is_alone {
+                return;
+            }
+            corrections.incomplete.insert(name.clone());
+            self.subscribed_mut().services.insert(name.clone(), SubscriptionMeta::default());
+        }
+        let copied = self.services.get(&name).and_then(|entry| entry.instance(&own.node.name, &service.id));
+        let mut instance = ServiceInstance::new(own, service);
+        if let Some(copied) = copied {
+            let Service { create_index, modify_index, .. } = *copied.service;
+            let tags = if service.enable_tag_override { &copied.service.tags } else { &service.tags }.clone();
+            instance.service = Arc::new(Service { create_index, modify_index, tags, ..Service::clone(service) });
+            if instance.service == copied.service && instance.status == copied.status {
+                return;
+            }
+        }
+        self.service_ancestors.add(&name);
+        ServiceEntry::make_mut(self.services.entry(name.clone()).or_default()).put(Arc::new(instance));
+        corrections.overruled.insert(name);
+    }
+
+    /// Adds this host's name and reverse name, unless the copy has them.
+    fn add_own_node(&mut self, own: &Arc<NodeEntry>) {
+        let name = folded_name(&own.node.name);
+        if !self.is_node_loaded(&name) {
+            self.subscribed_mut().nodes.insert(name.clone(), SubscriptionMeta::default());
+            self.nodes.insert(name, own.clone());
+        }
+        if let Some(address) = own.address.ip().filter(|address| !self.is_address_loaded(*address)) {
+            let names = Arc::new(AddressNames::new(vec![own.node.name.clone()], Vec::new()));
+            self.subscribed_mut().addresses.insert(address, (SubscriptionMeta::default(), names));
+        }
+    }
+
+    /// The nodes of all instances in lower case, possibly repeated, each with whether it is marked as failed.
+    pub fn instance_hosts(&self) -> impl Iterator<Item = (std::borrow::Cow<'_, str>, bool)> {
+        let instances = self.services.values().flat_map(|entry| &entry.instances);
+        instances.filter_map(|it| Some((fold_case(&it.node.name), *it.host_health()? == HealthStatus::Critical)))
+    }
+
+    /// Whether what this state lacks cannot be fetched.
+    pub fn is_cut_off(&self) -> bool {
+        self.corrections.as_ref().is_some_and(|it| it.knowledge.is_cut_off || it.is_too_old)
+    }
+
+    /// Whether the copy of the catalog is left out, because it is older than the reader allows.
+    pub fn is_too_old(&self) -> bool {
+        self.corrections.as_ref().is_some_and(|it| it.is_too_old)
+    }
+
+    /// Whether the leader leaves silent hosts unmarked.
+    pub fn is_held_back(&self) -> bool {
+        self.corrections.as_ref().is_some_and(|it| it.knowledge.is_held_back)
+    }
+
+    /// Whether this agent's own checks or gossip have changed the service with that name.
+    pub fn is_overruled(&self, service: &str) -> bool {
+        self.corrections.as_ref().is_some_and(|it| it.overruled.contains(&*fold_case(service)))
+    }
+
+    /// Whether only this host's instances are known of the service with that name (lower case).
+    pub fn has_only_own_instances(&self, service: &str) -> bool {
+        self.corrections.as_ref().is_some_and(|it| it.incomplete.contains(service))
+    }
+
+    /// Whether no server can be asked for an address, and no member is in its network.
+    pub fn is_in_other_network(&self, address: IpAddr) -> bool {
+        let has_member = |it: &Arc<Corrections>| it.knowledge.networks.contains(&network_of(address));
+        self.is_cut_off() && !self.corrections.as_ref().is_some_and(has_member)
+    }
+}
+
+/// The change that an instance of the copy needs.
+enum Correction {
+    None,
+    Remove,
+    /// Another status and output of `serfHealth`.
+    HostHealth(HealthStatus, &'static str),
+}
+
+impl HostKnowledge {
+    fn judge(&self, instance: &ServiceInstance) -> Correction {
+        let ServiceInstance { node, service, .. } = instance;
+        if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name.eq_ignore_ascii_case(&node.name)) {
+            let is_registered = own.service(&service.id).is_some_and(|it| it.name.eq_ignore_ascii_case(&service.name));
+            return if is_registered || service.id == CONSUL_SERVICE { Correction::None } else { Correction::Remove };
+        }
+        let is_among = |nodes: &BTreeSet<String>| nodes.contains(&*fold_case(&node.name));
+        match instance.host_health() {
+            Some(HealthStatus::Critical) if is_among(&self.living_nodes) => {
+                Correction::HostHealth(HealthStatus::Passing, "Agent alive and reachable from this agent")
+            }
+            Some(HealthStatus::Passing | HealthStatus::Warning) if is_among(&self.dead_nodes) => {
+                Correction::HostHealth(HealthStatus::Critical, "Agent not live or unreachable from this agent")
+            }
+            _ => Correction::None,
+        }
+    }
+}
+
+fn with_host_health(instance: &ServiceInstance, status: HealthStatus, output: &str) -> Arc<ServiceInstance> {
+    let corrected = |check: &Arc<Check>| match check.id == SERF_HEALTH {
+        true => Arc::new(Check { status: status.clone(), output: output.to_owned(), ..Check::clone(check) }),
+        false => check.clone(),
+    };
+    let checks = instance.checks.iter().map(corrected).collect();
+    Arc::new(ServiceInstance::from_parts(instance.node.clone(), instance.service.clone(), checks))
+}

@@ -1,0 +1,21 @@
+//! Reads the rules by which services fail open.
+
+use crate::{fail_open::FailOpenRule, state::CatalogState};
+
+impl CatalogState {
+    /// All rules of a complete state (`Topic::FailOpen`), also those that have just ended.
+    pub fn fail_open_rules(&self) -> impl Iterator<Item = &FailOpenRule> {
+        self.fail_open.rules()
+    }
+
+    /// The rule that applies to the service with that name (lower case) at `now`, in seconds since 1970.
+    pub fn fail_open_rule<'s>(&'s self, name: &'s str, now: u64) -> Option<&'s FailOpenRule> {
+        self.fail_open_rules_of(name).find(|rule| rule.is_in_force(now))
+    }
+
+    /// The rules for a service, the most specific first.
+    pub(crate) fn fail_open_rules_of<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s FailOpenRule> {
+        let subscribed = self.subscribed.as_ref().and_then(|subscribed| subscribed.fail_open.get(name));
+        subscribed.into_iter().flat_map(|rules| rules.iter()).chain(self.fail_open.matching(name))
+    }
+}

@@ -1,0 +1,148 @@
+//! A client agent's contact with the servers: the age of its copy, when that is saved and fallen back on, and what the agent
+//! says in gossip if only the server port fails.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use super::Contact;
+use crate::{
+    agent::{Inner, leader_forwarder::ClientForwarder},
+    outage::tags::{self, CUT_OFF, UNREPORTED},
+    subscription::{CopyFile, server_selector::ServerSelector as _},
+};
+use usher_catalog::{
+    knowledge::CatalogDoubt,
+    model::{Check, HealthStatus, UNREPORTED_PREFIX},
+};
+use usher_runtime::backoff::Backoff;
+
+/// Time after the start in which queries wait for a server, before the copy on disk answers them.
+const START_GRACE: Duration = Duration::from_secs(1);
+/// A copy that is younger counts as current: the agent changes servers.
+const MIN_AGE: Duration = Duration::from_secs(1);
+/// Time in which all calls fail, after which queries do not wait for a server.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
+/// Further time after which the agent says so in gossip. Servers that are dead have failed there by then.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(5);
+/// Interval at which the log says so again.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Pauses between writes of a copy that has changed. A new agent learns most of its names at first.
+const SAVE_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
+
+/// Follows a client agent's contact with the servers.
+pub(super) struct ClientContact {
+    client: Arc<ClientForwarder>,
+    /// `None` without a data directory.
+    file: Option<CopyFile>,
+    started: Instant,
+    is_stale: bool,
+    save_pauses: Backoff,
+    next_save: Instant,
+    /// Since when a server is alive and none is reached, and when that was last logged.
+    half_dead: Option<(Instant, Option<Instant>)>,
+}
+
+impl ClientContact {
+    pub(super) async fn new(agent: &Inner, client: Arc<ClientForwarder>) -> Self {
+        let started = Instant::now();
+        let file = match &agent.options.data_dir {
+            Some(path) => {
+                let (cache, resolver) = (client.cache.clone(), agent.acl_resolver.clone());
+                Some(CopyFile::open(path, &agent.options.datacenter, cache, resolver).await)
+            }
+            None => None,
+        };
+        Self {
+            client,
+            file,
+            started,
+            is_stale: false,
+            save_pauses: SAVE_PAUSES,
+            next_save: started + START_GRACE,
+            half_dead: None,
+        }
+    }
+
+    pub(super) fn look(&mut self, agent: &Inner) -> Contact {
+        let has_started = self.started.elapsed() >= START_GRACE;
+        if let Some(file) = self.file.as_mut().filter(|_| has_started) {
+            if let Some(age) = file.reserve_age() {
+                // Readers must not take the copy for current, even for a moment.
+                agent.catalog.set_doubt(Some(CatalogDoubt { age: Some(age), ..CatalogDoubt::default() }));
+            }
+            file.fall_back();
+        }
+        let has_server = self.client.servers.has_alive();
+        let is_failing = agent.connections.outage().is_some_and(|outage| outage.since.elapsed() >= CUT_OFF_AFTER);
+        let copy_age = self.client.cache.copy_age();
+        let is_cut_off = has_started && (!has_server || is_failing && copy_age.is_none_or(|age| !age.is_zero()));
+        let age = copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= MIN_AGE);
+        if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
+            file.mark_current();
+        }
+        match (std::mem::replace(&mut self.is_stale, age.is_some()), self.is_stale) {
+            // The host may go down next.
+            (false, true) => self.next_save = Instant::now(),
+            (true, false) if agent.local.unsent_reason().is_some() => agent.local.request_full_sync(),
+            _ => {}
+        }
+        self.announce(agent, is_cut_off && has_server);
+        let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
+        Contact { age, is_outdated: false, is_cut_off, has_stalled_writes }
+    }
+
+    /// Says in gossip and in the log that this agent reaches no living server, once that has lasted.
+    fn announce(&mut self, agent: &Inner, is_half_dead: bool) {
+        let now = Instant::now();
+        if !is_half_dead {
+            if let Some((_, Some(_))) = self.half_dead.take() {
+                agent.lan.set_tag(CUT_OFF, None);
+                agent.lan.set_tag(UNREPORTED, None);
+                agent.local.request_full_sync();
+            }
+            return;
+        }
+        let (since, logged) = self.half_dead.get_or_insert((now, None));
+        if now - *since < ANNOUNCE_AFTER {
+            return;
+        }
+        if logged.is_none_or(|logged| now - logged >= WARNING_INTERVAL) {
+            *logged = Some(now);
+            tracing::warn!(
+                target: "agent", error = self.client.describe_outage(),
+                "This agent reaches no server, although gossip does: check firewalls and TLS for the server port. DNS \
+                 answers from the last known state, and changes on this host are sent later"
+            );
+        }
+        agent.lan.set_tag(CUT_OFF, Some("1".to_owned()));
+        agent.lan.set_tag(UNREPORTED, unreported_instances(agent));
+    }
+
+    pub(super) async fn save_if_due(&mut self) {
+        if Instant::now() >= self.next_save && self.file.as_ref().is_some_and(CopyFile::has_news) {
+            self.next_save = Instant::now() + self.save_pauses.next_pause();
+            self.save().await;
+        }
+    }
+
+    pub(super) async fn save(&mut self) {
+        if let Some(file) = &mut self.file {
+            file.save().await;
+        }
+    }
+}
+
+/// The tag that lists the instances which the servers may return, although they have failed or are gone.
+fn unreported_instances(agent: &Inner) -> Option<String> {
+    let (own, state) = (agent.local.node_entry(&agent.local.state()), agent.catalog.state());
+    let copied = state.node_entry(&own.node.name.to_ascii_lowercase());
+    let is_critical =
+        |check: &Arc<Check>| check.status == HealthStatus::Critical && !check.id.starts_with(UNREPORTED_PREFIX);
+    let failed = own.services.iter().filter(|service| own.checks_of(&service.id).any(is_critical));
+    let gone = copied.iter().flat_map(|entry| &entry.services).filter(|service| own.service(&service.id).is_none());
+    let is_known = |id: &String| copied.is_some_and(|entry| entry.checks_of(id).any(is_critical));
+    let ids: BTreeSet<String> =
+        failed.chain(gone).map(|service| service.id.clone()).filter(|id| !is_known(id)).collect();
+    tags::encode_unreported(&ids, own.checks_of("").any(is_critical))
+}

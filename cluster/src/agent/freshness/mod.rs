@@ -1,0 +1,187 @@
+//! Follows how current this agent's catalog is, and gives the catalog what the agent knows besides it while it is not.
+//!
+//! ```text
+//!   client_contact | server_contact: the age of the copy ─┐
+//!   local registrations and check results ────────────────┼─► CatalogDoubt ─► Catalog::known ─► DNS, forwards, page
+//!   gossip ─► dead_hosts ─────────────────────────────────┘
+//! ```
+
+mod client_contact;
+mod dead_hosts;
+mod server_contact;
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::{sync::watch, time::Instant};
+
+use self::{client_contact::ClientContact, server_contact::ServerContact};
+use super::{AgentRole, Inner};
+use crate::{local::LocalState, outage::tags};
+use usher_catalog::{
+    Catalog, NodeEntry,
+    knowledge::{CatalogDoubt, HostKnowledge, network_of},
+};
+use usher_gossip::membership::{MemberList, MemberStatus};
+use usher_raft::Leadership;
+
+/// Interval between looks while all is well, and otherwise or just after the start.
+const INTERVAL: Duration = Duration::from_secs(1);
+const DOUBT_INTERVAL: Duration = Duration::from_millis(250);
+/// Shortest pause between looks, however often members and checks change.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+/// Time after an outage in which the agent's own knowledge still goes first: the servers have not heard of it yet.
+const AFTERMATH: Duration = Duration::from_secs(10);
+/// A shorter time without a leader is an election, and has no aftermath.
+const MIN_OUTAGE: Duration = Duration::from_secs(2);
+/// Seconds since the copy of the catalog was last known to be current; 0 while it is.
+const AGE_GAUGE: &str = "usher.catalog.stale_seconds";
+
+/// The state of an agent's contact with its leader.
+#[derive(Clone, Copy, Debug, Default)]
+struct Contact {
+    /// Time since the copy was last known to be current; `None` if it is.
+    age: Option<Duration>,
+    /// See [`CatalogDoubt::is_outdated`].
+    is_outdated: bool,
+    /// See [`HostKnowledge::is_cut_off`].
+    is_cut_off: bool,
+    /// Whether this agent's writes get no response, so that even a current copy lacks them.
+    has_stalled_writes: bool,
+}
+
+/// The way in which an agent follows its leader.
+enum ContactSource {
+    Client(Box<ClientContact>),
+    Server(Box<ServerContact>),
+}
+
+/// A time in which the copy is not current, with its aftermath.
+struct Outage {
+    began: Instant,
+    /// The last look at which the copy was not current.
+    last_seen: Instant,
+    /// Nodes of the copy that were healthy at first, in lower case.
+    healthy_nodes: BTreeSet<String>,
+}
+
+struct FreshnessTracker<'a> {
+    agent: &'a Inner,
+    outage: Option<Outage>,
+    /// The agent's registrations, and its node with them.
+    own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
+}
+
+/// Runs until the agent stops. `members` are those of its cluster.
+pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<MemberList>>) {
+    let mut source = match &agent.role {
+        AgentRole::Client(client) => ContactSource::Client(Box::new(ClientContact::new(&agent, client.clone()).await)),
+        AgentRole::Server(server) => {
+            ContactSource::Server(Box::new(ServerContact::new(&agent, server.consensus.clone()).await))
+        }
+    };
+    let ((doubts, is_doubting), (dead_sender, mut dead_nodes)) =
+        (watch::channel(false), watch::channel(BTreeSet::new()));
+    let finding = dead_hosts::run(&agent, members.clone(), is_doubting, dead_sender);
+    let tracking = async {
+        let started = Instant::now();
+        let mut tracker = FreshnessTracker { agent: &agent, outage: None, own_node: None };
+        loop {
+            let (current, local) = (members.borrow_and_update().clone(), agent.local.state());
+            let contact = match &mut source {
+                ContactSource::Client(client) => client.look(&agent),
+                ContactSource::Server(server) => server.look(),
+            };
+            let dead = dead_nodes.borrow_and_update().clone();
+            agent.catalog.set_doubt(tracker.doubt(contact, &current, &local, dead));
+            metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
+            let has_outage = tracker.outage.is_some();
+            doubts.send_if_modified(|doubts| std::mem::replace(doubts, has_outage) != has_outage);
+            match &mut source {
+                ContactSource::Client(client) => client.save_if_due().await,
+                ContactSource::Server(server) => server.save_if_due().await,
+            }
+            let looked = Instant::now();
+            let pause = if has_outage || looked < started + 2 * INTERVAL { DOUBT_INTERVAL } else { INTERVAL };
+            let next_index = agent.catalog.load().applied_index() + 1;
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                Ok(()) = members.changed() => {}
+                Ok(()) = dead_nodes.changed() => {}
+                _ = agent.local.wait_for_change(&local), if has_outage => {}
+                () = agent.catalog.wait_for_index(next_index), if contact.age.is_some() => {}
+            }
+            tokio::time::sleep_until(looked + MIN_PAUSE).await;
+        }
+    };
+    agent.stop.run_until_cancelled(async { tokio::join!(finding, tracking) }).await;
+    match &mut source {
+        ContactSource::Client(client) => client.save().await,
+        ContactSource::Server(server) => server.save().await,
+    }
+}
+
+/// A server's leadership, with the age of its data as its last contact while it has no leader. Raft knows of no contact
+/// before the start.
+pub(super) fn with_true_age(leadership: Leadership, catalog: &Catalog) -> Leadership {
+    if leadership.is_known {
+        return leadership;
+    }
+    Leadership { last_contact: leadership.last_contact.max(catalog.doubt().and_then(|doubt| doubt.age)), ..leadership }
+}
+
+impl FreshnessTracker<'_> {
+    /// The doubt about the catalog; `None` while all is well.
+    fn doubt(
+        &mut self,
+        contact: Contact,
+        members: &MemberList,
+        local: &Arc<LocalState>,
+        dead_nodes: BTreeSet<String>,
+    ) -> Option<CatalogDoubt> {
+        self.follow_outage(contact.age.is_some() || contact.has_stalled_writes, Instant::now());
+        let mut knowledge = HostKnowledge { is_held_back: tags::is_held_back(members), ..HostKnowledge::default() };
+        if self.outage.is_none() && !knowledge.is_held_back {
+            return None;
+        }
+        if let Some(outage) = &self.outage {
+            let alive =
+                members.iter().filter(|it| it.status == MemberStatus::Alive).map(|it| it.name.to_ascii_lowercase());
+            knowledge.living_nodes = alive.filter(|name| outage.healthy_nodes.contains(name)).collect();
+            knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
+            (knowledge.dead_nodes, knowledge.is_cut_off) = (dead_nodes, contact.is_cut_off);
+            knowledge.own_node = Some(self.own_node(local));
+        }
+        #[cfg(feature = "simulation")]
+        if usher_runtime::simulation::Bug::OldCopyIsTrusted.is_reintroduced() {
+            (knowledge.dead_nodes, knowledge.own_node) = (BTreeSet::new(), None);
+        }
+        Some(CatalogDoubt { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
+    }
+
+    fn follow_outage(&mut self, is_stale: bool, now: Instant) {
+        if !is_stale {
+            let has_aftermath = |it: &Outage| it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty();
+            self.outage =
+                self.outage.take().filter(|outage| has_aftermath(outage) && now < outage.last_seen + AFTERMATH);
+            self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
+            return;
+        }
+        let outage =
+            self.outage.get_or_insert_with(|| Outage { began: now, last_seen: now, healthy_nodes: BTreeSet::new() });
+        outage.last_seen = now;
+        // After a start the copy comes later than the outage.
+        if outage.healthy_nodes.is_empty() {
+            let state = self.agent.catalog.state();
+            let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed);
+            outage.healthy_nodes = healthy.map(|(name, _)| name.into_owned()).collect();
+        }
+    }
+
+    fn own_node(&mut self, local: &Arc<LocalState>) -> Arc<NodeEntry> {
+        let known = self.own_node.take().filter(|(state, _)| Arc::ptr_eq(state, local));
+        let (_, entry) = self
+            .own_node
+            .insert(known.unwrap_or_else(|| (local.clone(), Arc::new(self.agent.local.node_entry(local)))));
+        entry.clone()
+    }
+}

@@ -1,0 +1,74 @@
+//! A server's contact with its leader. The time of the last one is kept on disk: a server that restarts alone has no other
+//! way to know the age of its data.
+
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use tokio::time::Instant;
+
+use super::Contact;
+use crate::agent::Inner;
+use usher_raft::Consensus;
+use usher_runtime::{blocking, clock, datadir::StagedFile};
+
+/// File with the time of the last contact, in seconds since 1970.
+const FILE: &str = "last-contact";
+/// Interval at which it is written. After a crash the data seems older by up to this time.
+const SAVE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Follows a server's contact with its leader.
+pub(super) struct ServerContact {
+    consensus: Consensus,
+    path: Option<PathBuf>,
+    /// The last look at which there was a leader, or the start, and the age of the data then.
+    known: (Instant, Duration),
+    /// When the file was last written; `None` if it is due.
+    saved: Option<Instant>,
+    /// Whether there was a contact since then.
+    has_news: bool,
+}
+
+impl ServerContact {
+    pub(super) async fn new(agent: &Inner, consensus: Consensus) -> Self {
+        let path = agent.options.data_dir.as_ref().map(|path| path.join(FILE));
+        let stored = path.clone().filter(|_| !consensus.is_pristine());
+        let text = blocking::run(move || std::fs::read_to_string(stored?).ok()).await.ok().flatten();
+        let time = text.and_then(|text| UNIX_EPOCH.checked_add(Duration::from_secs(text.trim().parse().ok()?)));
+        let age = time.and_then(|time| clock::now().duration_since(time).ok()).unwrap_or_default();
+        Self { consensus, path, known: (Instant::now(), age), saved: None, has_news: false }
+    }
+
+    pub(super) fn look(&mut self) -> Contact {
+        let leadership = self.consensus.leadership();
+        if leadership.is_known {
+            (self.known, self.has_news) = ((Instant::now(), Duration::ZERO), true);
+            return Contact::default();
+        }
+        if self.has_news {
+            self.saved = None;
+        }
+        let age = self.age().max(leadership.last_contact.unwrap_or_default());
+        Contact { age: Some(age), is_outdated: leadership.misses_entries, ..Contact::default() }
+    }
+
+    pub(super) async fn save_if_due(&mut self) {
+        if self.saved.is_none_or(|saved| saved.elapsed() >= SAVE_INTERVAL) {
+            self.save().await;
+        }
+    }
+
+    pub(super) async fn save(&mut self) {
+        let Some(path) = self.path.clone().filter(|_| std::mem::take(&mut self.has_news)) else { return };
+        self.saved = Some(Instant::now());
+        let time = clock::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().saturating_sub(self.age());
+        let write = move || StagedFile::write_unsynced(&path, time.as_secs().to_string().as_bytes())?.publish();
+        // A disk that hangs must not hold up the looks. Without the file the data only seems older.
+        let _unwritten = tokio::time::timeout(super::DOUBT_INTERVAL, blocking::run(write)).await;
+    }
+
+    fn age(&self) -> Duration {
+        self.known.0.elapsed() + self.known.1
+    }
+}

@@ -1,0 +1,11 @@
+//! What agents find out, and tell each other, while servers and hosts do not reach each other.
+//!
+//! - `roll_call`: whether hosts that seem dead are so, or the agent that misses them is cut off.
+//! - `tags`: what the leader and client agents say of that in gossip.
+//! - `hold_back`: the leader's rule for hosts that fall silent together.
+//!
+//! `leader::catalog_maintenance` and `agent::freshness` run them.
+
+pub(crate) mod hold_back;
+pub(crate) mod roll_call;
+pub(crate) mod tags;

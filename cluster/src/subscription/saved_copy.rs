@@ -1,0 +1,220 @@
+//! A client agent's copy of the catalog on disk, for a start without servers. It is a cache: it may be deleted at any time.
+//!
+//! ```text
+//!   subscriptions ─► seldom: CRC-32, MessagePack ─► <data dir>/catalog-copy ─► next start: subscribed to at once,
+//!                                                                              and published if no server sends them
+//! ```
+//!
+//! The file has what the agent's own tokens may read, and counts only with the same tokens. It does not have their secrets.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, subscriber_acl::own_tokens};
+use usher_catalog::{
+    SubscriptionSource as _,
+    acl::{AclToken, Secret},
+    authz::AclResolver,
+    msgpack,
+};
+use usher_runtime::{blocking, clock, datadir::write_atomically};
+
+/// File name.
+const FILE: &str = "catalog-copy";
+/// A longer file is neither written nor read.
+const MAX_FILE_BYTES: u64 = 256 * 1024 * 1024;
+
+/// Contents of the file.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+struct SavedCopy {
+    /// Digest of the datacenter and the tokens that the data was fetched with.
+    #[serde(with = "usher_catalog::binary")]
+    fetched_with: Vec<u8>,
+    parts: Vec<SavedPart>,
+}
+
+/// The data of one subscription.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct SavedPart {
+    /// That of a token's permissions has the token's position among the agent's own in place of its secret.
+    key: SubscriptionKey,
+    /// When it was last known to be current, in seconds since 1970.
+    current_at: u64,
+    content: SubscriptionSnapshot,
+}
+
+/// Saves and restores the subscriptions of a client agent.
+pub(crate) struct CopyFile {
+    path: PathBuf,
+    datacenter: String,
+    cache: Arc<SubscriptionCache>,
+    acl_resolver: Arc<AclResolver>,
+    /// The agent's tokens when the copy was last current. Other ones may have other rights.
+    tokens: Vec<Secret>,
+    /// The parts from before the start, until they are published.
+    reserve: Option<Vec<SavedPart>>,
+    /// The cache's number of updates at the last write.
+    saved_updates: u64,
+    has_warned: bool,
+}
+
+impl CopyFile {
+    /// Reads the file, and subscribes to all its parts. A file that cannot be used is ignored.
+    pub(crate) async fn open(
+        data_dir: &Path,
+        datacenter: &str,
+        cache: Arc<SubscriptionCache>,
+        acl_resolver: Arc<AclResolver>,
+    ) -> Self {
+        let (path, tokens, datacenter) = (data_dir.join(FILE), tokens_of(&acl_resolver), datacenter.to_owned());
+        let mut file =
+            Self { path, datacenter, cache, acl_resolver, tokens, reserve: None, saved_updates: 0, has_warned: false };
+        let path = file.path.clone();
+        let parts = match blocking::run(move || read(&path)).await.and_then(|read| read) {
+            Ok(saved) if saved.fetched_with == file.digest() => saved.parts,
+            Ok(_) => {
+                tracing::info!(target: "agent", "Ignoring the stored copy of the catalog: the tokens or the datacenter differ");
+                Vec::new()
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => {
+                tracing::warn!(
+                    target: "agent", path = %file.path.display(), %error,
+                    "Ignoring the stored copy of the catalog: it cannot be read. Servers send the data again"
+                );
+                Vec::new()
+            }
+        };
+        #[cfg(feature = "simulation")]
+        let parts = if usher_runtime::simulation::Bug::CopyIsForgotten.is_reintroduced() { Vec::new() } else { parts };
+        let parts: Vec<SavedPart> = parts.into_iter().filter_map(|part| file.with_secret(part)).collect();
+        parts.iter().for_each(|part| drop(file.cache.start_subscription(&part.key)));
+        file.reserve = Some(parts);
+        file
+    }
+
+    /// Age of the oldest part that is not published yet.
+    pub(crate) fn reserve_age(&self) -> Option<Duration> {
+        self.reserve.iter().flatten().filter(|part| self.cache.age(&part.key).is_none()).map(SavedPart::age).max()
+    }
+
+    /// Publishes the parts that no server has sent since the start.
+    pub(crate) fn fall_back(&mut self) {
+        let Some(parts) = self.reserve.take() else { return };
+        let with_age = |part: SavedPart| {
+            let age = part.age();
+            (part.key, part.content, age)
+        };
+        self.cache.context.catalog.fall_back(parts.into_iter().map(with_age).collect());
+    }
+
+    /// Records that the copy is current.
+    pub(crate) fn mark_current(&mut self) {
+        self.tokens = tokens_of(&self.acl_resolver);
+    }
+
+    /// Whether servers have sent data since the last write.
+    pub(crate) fn has_news(&self) -> bool {
+        self.cache.context.catalog.update_count() != self.saved_updates
+    }
+
+    /// Writes the file, unless it is better than what this agent has.
+    pub(crate) async fn save(&mut self) {
+        let catalog = &self.cache.context.catalog;
+        if catalog.update_count() == 0 || self.reserve_age().is_some() || self.tokens != tokens_of(&self.acl_resolver) {
+            return;
+        }
+        self.saved_updates = catalog.update_count();
+        let (keys, state, now) = (catalog.filled_keys(), catalog.published().state(), clock::now());
+        // The agent compares its registrations with its own node, which therefore has to come from a server.
+        let keys = keys.into_iter().filter(|key| key != catalog.own_node());
+        let dated: Vec<_> = keys
+            .filter_map(|key| Some((self.without_secret(&key)?, seconds(now - self.cache.age(&key)?), key)))
+            .collect();
+        let (path, fetched_with) = (self.path.clone(), self.digest());
+        let written = blocking::run(move || {
+            let part = |(key, current_at, real_key)| SavedPart {
+                content: state.subscription_snapshot(&real_key),
+                key,
+                current_at,
+            };
+            write(&path, &SavedCopy { fetched_with, parts: dated.into_iter().map(part).collect() })
+        });
+        match written.await.and_then(|written| written) {
+            Ok(()) => self.has_warned = false,
+            Err(_) if std::mem::replace(&mut self.has_warned, true) => {}
+            Err(error) => tracing::warn!(
+                target: "agent", path = %self.path.display(), %error,
+                "Cannot store the copy of the catalog: after a restart this agent needs a server"
+            ),
+        }
+    }
+
+    fn digest(&self) -> Vec<u8> {
+        let texts: Vec<&str> =
+            [self.datacenter.as_str()].into_iter().chain(self.tokens.iter().map(Secret::reveal)).collect();
+        Secret::new(texts.join("\n")).digest().as_bytes().to_vec()
+    }
+
+    /// The key as the file has it; `None` if its data is not saved.
+    fn without_secret(&self, key: &SubscriptionKey) -> Option<SubscriptionKey> {
+        match key {
+            SubscriptionKey::Rights(secret) => {
+                let position = self.tokens.iter().position(|token| token == secret)?;
+                Some(SubscriptionKey::Rights(Secret::new(position.to_string())))
+            }
+            SubscriptionKey::Access => None,
+            key => Some(key.clone()),
+        }
+    }
+
+    fn with_secret(&self, mut part: SavedPart) -> Option<SavedPart> {
+        if let SubscriptionKey::Rights(secret) = &mut part.key {
+            *secret = self.tokens.get(secret.reveal().parse::<usize>().ok()?)?.clone();
+        }
+        Some(part)
+    }
+}
+
+impl SavedPart {
+    /// Zero if the clock was set back.
+    fn age(&self) -> Duration {
+        Duration::from_secs(seconds(clock::now()).saturating_sub(self.current_at))
+    }
+}
+
+/// The tokens whose rights the copy has; none without access control.
+fn tokens_of(acl_resolver: &AclResolver) -> Vec<Secret> {
+    let anonymous = acl_resolver.settings().enabled.then(|| AclToken::ANONYMOUS_SECRET.into());
+    anonymous.into_iter().chain(own_tokens(acl_resolver)).collect()
+}
+
+fn seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+fn read(path: &Path) -> io::Result<SavedCopy> {
+    if fs::metadata(path)?.len() > MAX_FILE_BYTES {
+        return Err(io::Error::other("it is too long"));
+    }
+    let bytes = fs::read(path)?;
+    let intact =
+        bytes.split_first_chunk().filter(|(checksum, body)| u32::from_be_bytes(**checksum) == crc32fast::hash(body));
+    let (_, body) = intact.ok_or_else(|| io::Error::other("it is damaged"))?;
+    msgpack::decode(body).map_err(io::Error::other)
+}
+
+fn write(path: &Path, copy: &SavedCopy) -> io::Result<()> {
+    let mut body = Vec::new();
+    msgpack::encode(&mut body, copy).map_err(io::Error::other)?;
+    if body.len() as u64 >= MAX_FILE_BYTES {
+        return Err(io::Error::other(format!("it has more than {MAX_FILE_BYTES} bytes")));
+    }
+    write_atomically(path, &[&crc32fast::hash(&body).to_be_bytes(), body.as_slice()].concat())
+}
