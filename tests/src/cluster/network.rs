@@ -194,6 +194,11 @@ impl NamespaceNetwork {
         rules(self.namespace(other), &format!("ip saddr {one} drop"));
     }
 
+    /// Drops the packets from `one` to a TCP port of `other`.
+    pub fn close_port(&self, one: Ipv4Addr, other: Ipv4Addr, port: u16) {
+        rules(self.namespace(other), &format!("ip saddr {one} tcp dport {port} drop"));
+    }
+
     /// Removes all faults.
     pub fn heal(&self) {
         self.drop_packets(0);

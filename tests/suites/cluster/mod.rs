@@ -17,6 +17,7 @@ mod gossip_keys;
 mod large_data;
 mod linearizability;
 mod members;
+mod outages;
 mod peers_json;
 mod restarts;
 mod servers;

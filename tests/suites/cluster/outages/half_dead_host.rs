@@ -1,0 +1,36 @@
+//! A host whose agent gossips, but reaches no server.
+
+use hickory_proto::op::ResponseCode::{NXDomain, NoError};
+use serde_json::{Value, json};
+use usher_tests::cluster::TestCluster;
+
+use super::{WEB, fail_check, register_checked, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn the_servers_stop_vouching_for_what_it_cannot_report() {
+    let cluster = with_web(TestCluster::namespaces().with(json!({"ui": true})).servers(1).clients(2));
+    let (server, client) = (&cluster["s1"], &cluster["c1"]);
+    let database = "database.service.consul A";
+    register_checked(client, "database");
+    wait_for_reply(server, database, (NoError, 1), "");
+    cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
+    client.wait_for_output("This agent reaches no server, although gossip does");
+    server.wait_for_output("member reaches no server, marking health warning: member=c1");
+    wait_for_gauge(server, "usher.members.cut_off", 1.0);
+    wait_for_reply(server, WEB, (NoError, 2), "");
+
+    fail_check(client, "web");
+    cluster["c2"].wait_for_answer(WEB, &[&cluster.address("c2").to_string()]);
+    let refusal = client.cli(&["catalog", "services"]).err();
+    assert!(refusal.contains(&format!("cannot reach server {}:8300", cluster.address("s1"))), "{refusal}");
+    wait_for_page(client, "/ui/agent", &format!("{}:8300", cluster.address("s1")));
+    let deregistered = client.cli(&["services", "deregister", "-id=database"]).err();
+    assert!(deregistered.contains("This has no effect on other hosts yet"), "{deregistered}");
+    wait_for_reply(server, database, (NXDomain, 0), "");
+
+    client.put("/v1/agent/check/pass/service:web", &Value::Null);
+    cluster.network().heal();
+    server.wait_for_service("web", &["c1", "c2"]);
+    wait_for_gauge(server, "usher.members.cut_off", 0.0);
+}

@@ -1,0 +1,82 @@
+//! Servers that lose nearly all hosts, and hosts that return.
+
+use hickory_proto::op::ResponseCode::{NXDomain, NoError};
+use serde_json::json;
+use usher_tests::cluster::TestCluster;
+
+use super::{WEB, ask, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
+
+const CLIENTS: [&str; 4] = ["c1", "c2", "c3", "c4"];
+const MARKED: &str = "member failed, marking health critical";
+
+fn all_with_status(status: &str) -> Vec<(&str, &str)> {
+    CLIENTS.iter().map(|name| (*name, status)).chain([("s1", "alive")]).collect()
+}
+
+#[test]
+fn a_leader_that_hears_no_host_holds_back_until_they_return() {
+    let mut cluster = with_web(TestCluster::loopback().with(json!({"ui": true})).servers(1).clients(4));
+    CLIENTS.iter().for_each(|name| cluster[*name].freeze());
+    cluster.wait_for_members(&["s1"], &all_with_status("failed"));
+    let server = &cluster["s1"];
+    wait_for_reply(server, WEB, (NoError, 4), "which hold back");
+    server.wait_for_output("4 of 4 hosts have fallen silent at once");
+    wait_for_gauge(server, "usher.members.held_back", 4.0);
+    wait_for_page(server, "/ui/dc1/services", "holds back");
+
+    CLIENTS.iter().for_each(|name| cluster[*name].thaw());
+    cluster["s1"].wait_for_output("the leader does not hold back any more");
+    wait_for_gauge(&cluster["s1"], "usher.members.held_back", 0.0);
+    assert!(!cluster["s1"].log().contains(MARKED));
+}
+
+#[test]
+fn refused_connections_and_the_word_of_an_operator_count_while_it_holds_back() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(5));
+    ["c1", "c2", "c3", "c4", "c5"].iter().for_each(|name| cluster[*name].freeze());
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 5), "which hold back");
+    cluster["c5"].kill();
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "which hold back");
+    let mut failed = all_with_status("failed");
+    failed.push(("c5", "failed"));
+    cluster.wait_for_members(&["s1"], &failed);
+    cluster["s1"].cli_ok(&["force-leave", "c4"]);
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 3), "which hold back");
+}
+
+#[test]
+fn silent_hosts_are_marked_when_the_time_of_holding_back_is_over() {
+    let mut cluster =
+        with_web(TestCluster::loopback().with(json!({"hold_back": {"max_time": "3s"}})).servers(1).clients(3));
+    CLIENTS[..3].iter().for_each(|name| cluster[*name].freeze());
+    cluster["s1"].wait_for_output("are still silent after 3s");
+    wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
+}
+
+#[test]
+fn half_of_the_hosts_leave_dns_without_holding_back() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(4));
+    CLIENTS[..2].iter().for_each(|name| cluster[*name].freeze());
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 2), "");
+    assert!(!cluster["s1"].log().contains("fallen silent at once"));
+}
+
+/// While it is alone, the host takes all others for dead.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_host_that_returns_fails_nobody() {
+    let cluster = with_web(TestCluster::namespaces().servers(1).clients(4));
+    let seen_alone = CLIENTS.map(|name| (name, if name == "c4" { "alive" } else { "failed" }));
+    for _ in 0..2 {
+        cluster.network().isolate(cluster.address("c4"));
+        cluster.wait_for_members(&["c4"], &[&seen_alone[..], &[("s1", "failed")]].concat());
+        wait_for_reply(&cluster["s1"], WEB, (NoError, 3), "");
+        assert_eq!(ask(&cluster["c4"], WEB).unwrap().records, 4, "it cannot tell who is dead");
+        cluster.network().heal();
+        cluster.wait_for_members(&["s1", "c1", "c2", "c3", "c4"], &all_with_status("alive"));
+        wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "");
+    }
+    let log = cluster["s1"].log();
+    let wronged: Vec<&str> = log.lines().filter(|line| line.contains(MARKED) && !line.contains("member=c4")).collect();
+    assert_eq!(wronged, Vec::<&str>::new());
+}

@@ -1,0 +1,161 @@
+//! Agents that reach no server: their copy of the catalog, their own knowledge, and the names that they cannot know.
+
+use std::{fs, net::Ipv4Addr, os::unix::fs::PermissionsExt as _};
+
+use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
+use rustix::process::Signal;
+use serde_json::json;
+use usher_tests::{
+    backends::{
+        dns::DnsBackend,
+        http::{HttpBackend, HttpBehavior},
+    },
+    cluster::{ClusterHost, HostRole, TestCluster},
+    poll::eventually,
+};
+
+use super::{WEB, ask, fail_check, register_checked, wait_for_page, wait_for_reply, with_web};
+
+const OLD: &str = "s old: no leader or no reachable server";
+const COPY: &str = "catalog-copy";
+
+fn wait_for_saved_copy(host: &ClusterHost, address: &str) {
+    eventually("the copy is saved", || {
+        let bytes = fs::read(host.data_dir().join(COPY)).map_err(|error| error.to_string())?;
+        let has_address = bytes.windows(address.len()).any(|window| window == address.as_bytes());
+        if has_address { Ok(()) } else { Err(format!("{} bytes", bytes.len())) }
+    });
+}
+
+/// Waits until a host answers from data that is at least this many seconds old, and returns the age.
+fn wait_for_age(host: &ClusterHost, min_seconds: u32) -> u32 {
+    eventually("an answer with its age", || {
+        let reply = ask(host, WEB)?;
+        let seconds = reply.reason.strip_prefix("this data is ").and_then(|rest| rest.split(' ').next()?.parse().ok());
+        seconds.filter(|seconds| reply.records > 0 && *seconds >= min_seconds).ok_or(format!("{reply:?}"))
+    })
+}
+
+#[test]
+fn the_copy_outlives_a_crash_and_max_stale_bounds_it() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(1));
+    cluster["s1"].try_register_external("database").unwrap();
+    cluster["s1"].try_register_external("unasked").unwrap();
+    let database = "database.service.consul A";
+    cluster["c1"].wait_for_answer(database, &["10.9.9.9"]);
+    cluster["s1"].kill();
+    wait_for_saved_copy(&cluster["c1"], "10.9.9.9");
+    let client = &mut cluster["c1"];
+    assert_eq!(fs::metadata(client.data_dir().join(COPY)).unwrap().permissions().mode() & 0o777, 0o600);
+    client.kill();
+    client.start();
+    wait_for_reply(client, database, (NoError, 1), OLD);
+    wait_for_reply(client, "nothing.service.consul A", (NXDomain, 0), OLD);
+    wait_for_reply(client, "unasked.service.consul A", (ServFail, 0), "no server");
+
+    client.reload_with(json!({"dns_config": {"max_stale": "1s"}}));
+    wait_for_reply(client, database, (ServFail, 0), "max_stale");
+    wait_for_reply(client, WEB, (NoError, 1), OLD);
+}
+
+#[test]
+fn a_damaged_copy_is_dropped_and_own_services_are_answered_without_it() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(2));
+    cluster["s1"].kill();
+    let client = &mut cluster["c1"];
+    client.stop(Signal::TERM);
+    let mut bytes = fs::read(client.data_dir().join(COPY)).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(client.data_dir().join(COPY), bytes).unwrap();
+    client.start();
+    client.wait_for_output(COPY);
+    wait_for_reply(client, WEB, (NoError, 1), OLD);
+    wait_for_reply(client, "nothing.service.consul A", (ServFail, 0), "no server");
+}
+
+#[test]
+fn own_checks_and_gossip_overrule_an_old_copy() {
+    let mut cluster = with_web(TestCluster::loopback().with(json!({"ui": true})).servers(1).clients(3));
+    cluster["s1"].kill();
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 3), OLD);
+    fail_check(&cluster["c1"], "web");
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 2), "corrected by this agent's checks and gossip");
+    cluster["c2"].kill();
+    let client = &cluster["c1"];
+    client.wait_for_answer(WEB, &[&cluster.address("c3").to_string()]);
+    register_checked(client, "new");
+    wait_for_reply(client, "new.service.consul A", (NoError, 1), OLD);
+
+    let explained = client.cli(&["dns", "explain", "web.service.consul"]).out();
+    assert!(explained.contains("Agent not live or unreachable from this agent"), "{explained}");
+    wait_for_page(client, "/ui/agent", "This agent reaches no server");
+}
+
+#[test]
+fn a_result_from_before_a_long_downtime_counts_for_nothing() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(2));
+    let backend = HttpBackend::start();
+    let check = json!({"HTTP": backend.url("/"), "Interval": "1s", "Timeout": "1h"});
+    cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "database", "Check": check}));
+    let database = "database.service.consul A";
+    wait_for_reply(&cluster["c1"], database, (NoError, 1), "");
+    cluster["s1"].kill();
+    cluster["c1"].stop(Signal::TERM);
+    // The check gets no new result.
+    backend.set(HttpBehavior::Hang);
+    wait_for_age(&cluster["c2"], 15);
+    cluster["c1"].start();
+    let checks = eventually("it runs", || cluster["c1"].try_json("/v1/agent/checks"));
+    assert_eq!(checks["service:database"]["Status"], "critical");
+    wait_for_reply(&cluster["c1"], database, (NXDomain, 0), "");
+}
+
+#[test]
+fn a_server_that_returns_alone_answers_its_last_write_and_tells_its_age() {
+    let mut cluster = TestCluster::loopback().servers(3);
+    cluster.wait_until_formed();
+    cluster["s1"].try_register_external("web").unwrap();
+    cluster.wait_for_answer_everywhere(WEB, &["10.9.9.9"]);
+    ["s2", "s3"].iter().for_each(|name| cluster[*name].kill());
+    let server = &mut cluster["s1"];
+    wait_for_age(server, 5);
+    server.kill();
+    server.start();
+    let after_restart = wait_for_age(server, 0);
+    assert!(after_restart >= 5, "{after_restart}");
+}
+
+#[test]
+fn reverse_names_of_other_networks_go_to_the_recursors() {
+    let recursor = DnsBackend::start();
+    recursor.set("example.com.", &[Ipv4Addr::new(192, 0, 2, 1)]);
+    let settings = json!({"recursors": [recursor.udp().address().to_string()]});
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(1));
+    cluster["s1"].freeze();
+    let client = &cluster["c1"];
+    wait_for_reply(client, "s1.node.consul A", (ServFail, 0), "no server");
+    client.wait_for_answer("example.com A", &["192.0.2.1"]);
+    let asked = recursor.udp().count();
+    wait_for_reply(client, "1.2.0.192.in-addr.arpa PTR", (NXDomain, 0), "");
+    assert!(recursor.udp().count() > asked);
+    let [a, b, c, _] = cluster.address("c1").octets();
+    wait_for_reply(client, &format!("222.{c}.{b}.{a}.in-addr.arpa PTR"), (ServFail, 0), "no server");
+}
+
+#[test]
+fn failover_to_a_silent_datacenter_gives_what_is_known_and_denies_nothing() {
+    let mut cluster = TestCluster::loopback().servers(1);
+    let there = json!({"datacenter": "dc2", "retry_join": null, "retry_join_wan": [cluster.address("s1").to_string()]});
+    cluster.add("t1", HostRole::Server { bootstrap_expect: 1 }, there);
+    for service in ["asked", "unasked"] {
+        eventually("a leader there", || cluster["t1"].try_register_external(service));
+        let query = json!({"Name": service, "Service": {"Service": service, "Failover": {"Datacenters": ["dc2"]}}});
+        eventually("a leader here", || {
+            cluster["s1"].try_send("POST", "/v1/query", &query)?.json().get("ID").cloned().ok_or(String::new())
+        });
+    }
+    cluster["s1"].wait_for_answer("asked.query.consul A", &["10.9.9.9"]);
+    cluster["t1"].freeze();
+    wait_for_reply(&cluster["s1"], "asked.query.consul A", (NoError, 1), " s old");
+    wait_for_reply(&cluster["s1"], "unasked.query.consul A", (ServFail, 0), "");
+}
