@@ -38,6 +38,10 @@ pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 pub async fn connect_from(source: IpAddr, address: SocketAddr) -> io::Result<TcpStream> {
     #[cfg(feature = "simulation")]
     if crate::simulation::is_running() {
+        while crate::simulation::packet_loss::is_handshake_dropped(source, address) {
+            // As TCP repeats its first packet.
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
         return TcpStream::connect(address).await;
     }
     let socket = socket_for(address)?;

@@ -76,6 +76,8 @@ pub(super) enum HostCommand {
     Replace,
     /// Its agent replaces the gossip key of all members.
     RotateKey,
+    /// Its agent puts its own service into maintenance, or takes it out.
+    Maintenance(bool),
 }
 
 thread_local! {

@@ -30,7 +30,10 @@ use super::{
     time,
 };
 use usher_raft::simulated::{DiskHealth, SimulatedDisk};
-use usher_runtime::simulation::{Bug, packet_loss};
+use usher_runtime::simulation::{
+    Bug,
+    packet_loss::{self, DropRule},
+};
 
 /// Step of the simulation: the network delivers at this granularity.
 const TICK: Duration = Duration::from_millis(5);
@@ -82,7 +85,7 @@ pub(super) struct ClusterSimulation {
     pub(super) disks: Vec<SimulatedDisk>,
     /// Options for the next start of each host's agent.
     pub(super) options: HostOptions,
-    plan: Vec<PlannedFault>,
+    pub(super) plan: Vec<PlannedFault>,
     pub(super) active: Vec<PlannedFault>,
     /// Hosts without a process, with the time of its end.
     down: Vec<(Host, Duration)>,
@@ -137,7 +140,7 @@ pub(super) fn own_service(node: &str) -> String {
 }
 
 impl ClusterSimulation {
-    fn new(setup: &ClusterSetup) -> Self {
+    pub(super) fn new(setup: &ClusterSetup) -> Self {
         let mut sim = turmoil::Builder::new()
             .rng_seed(setup.seed)
             .enable_random_order()
@@ -166,9 +169,9 @@ impl ClusterSimulation {
             match setup.software {
                 Software::Agents => {
                     for location in [address(host), spare_address(host)] {
-                        let (shared, options, is_closed) = (shared.clone(), options.clone(), setup.is_closed);
+                        let (shared, options, setup) = (shared.clone(), options.clone(), setup.clone());
                         sim.host(location, move || {
-                            hosts::run_agent_at(location, shared.clone(), options.clone(), is_closed)
+                            hosts::run_agent_at(location, shared.clone(), options.clone(), setup.clone())
                         });
                     }
                 }
@@ -208,7 +211,7 @@ impl ClusterSimulation {
     }
 
     /// Waits until the cluster has formed.
-    fn form(&mut self) -> Result<(), Violated> {
+    pub(super) fn form(&mut self) -> Result<(), Violated> {
         self.shared.set_quiet(true);
         self.until_well(FORMING, "forming a cluster")?;
         self.shared.set_quiet(false);
@@ -405,7 +408,8 @@ impl ClusterSimulation {
             Fault::Renumber => (0..self.setup.servers).for_each(|host| self.move_to_another(host)),
             Fault::Exchange => self.exchange_addresses(),
             Fault::ForgetGuard(host, guard) => self.forget_guard(host, guard),
-            Fault::Split(_) | Fault::OneWay(..) | Fault::Loss(_) | Fault::Delay(_) => {}
+            Fault::Maintenance(host) => self.shared.send_command(host, HostCommand::Maintenance(true)),
+            Fault::Split(_) | Fault::OneWay(..) | Fault::Firewall(..) | Fault::Loss(_) | Fault::Delay(_) => {}
         }
     }
 
@@ -426,6 +430,7 @@ impl ClusterSimulation {
             }
             Fault::SlowDisk(host, _) => self.disks[host].set_usual_sync_time(),
             Fault::ForgetGuard(..) => self.restore_guard(),
+            Fault::Maintenance(host) => self.shared.send_command(host, HostCommand::Maintenance(false)),
             _ => {}
         }
     }
@@ -544,6 +549,7 @@ impl ClusterSimulation {
             }
         }
         packet_loss::set_cut(cut);
+        packet_loss::set_rules(self.active.iter().flat_map(|it| self.drop_rules(&it.fault)).collect());
         let loss = self.active.iter().filter_map(|it| if let Fault::Loss(rate) = it.fault { Some(rate) } else { None });
         packet_loss::set_loss(loss.fold(0.0, f64::max));
         let delay =
@@ -551,11 +557,17 @@ impl ClusterSimulation {
         self.sim.set_max_message_latency(delay.max().unwrap_or(DELAY));
     }
 
+    fn drop_rules(&self, fault: &Fault) -> Vec<DropRule> {
+        let Fault::Firewall(senders, receivers, port) = fault else { return Vec::new() };
+        let rule = |from: Host, to: Host| DropRule { from: self.address(from), to: self.address(to), port: *port };
+        senders.iter().flat_map(|from| receivers.iter().map(move |to| rule(*from, *to))).collect()
+    }
+
     pub(super) fn is_down(&self, host: Host) -> bool {
         self.down.iter().any(|(down, _)| *down == host)
     }
 
-    fn report(&self) -> SimulationReport {
+    pub(super) fn report(&self) -> SimulationReport {
         let (terms, applied) = observe(|it| it.progress());
         let (answered, open) = self.shared.history().counts();
         let summary = format!(

@@ -195,7 +195,7 @@ impl ClusterSimulation {
         self.until_well(STARTING_ANEW, "following servers that return empty")
     }
 
-    fn run_for(&mut self, time: Duration) -> Result<(), Violated> {
+    pub(super) fn run_for(&mut self, time: Duration) -> Result<(), Violated> {
         let until = self.sim.elapsed() + time;
         while self.sim.elapsed() < until {
             self.step()?;

@@ -28,6 +28,10 @@ pub(super) enum Fault {
     Split(Vec<Host>),
     /// Partition in one direction only. Bytes sent in the meantime are lost, and with them their streams.
     OneWay(Host, Host),
+    /// A firewall drops the packets from the first hosts to the second: those of one port, or all.
+    Firewall(Vec<Host>, Vec<Host>, Option<u16>),
+    /// The service of the host's agent is in maintenance.
+    Maintenance(Host),
     /// Share of datagrams lost.
     Loss(f64),
     /// Maximum network delay.
@@ -70,12 +74,12 @@ impl Fault {
     pub(super) fn may_look_like_death(&self) -> bool {
         match self {
             Self::Kill(_) | Self::PowerLoss(_) | Self::Leave(_) => true,
-            Self::Split(_) | Self::OneWay(..) | Self::ClockJump(..) => true,
+            Self::Split(_) | Self::OneWay(..) | Self::Firewall(..) | Self::ClockJump(..) => true,
             Self::Wipe(..) | Self::Clone(..) | Self::Recover | Self::Disk(_, DiskHealth::Failing) => true,
             Self::SetBack(_) | Self::Move(_) | Self::Renumber | Self::Exchange | Self::ForgetGuard(..) => true,
             Self::Loss(rate) => *rate > 0.1,
             Self::Delay(longest) => *longest > Duration::from_millis(200),
-            Self::SlowDisk(..) | Self::Disk(..) => false,
+            Self::SlowDisk(..) | Self::Disk(..) | Self::Maintenance(_) => false,
         }
     }
 
@@ -144,6 +148,7 @@ impl PlannedFault {
             | Fault::ForgetGuard(host, _) => *host = leader,
             Fault::Split(part) => *part = vec![leader],
             Fault::Loss(_) | Fault::Delay(_) | Fault::Recover | Fault::Renumber | Fault::Exchange => {}
+            Fault::Firewall(..) | Fault::Maintenance(_) => {}
         }
     }
 }
@@ -155,6 +160,8 @@ pub(super) enum FaultIntensity {
     Heavy,
     /// Up to a tenth of the datagrams lost, small delays, slow disks: no member may be declared failed.
     Light,
+    /// The outages of `outages`, one after the other.
+    Outages,
 }
 
 /// Draws a plan for that many servers and clients between two times. With a bug, it only has faults that can make the
@@ -203,7 +210,7 @@ fn fault(random: &mut impl Rng, intensity: FaultIntensity, servers: usize, clien
     let hosts = servers + clients;
     let kind = match intensity {
         FaultIntensity::Heavy => random.random_range(0..25),
-        FaultIntensity::Light => random.random_range(8..11),
+        FaultIntensity::Light | FaultIntensity::Outages => random.random_range(8..11),
     };
     let is_heavy = intensity == FaultIntensity::Heavy;
     // Most faults hit servers, which have more to go wrong.

@@ -16,7 +16,7 @@ use super::{
     board::{HostCommand, SimulationBoard},
     closed_cluster::{self, MANAGEMENT},
     cluster::{address, both_addresses, folder, name, own_service},
-    faults::Host,
+    faults::{FaultIntensity, Host},
     key_holder, renewals, replacement, workload,
 };
 use usher_cluster::{
@@ -67,16 +67,17 @@ pub(super) async fn run_agent_at(
     location: IpAddr,
     shared: SimulationBoard,
     options: HostOptions,
-    is_closed: bool,
+    setup: ClusterSetup,
 ) -> turmoil::Result {
     let Some(host) = options.iter().position(|it| it.borrow().bind == location) else {
         return std::future::pending().await;
     };
     let own = options[host].borrow().clone();
-    run_agent(shared, host, own, is_closed).await
+    run_agent(shared, host, own, setup).await
 }
 
-async fn run_agent(shared: SimulationBoard, host: Host, options: Options, is_closed: bool) -> turmoil::Result {
+async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup: ClusterSetup) -> turmoil::Result {
+    let is_closed = setup.is_closed;
     let agent = match Agent::start(options).await {
         Ok(agent) => agent,
         Err(error) => {
@@ -88,6 +89,11 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, is_clo
     tokio::task::spawn_local(watch_for_failure(shared.clone(), host, agent.clone()));
     tokio::task::spawn_local(register_own(shared.clone(), agent.clone()));
     workload::begin(&shared, host, &agent);
+    if setup.intensity == FaultIntensity::Outages {
+        for other in 0..setup.servers + setup.clients {
+            tokio::task::spawn_local(workload::follow(agent.clone(), own_service(&name(other))));
+        }
+    }
     if is_closed {
         tokio::task::spawn_local(anonymous::run(shared.clone(), host, agent.clone()));
         tokio::task::spawn_local(key_holder::listen(shared.clone(), host, agent.clone()));
@@ -122,6 +128,12 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, is_clo
             Some(HostCommand::Replace) => drop(tokio::task::spawn_local(replacement::run(agent.clone()))),
             Some(HostCommand::RotateKey) => {
                 tokio::task::spawn_local(closed_cluster::rotate_key(shared.clone(), agent.clone()));
+            }
+            Some(HostCommand::Maintenance(enable)) => {
+                let (agent, id) = (agent.clone(), own_service(&name(host)));
+                tokio::task::spawn_local(async move {
+                    agent.local().set_maintenance(Some(&id), enable, "", MANAGEMENT).await.unwrap();
+                });
             }
             None => {}
         }

@@ -16,6 +16,7 @@
 //!   `drills`: single faults in a healthy cluster. `shared_names`, `renewals`: changes that rest on what was read, as DNS
 //!   updates and Eureka's clients make them, and what lasts only while it is renewed. `replacement`: crashes within
 //!   a registration.
+//! - `outages`: a run in which hosts lose their servers, and have to go on answering.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
 //! - `datacenters`: simulation of several datacenters. `credentials`: tokens and policies of their primary one. `run`: one
@@ -41,6 +42,7 @@ mod key_holder;
 mod log;
 mod observer;
 mod operators;
+mod outages;
 mod renewals;
 mod replacement;
 mod run;
@@ -105,6 +107,19 @@ impl ClusterSetup {
             snapshot_threshold: if seed.is_multiple_of(4) { 400 } else { 40 },
             stranger: seed % 5 == 3,
             is_closed: seed % 5 == 2,
+        }
+    }
+
+    /// The setup for outages: enough hosts that the leader holds back, also if one of them has died.
+    fn for_outages(seed: u64) -> Self {
+        Self {
+            software: Software::Agents,
+            servers: 3,
+            clients: 5,
+            intensity: FaultIntensity::Outages,
+            stranger: false,
+            is_closed: seed % 4 == 3,
+            ..Self::of(seed)
         }
     }
 

@@ -12,7 +12,11 @@ use std::{
 use clap::{Parser, ValueEnum};
 use usher_runtime::simulation::Bug;
 
-use crate::{ClusterSetup, cluster, datacenters, entropy, log, time};
+use crate::{
+    ClusterSetup,
+    cluster::{self, SimulationReport},
+    datacenters, entropy, log, outages, time,
+};
 
 /// Lines of the trace in the report of a violation.
 const LAST_LINES: usize = 60;
@@ -27,6 +31,8 @@ const STACK: usize = 256 * 1024 * 1024;
 pub enum Scenario {
     /// One cluster.
     Cluster,
+    /// One cluster whose hosts lose their servers.
+    Outages,
     /// Several datacenters.
     Datacenters,
 }
@@ -78,7 +84,8 @@ impl SimulationRun {
         let ended = on_seeded_thread(seed, || {
             self.bug.into_iter().for_each(Bug::reintroduce);
             match self.scenario {
-                Scenario::Cluster => self.run_cluster(),
+                Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
+                Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed))),
                 Scenario::Datacenters => datacenters::run(seed),
             }
         });
@@ -88,9 +95,11 @@ impl SimulationRun {
         })
     }
 
-    fn run_cluster(&self) -> Result<String, String> {
-        let setup = self.bug.map_or_else(|| ClusterSetup::of(self.seed), |bug| ClusterSetup::to_find(self.seed, bug));
-        let report = cluster::run(&setup);
+    fn cluster_setup(&self) -> ClusterSetup {
+        self.bug.map_or_else(|| ClusterSetup::of(self.seed), |bug| ClusterSetup::to_find(self.seed, bug))
+    }
+
+    fn judge(&self, report: SimulationReport) -> Result<String, String> {
         if let Some(path) = &self.trace {
             fs::write(path, report.trace.join("\n")).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }

@@ -17,6 +17,7 @@ const CLUSTER_SEEDS: Range<u64> = 0..8;
 /// With one server and with three, with access control and without. With seed 4 tokens become known only after the first
 /// subscriptions.
 const DATACENTER_SEEDS: Range<u64> = 3..6;
+const OUTAGE_SEEDS: Range<u64> = 0..4;
 /// Seeds of which one must find a reintroduced bug. Few bugs need more than three.
 const FINDERS: Range<u64> = 0..40;
 /// Variable with the arguments of the simulation that a child process runs, one on each line.
@@ -54,6 +55,11 @@ fn clusters_keep_their_promises_whatever_happens() {
 #[test]
 fn datacenters_stay_apart_and_come_together_again() {
     all_pass(DATACENTER_SEEDS, |seed| SimulationRun::new(Scenario::Datacenters, seed));
+}
+
+#[test]
+fn no_outage_takes_a_working_service_away() {
+    all_pass(OUTAGE_SEEDS, |seed| SimulationRun::new(Scenario::Outages, seed));
 }
 
 fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {
@@ -220,4 +226,24 @@ fn a_host_that_is_left_out_with_the_new_key_is_found() {
 #[test]
 fn a_registration_that_a_crash_tears_is_found() {
     finds(Bug::TornReplacement, "replacement: ");
+}
+
+#[test]
+fn a_leader_that_marks_all_silent_hosts_is_found() {
+    finds_by(Scenario::Outages, Bug::SilentHostsAreMarked, &["availability: ", " denies "]);
+}
+
+#[test]
+fn a_returning_host_that_is_believed_is_found() {
+    finds_by(Scenario::Outages, Bug::ReturningHostsAreBelieved, &["availability: ", " denies "]);
+}
+
+#[test]
+fn a_copy_that_a_restart_loses_is_found() {
+    finds_by(Scenario::Outages, Bug::CopyIsForgotten, &["availability: ", " has forgotten "]);
+}
+
+#[test]
+fn an_old_copy_that_goes_before_own_knowledge_is_found() {
+    finds_by(Scenario::Outages, Bug::OldCopyIsTrusted, &["availability: ", " returns "]);
 }

@@ -233,17 +233,25 @@ impl ApiHandler for RegisterApi {
     }
 }
 
+/// Subscribes to a service, with retries. A client agent receives updates as long as it holds the result.
+async fn subscribe(agent: &Agent, service: &str) -> Option<impl Sized + use<>> {
+    let source = agent.catalog().subscription_source()?;
+    loop {
+        match source.subscribe(SubscriptionKey::service(service)).await {
+            Ok(lease) => return Some(lease),
+            Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
+        }
+    }
+}
+
+/// Has an agent follow a service, as if programs kept asking for it.
+pub(super) async fn follow(agent: Agent, service: String) {
+    let _lease = subscribe(&agent, &service).await;
+    std::future::pending().await
+}
+
 async fn watch(shared: SimulationBoard, host: Host, key: RegisterKey, agent: Agent) {
-    // A client agent receives updates as long as it holds the subscription's lease.
-    let _lease = match agent.catalog().subscription_source() {
-        None => None,
-        Some(source) => loop {
-            match source.subscribe(SubscriptionKey::service(&name(key))).await {
-                Ok(lease) => break Some(lease),
-                Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
-            }
-        },
-    };
+    let _lease = subscribe(&agent, &name(key)).await;
     let topic = if key < SERVICES { Topic::Service(name(key).into()) } else { Topic::Key(name(key).into()) };
     let mut watch = agent.catalog().watch(topic);
     loop {

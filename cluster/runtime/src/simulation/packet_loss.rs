@@ -1,15 +1,31 @@
-//! Datagram loss and traffic counters of a simulation. turmoil itself drops either all datagrams or none.
+//! Datagram loss, firewalls and traffic counters of a simulation. turmoil itself drops either all datagrams of a link or
+//! none, and refuses a connection whose first packet is dropped.
 
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeSet, HashMap},
-    net::IpAddr,
+    io,
+    net::{IpAddr, SocketAddr},
 };
 
 /// Bytes sent, by sender, second byte of the receiver's IPv4 address, and whether over TCP.
 pub type Sent = HashMap<(IpAddr, u8, bool), u64>;
 
+/// A rule of a firewall: it drops packets without a word.
+#[derive(Clone, Copy, Debug)]
+pub struct DropRule {
+    /// Their sender.
+    pub from: IpAddr,
+    /// Their receiver.
+    pub to: IpAddr,
+    /// The port at either end; `None` for all.
+    pub port: Option<u16>,
+}
+
 thread_local! {
+    static RULES: RefCell<Vec<DropRule>> = const { RefCell::new(Vec::new()) };
+    /// Streams that have lost bytes, by their local and remote address.
+    static BROKEN: RefCell<BTreeSet<(SocketAddr, SocketAddr)>> = const { RefCell::new(BTreeSet::new()) };
     static LOSS: Cell<f64> = const { Cell::new(0.0) };
     static SENT: RefCell<Sent> = RefCell::default();
     static CUT: RefCell<BTreeSet<(IpAddr, IpAddr)>> = const { RefCell::new(BTreeSet::new()) };
@@ -25,6 +41,11 @@ pub fn set_cut(pairs: BTreeSet<(IpAddr, IpAddr)>) {
     CUT.set(pairs);
 }
 
+/// Sets the rules of all firewalls.
+pub fn set_rules(rules: Vec<DropRule>) {
+    RULES.set(rules);
+}
+
 /// Returns the bytes sent since the last call.
 pub fn take_sent() -> Sent {
     SENT.take()
@@ -36,6 +57,30 @@ pub(super) fn count(from: IpAddr, to: IpAddr, stream: bool, bytes: usize) {
 }
 
 /// Decides whether a datagram is lost.
-pub(super) fn is_lost(from: IpAddr, to: IpAddr) -> bool {
-    CUT.with_borrow(|cut| cut.contains(&(from, to))) || rand::random::<f64>() < LOSS.get()
+pub(super) fn is_lost(from: IpAddr, to: SocketAddr) -> bool {
+    CUT.with_borrow(|cut| cut.contains(&(from, to.ip())))
+        || is_dropped(SocketAddr::new(from, 0), to)
+        || rand::random::<f64>() < LOSS.get()
+}
+
+/// Whether a firewall drops a packet of the handshake of a connection.
+pub(crate) fn is_handshake_dropped(from: IpAddr, to: SocketAddr) -> bool {
+    let from = SocketAddr::new(from, 0);
+    is_dropped(from, to) || is_dropped(to, from)
+}
+
+/// Whether bytes written to a stream are dropped. A stream that has lost some is reset once the firewall is open.
+pub(super) fn are_bytes_dropped(from: SocketAddr, to: SocketAddr) -> io::Result<bool> {
+    BROKEN.with_borrow_mut(|broken| {
+        if is_dropped(from, to) {
+            broken.insert((from, to));
+            return Ok(true);
+        }
+        if broken.contains(&(from, to)) { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(false) }
+    })
+}
+
+fn is_dropped(from: SocketAddr, to: SocketAddr) -> bool {
+    let has_port = |rule: &DropRule| rule.port.is_none_or(|port| port == from.port() || port == to.port());
+    RULES.with_borrow(|rules| rules.iter().any(|rule| rule.from == from.ip() && rule.to == to.ip() && has_port(rule)))
 }

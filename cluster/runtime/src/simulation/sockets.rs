@@ -109,8 +109,12 @@ impl AsyncWrite for TcpStream {
         match self.get_mut() {
             Self::Real(it) => Pin::new(it).poll_write(context, bytes),
             Self::Simulated(it) => {
+                let (from, to) = (it.local_addr()?, it.peer_addr()?);
+                if packet_loss::are_bytes_dropped(from, to)? {
+                    return Poll::Ready(Ok(bytes.len()));
+                }
                 let written = Pin::new(&mut *it).poll_write(context, bytes);
-                if let (Poll::Ready(Ok(count)), Ok(from), Ok(to)) = (&written, it.local_addr(), it.peer_addr()) {
+                if let Poll::Ready(Ok(count)) = &written {
                     packet_loss::count(from.ip(), to.ip(), true, *count);
                 }
                 written
@@ -155,7 +159,7 @@ impl UdpSocket {
                 let to = resolve(&to)?;
                 packet_loss::count(*ip, to.ip(), false, datagram.len());
                 // Loss is silent: the sender sees a success.
-                match packet_loss::is_lost(*ip, to.ip()) {
+                match packet_loss::is_lost(*ip, to) {
                     true => Ok(datagram.len()),
                     false => it.send_to(datagram, to).await,
                 }
@@ -166,7 +170,7 @@ impl UdpSocket {
     pub fn try_send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
         match self {
             Self::Real(it) => it.try_send_to(datagram, to),
-            Self::Simulated(_, ip) if packet_loss::is_lost(*ip, to.ip()) => Ok(datagram.len()),
+            Self::Simulated(_, ip) if packet_loss::is_lost(*ip, to) => Ok(datagram.len()),
             Self::Simulated(it, ip) => {
                 packet_loss::count(*ip, to.ip(), false, datagram.len());
                 it.try_send_to(datagram, to)

@@ -3,6 +3,7 @@
 //! The observer ([`super::observer`]) checks two of them at once: one leader a term, and state machine safety.
 
 pub(super) mod acknowledged;
+pub(super) mod availability;
 pub(super) mod closed;
 pub(super) mod completeness;
 pub(super) mod convergence;
