@@ -35,6 +35,8 @@ tests:
       - { series: 'consul_dns_replies{instance="a", rcode="servfail"}', values: "0+60x30" }
       - { series: 'consul_dns_overloaded{instance="a"}', values: "0+5x30" }
       - { series: 'consul_usher_members_other_clusters{instance="a"}', values: "1x30" }
+      - { series: 'consul_usher_members_held_back{instance="a"}', values: "6x30" }
+      - { series: 'consul_usher_members_cut_off{instance="a"}', values: "1x30" }
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 25m
@@ -48,4 +50,6 @@ tests:
           - { labels: '{alertname="UsherCertificateEnds"}', value: 1 }
           - { labels: '{alertname="UsherNamesFail"}', value: 1 }
           - { labels: '{alertname="UsherNamesAreDropped"}', value: 1 }
+          - { labels: '{alertname="UsherLeaderHoldsBack"}', value: 1 }
+          - { labels: '{alertname="UsherHostsReachNoServer"}', value: 1 }
           - { labels: '{alertname="UsherTwoClustersMet"}', value: 1 }

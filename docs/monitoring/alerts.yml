@@ -66,6 +66,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets more queries than it can answer"
           action: "Have clients keep answers (dns_config.service_ttl), or ask the agents of their own hosts"
+      - alert: UsherLeaderHoldsBack
+        expr: consul_usher_members_held_back > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} hosts are silent for the leader, {{ $labels.instance }}, and stay in DNS"
+          action: "Check the network of the servers. See 'The servers lose their hosts' in docs/outages.md"
+      - alert: UsherHostsReachNoServer
+        expr: consul_usher_members_cut_off > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} client agents gossip, but reach no server"
+          action: "The web page names them, and their logs the reason. Mostly a firewall or TLS at the server port"
       - alert: UsherTwoClustersMet
         expr: max(consul_usher_members_other_clusters) > 0
         for: 5m
