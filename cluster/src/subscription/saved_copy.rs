@@ -139,12 +139,10 @@ impl CopyFile {
             .collect();
         let (path, fetched_with) = (self.path.clone(), self.digest());
         let written = blocking::run(move || {
-            let part = |(key, current_at, real_key)| SavedPart {
-                content: state.subscription_snapshot(&real_key),
-                key,
-                current_at,
+            let part = |(key, current_at, real_key)| {
+                Some(SavedPart { content: state.held_snapshot(&real_key)?, key, current_at })
             };
-            write(&path, &SavedCopy { fetched_with, parts: dated.into_iter().map(part).collect() })
+            write(&path, &SavedCopy { fetched_with, parts: dated.into_iter().filter_map(part).collect() })
         });
         match written.await.and_then(|written| written) {
             Ok(()) => self.has_warned = false,

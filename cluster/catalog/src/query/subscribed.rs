@@ -95,6 +95,36 @@ impl CatalogState {
         self.subscribed.is_none()
     }
 
+    /// The data that a partial state holds of a subscription, from which another one gives the same answers.
+    pub fn held_snapshot(&self, key: &SubscriptionKey) -> Option<SubscriptionSnapshot> {
+        let subscribed = self.subscribed.as_ref().filter(|_| self.subscription_meta(key).is_some())?;
+        Some(match key {
+            SubscriptionKey::Address(address) => {
+                let (_, names) = subscribed.addresses.get(address)?;
+                SubscriptionSnapshot::Address {
+                    nodes: names.node.iter().map(|it| it.node.name.clone()).collect(),
+                    services: names.instance.iter().map(|it| it.service.name.clone()).collect(),
+                }
+            }
+            SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
+                let mut ranked: Vec<_> = subscribed.near.get(key)?.1.iter().collect();
+                ranked.sort_by_key(|(_, rank)| **rank);
+                SubscriptionSnapshot::Near(ranked.into_iter().map(|(node, _)| node.to_string()).collect())
+            }
+            SubscriptionKey::Rights(secret) => {
+                let (_, known) = subscribed.tokens.get(secret)?;
+                SubscriptionSnapshot::Rights(known.as_ref().map(|it| it.token_rules.clone()))
+            }
+            SubscriptionKey::Access => SubscriptionSnapshot::Access(subscribed.acl.as_ref()?.1.as_deref().cloned()),
+            SubscriptionKey::Signing => SubscriptionSnapshot::Signing(subscribed.signing_keys.as_ref()?.1.clone()),
+            // These are read in the same way from both kinds of state.
+            SubscriptionKey::Service(_)
+            | SubscriptionKey::Node(_)
+            | SubscriptionKey::Query(_)
+            | SubscriptionKey::Services => self.subscription_snapshot(key),
+        })
+    }
+
     /// Whether the service with that name (lower case) can be read, whether or not it exists. Counts as a read.
     pub fn is_service_loaded(&self, name: &str) -> bool {
         let Some(subscribed) = &self.subscribed else { return true };

@@ -333,3 +333,24 @@ fn dnssec_keys_need_permission_and_are_in_snapshots() {
     let restored = CatalogState::from_records(log.state.records()).unwrap();
     assert_eq!(restored.signing_keys().unwrap().keys, keys);
 }
+
+#[test]
+fn a_partial_state_gives_back_the_data_of_each_kind_of_subscription() {
+    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+    let near = SubscriptionKey::NearNode { service: "web".into(), node: "b".into() };
+    let address = SubscriptionKey::Address([10, 0, 0, 1].into());
+    let mut state = CatalogState::new_subscribed();
+    for (key, snapshot) in [
+        (address, SubscriptionSnapshot::Address { nodes: names(&["a"]), services: names(&["web"]) }),
+        (near, SubscriptionSnapshot::Near(names(&["b", "c", "a"]))),
+        (SubscriptionKey::Rights("secret".into()), SubscriptionSnapshot::Rights(Some(Default::default()))),
+        (SubscriptionKey::query("q"), SubscriptionSnapshot::Query { query: Some(Default::default()), below: true }),
+        (SubscriptionKey::Services, SubscriptionSnapshot::Services(names(&["db", "Web"]))),
+        (SubscriptionKey::Signing, SubscriptionSnapshot::Signing(Some(Default::default()))),
+        (SubscriptionKey::node("a"), SubscriptionSnapshot::Node { node: None, index: 3, checks_index: 3, below: true }),
+    ] {
+        assert_eq!(state.held_snapshot(&key), None);
+        assert!(state.apply_subscription(&key, 3, snapshot.clone(), false, &mut ChangeSet::default()));
+        assert_eq!(state.held_snapshot(&key), Some(snapshot));
+    }
+}

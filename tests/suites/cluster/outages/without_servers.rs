@@ -59,6 +59,32 @@ fn the_copy_outlives_a_crash_and_max_stale_bounds_it() {
 }
 
 #[test]
+fn the_copy_has_the_rights_of_its_tokens_and_counts_for_no_others() {
+    let root = "11111111-1111-4111-8111-111111111111";
+    let tokens = |default: &str| json!({"acl": {"tokens": {"master": root, "agent": root, "default": default}}});
+    let mut settings = tokens(root);
+    (settings["acl"]["enabled"], settings["acl"]["default_policy"]) = (true.into(), "deny".into());
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(2));
+    let [a, b, c, d] = cluster.address("c2").octets();
+    let reverse = format!("{d}.{c}.{b}.{a}.in-addr.arpa PTR");
+    wait_for_reply(&cluster["c1"], &reverse, (NoError, 1), "");
+    cluster["s1"].kill();
+    let client = &mut cluster["c1"];
+    client.stop(Signal::TERM);
+    let copy = fs::read(client.data_dir().join(COPY)).unwrap();
+    assert!(!copy.windows(root.len()).any(|window| window == root.as_bytes()));
+    client.start();
+    wait_for_reply(client, WEB, (NoError, 2), OLD);
+    wait_for_reply(client, &reverse, (NoError, 1), OLD);
+
+    client.kill();
+    client.change_settings(tokens("22222222-2222-4222-8222-222222222222"));
+    client.start();
+    client.wait_for_output("Ignoring the stored copy of the catalog: the tokens or the datacenter differ");
+    wait_for_reply(client, WEB, (ServFail, 0), "no server");
+}
+
+#[test]
 fn a_damaged_copy_is_dropped_and_own_services_are_answered_without_it() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(2));
     cluster["s1"].kill();
