@@ -560,7 +560,8 @@ impl ClusterSimulation {
     fn drop_rules(&self, fault: &Fault) -> Vec<DropRule> {
         let Fault::Firewall(senders, receivers, port) = fault else { return Vec::new() };
         let rule = |from: Host, to: Host| DropRule { from: self.address(from), to: self.address(to), port: *port };
-        senders.iter().flat_map(|from| receivers.iter().map(move |to| rule(*from, *to))).collect()
+        let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (*from, *to)));
+        pairs.filter(|(from, to)| from != to).map(|(from, to)| rule(from, to)).collect()
     }
 
     pub(super) fn is_down(&self, host: Host) -> bool {

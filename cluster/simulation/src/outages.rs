@@ -133,8 +133,9 @@ impl OutagePlan {
     fn draw(random: &mut impl Rng, kind: OutageKind, setup: &ClusterSetup, from: Duration) -> Self {
         let until = from + Duration::from_millis(random.random_range(15_000..50_000));
         let mut plan = Self { faults: Vec::new(), victims: Victims::default(), until };
+        let everybody: Vec<Host> = (0..setup.servers + setup.clients).collect();
         let (mut servers, mut clients): (Vec<Host>, Vec<Host>) =
-            (0..setup.servers + setup.clients).partition(|host| *host < setup.servers);
+            everybody.iter().partition(|host| **host < setup.servers);
         servers.shuffle(random);
         clients.shuffle(random);
         let firewall = |from: &[Host], to: &[Host], port| Fault::Firewall(from.to_vec(), to.to_vec(), port);
@@ -145,8 +146,11 @@ impl OutagePlan {
             OutageKind::LossFromServers => vec![firewall(&servers, &clients, None)],
             OutageKind::ClosedPort(port) => both_ways(&servers, &clients, Some(port)),
             OutageKind::DeadServers => servers.iter().copied().map(Fault::Kill).collect(),
-            OutageKind::LoneClient => vec![Fault::Split(vec![clients[0]])],
-            OutageKind::LoneServer => vec![Fault::Split(vec![servers[0]])],
+            OutageKind::LoneClient | OutageKind::LoneServer => {
+                let alone = if kind == OutageKind::LoneClient { &clients[..1] } else { &servers[..1] };
+                plan.victims = Victims { troubled: [alone[0]].into(), alone: [alone[0]].into() };
+                both_ways(alone, &everybody, None)
+            }
             OutageKind::HalfDeadClient => both_ways(&servers, &clients[..1], Some(SERVER_PORT)),
         };
         faults.into_iter().for_each(|fault| plan.add(fault, from, until));
@@ -180,15 +184,8 @@ impl OutagePlan {
     }
 
     fn add(&mut self, fault: Fault, from: Duration, until: Duration) {
-        match &fault {
-            Fault::Kill(host) | Fault::PowerLoss(host) | Fault::Maintenance(host) => {
-                self.victims.troubled.insert(*host);
-            }
-            Fault::Split(part) => {
-                self.victims.troubled.extend(part);
-                self.victims.alone.extend(part);
-            }
-            _ => {}
+        if let Fault::Kill(host) | Fault::PowerLoss(host) | Fault::Maintenance(host) = fault {
+            self.victims.troubled.insert(host);
         }
         self.faults.push(PlannedFault { from, until, fault, at_leader: false });
     }
