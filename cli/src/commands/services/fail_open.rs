@@ -5,8 +5,8 @@ use std::{process::ExitCode, time::Duration};
 use serde_json::json;
 
 use crate::{
-    client::{ApiClient, flags::ClusterFlags},
-    commands::error::{CommandError, ErrorContext},
+    client::{ApiClient, ClientError, flags::ClusterFlags},
+    commands::error::CommandError,
     output::{Output, columns::columns, one_line},
 };
 use usher_api::{http::FailOpenView, values::go_duration};
@@ -58,7 +58,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             let _done: bool = client
                 .delete(client.cluster_request(PATH).segment(service))
                 .await
-                .context("Error removing the rule")?;
+                .map_err(|error| failure("Error removing the rule", error))?;
             out.step(format!("There is no fail-open rule for {service:?} any more"))?;
         }
         _ => return Err(CommandError::Usage("Give a service with -below or with -off, or nothing for a list.".into())),
@@ -75,7 +75,7 @@ async fn set(
 ) -> Result<(), CommandError> {
     let body = json!({ "Below": below, "For": time.map(duration::format) });
     let warnings = client.put_for_warnings(client.cluster_request(PATH).segment(service), Some(&body)).await;
-    let warnings = warnings.context("Error storing the rule")?;
+    let warnings = warnings.map_err(|error| failure("Error storing the rule", error))?;
     let end = time.map(|time| format!(", for {}", duration::format(time))).unwrap_or_default();
     out.step(format!("{service:?} fails open while fewer than {below} % of its instances are healthy{end}"))?;
     warnings.into_iter().for_each(|warning| out.problem(warning));
@@ -83,7 +83,8 @@ async fn set(
 }
 
 async fn list(client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
-    let rules: Vec<FailOpenView> = client.get(client.cluster_request(PATH)).await.context("Error listing the rules")?;
+    let rules: Vec<FailOpenView> =
+        client.get(client.cluster_request(PATH)).await.map_err(|error| failure("Error listing the rules", error))?;
     if rules.is_empty() {
         return Ok(out.line("No service fails open.")?);
     }
@@ -93,6 +94,16 @@ async fn list(client: &ApiClient, out: &mut Output) -> Result<(), CommandError> 
     };
     let head = ["Service", "Below", "Until", "Open now"].map(str::to_owned).to_vec();
     Ok(out.line(columns(std::iter::once(head).chain(rules.into_iter().map(row))))?)
+}
+
+/// The error of a request. Agents that do not have the path respond with 404.
+fn failure(context: &str, source: ClientError) -> CommandError {
+    match source {
+        ClientError::Status { code: 404, .. } => CommandError::Other(format!(
+            "{context}: this agent or a server does not know fail-open rules. Update all servers and this agent first."
+        )),
+        source => CommandError::Request { context: context.to_owned(), source },
+    }
 }
 
 fn percentage(text: &str) -> Result<u8, String> {
