@@ -159,7 +159,7 @@ fn reverse_names_of_other_networks_go_to_the_recursors() {
     let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(1));
     cluster["s1"].freeze();
     let client = &cluster["c1"];
-    wait_for_reply(client, "s1.node.consul A", (ServFail, 0), "no server");
+    wait_for_reply(client, "unasked.node.consul A", (ServFail, 0), "no server");
     client.wait_for_answer("example.com A", &["192.0.2.1"]);
     let asked = recursor.udp().count();
     wait_for_reply(client, "1.2.0.192.in-addr.arpa PTR", (NXDomain, 0), "");
