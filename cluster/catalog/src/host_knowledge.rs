@@ -8,7 +8,7 @@ use std::{
 
 use super::{entry::NodeEntry, folded_name::FoldedName};
 
-/// What an agent knows besides its copy of the catalog.
+/// An agent's knowledge besides its copy of the catalog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostKnowledge {
     /// Its own node, with its registrations and the results of its checks.

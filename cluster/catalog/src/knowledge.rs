@@ -1,4 +1,4 @@
-//! What an agent knows while its copy of the catalog may be old: the copy, corrected by its own host's checks and by
+//! An agent's view while its copy of the catalog may be old: the copy, corrected by its own host's checks and by
 //! gossip. DNS, forwards, explanations and the page read the result.
 //!
 //! ```text

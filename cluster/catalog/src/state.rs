@@ -61,7 +61,7 @@ pub struct CatalogState {
     pub(super) acl: Arc<AclTables>,
     pub(super) signing_keys: Arc<SigningKeys>,
     pub(super) fail_open: FailOpenTable,
-    /// What the agent has corrected in this state, if it doubts its copy.
+    /// The agent's corrections in this state, if it doubts its copy.
     pub(super) corrections: Option<Arc<Corrections>>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.

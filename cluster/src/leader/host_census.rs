@@ -40,7 +40,7 @@ pub(super) struct HostCensus<'c> {
     cut_off: FirstSeen,
 }
 
-/// What the leader may write.
+/// The changes that the leader may write.
 pub(super) struct HostReview {
     /// The members, without the tags that have no effect yet.
     pub(super) members: Vec<Member>,

@@ -1,4 +1,4 @@
-//! What agents find out, and tell each other, while servers and hosts do not reach each other.
+//! Probes, rules and gossip tags for the time in which servers and hosts do not reach each other.
 //!
 //! - `roll_call`: whether hosts that seem dead are so, or the agent that misses them is cut off.
 //! - `tags`: what the leader and client agents say of that in gossip.

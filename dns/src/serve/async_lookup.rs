@@ -260,7 +260,7 @@ impl LookupRounds<'_> {
                 AsyncLookup::Subscribe(subscription_keys) => {
                     if let Err(error) = self.subscribe(subscription_keys).await {
                         tracing::debug!(%error, datacenter = self.search.datacenter(), "cannot answer a DNS query");
-                        // What this host knows itself may answer by now.
+                        // This host's own knowledge may answer by now.
                         let is_alone = self.search.datacenter().is_none() && self.state.catalog().doubt().is_some();
                         if !is_alone || std::mem::replace(&mut has_failed, true) {
                             self.search.on_unavailable()?;

@@ -30,7 +30,7 @@ pub(crate) struct Victims {
     pub(crate) alone: BTreeSet<Host>,
 }
 
-/// What DNS has for the service of a host.
+/// The response of DNS for the service of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
     Returned,

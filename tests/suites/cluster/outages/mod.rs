@@ -1,4 +1,4 @@
-//! What DNS answers while parts of a cluster fail: the promises of docs/outages.md.
+//! Answers of DNS while parts of a cluster fail: the promises of docs/outages.md.
 //!
 //! A frozen process is a silent host. A killed one refuses connections.
 
