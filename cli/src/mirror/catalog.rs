@@ -111,6 +111,27 @@ struct MirroredCheck {
     modify_index: RaftIndex,
 }
 
+/// The services that were created as copies, by node and index of creation. One of these may have the index of its
+/// original by chance, which must not make a host that has moved look like one from a snapshot.
+#[derive(Debug, Default)]
+pub struct KnownCopies(HashMap<String, HashSet<u64>>);
+
+impl KnownCopies {
+    /// Records the copies among the `nodes` of a side, and forgets the nodes that are gone.
+    fn update(&mut self, nodes: &[MirroredNode]) {
+        let mut before = std::mem::take(&mut self.0);
+        let indexes = |node: &MirroredNode| match node.is_original() {
+            true => before.remove_entry(&node.key()),
+            false => Some((node.key(), node.services.iter().map(|service| service.create_index.0).collect())),
+        };
+        self.0 = nodes.iter().filter_map(indexes).collect();
+    }
+
+    fn has(&self, node: &MirroredNode, service: &MirroredService) -> bool {
+        self.0.get(&node.key()).is_some_and(|indexes| indexes.contains(&service.create_index.0))
+    }
+}
+
 /// An entry with the index at which it was last changed, 0 if it does not exist.
 #[derive(Serialize)]
 struct EntryAtIndex<'a, T> {
@@ -142,11 +163,13 @@ impl MirroredNode {
     }
 
     /// Whether it comes from a snapshot of the side that has `original`. Without agents nothing else would update it.
-    fn is_restored_from(&self, original: &Self) -> bool {
+    fn is_restored_from(&self, original: &Self, copies: &KnownCopies) -> bool {
         let same = |service: &MirroredService, other: &MirroredService| {
             service.id == other.id && service.create_index.0 > 0 && service.create_index.0 == other.create_index.0
         };
-        let restored = |service: &MirroredService| original.services.iter().any(|other| same(service, other));
+        let restored = |service: &MirroredService| {
+            original.services.iter().any(|other| same(service, other)) && !copies.has(self, service)
+        };
         self.serf_status().or(original.serf_status()).is_none() && self.services.iter().any(restored)
     }
 
@@ -241,7 +264,8 @@ impl MirroredCheck {
 }
 
 /// Plans the operations that bring `to` up to date with `from`. Copies get the mark `origin`.
-pub fn plan(from: &[MirroredNode], to: &[MirroredNode], origin: &str) -> MirrorPlan {
+pub fn plan(from: &[MirroredNode], to: &[MirroredNode], origin: &str, copies: &mut KnownCopies) -> MirrorPlan {
+    copies.update(to);
     let existing: HashMap<String, &MirroredNode> = to.iter().map(|node| (node.key(), node)).collect();
     let is_copy =
         |node: &MirroredNode| !node.is_original() && node.meta.get(ORIGIN_META_KEY).is_some_and(|mark| mark == origin);
@@ -259,7 +283,7 @@ pub fn plan(from: &[MirroredNode], to: &[MirroredNode], origin: &str) -> MirrorP
             }
             Some(known) if known.remains_of(node) => copy.push_changes(known, &mut plan.operation_groups),
             // Only for copies from Consul, where snapshots come from. The other direction would match as well.
-            Some(known) if origin == ORIGIN_CONSUL && known.is_restored_from(node) => {
+            Some(known) if origin == ORIGIN_CONSUL && known.is_restored_from(node, copies) => {
                 copy.push_changes(known, &mut plan.operation_groups)
             }
             Some(_) => {
@@ -285,6 +309,10 @@ mod tests {
 
     fn nodes(json: Value) -> Vec<MirroredNode> {
         serde_json::from_value(json).unwrap()
+    }
+
+    fn plan(from: &[MirroredNode], to: &[MirroredNode], origin: &str) -> MirrorPlan {
+        super::plan(from, to, origin, &mut KnownCopies::default())
     }
 
     /// Short descriptions of the planned operations.
@@ -387,6 +415,10 @@ mod tests {
         assert_eq!(describe(&plan(&from, &restored, ORIGIN_CONSUL))[..2], ["set Node n1", "cas Check w"]);
         assert_eq!(plan(&restored, &from, ORIGIN_USHER).shared, 1, "one way alone");
         assert_eq!(plan(&from, &external("passing", 80, 8), ORIGIN_CONSUL).shared, 1, "registered here anew");
+        let mut copies = KnownCopies::default();
+        super::plan(&from, &copied(&from), ORIGIN_CONSUL, &mut copies);
+        let moved = super::plan(&from, &restored, ORIGIN_CONSUL, &mut copies);
+        assert_eq!(moved.shared, 1, "its copy had the index of the original by chance");
         // With agents, `serfHealth` shows on which side the host is alive.
         let (alive, mut dead) = (nodes(json!([host("n1", 80, "passing")])), host("n1", 80, "passing"));
         assert_eq!(plan(&alive, &alive, ORIGIN_CONSUL).shared, 1);

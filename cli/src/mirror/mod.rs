@@ -30,7 +30,7 @@ use tokio::{
 };
 
 use self::{
-    catalog::MirroredNode,
+    catalog::{KnownCopies, MirroredNode},
     side_state::SideState,
     sync_status::{PartReporter, SyncStatus},
     transactions::RefusedOperations,
@@ -69,6 +69,7 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
     let nodes = |client: &ApiClient| client.cluster_request("/v1/internal/ui/nodes");
     let (consul_state, usher_state) =
         (watch::Sender::new(SideState::<MirroredNode>::default()), watch::Sender::new(SideState::default()));
+    let (mut in_usher, mut in_consul) = (KnownCopies::default(), KnownCopies::default());
     let catalog = async {
         tokio::join!(
             side_state::keep_up_to_date(consul, nodes(consul), &consul_state),
@@ -78,7 +79,7 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
                 &usher_state,
                 usher,
                 sync_status.add_part("catalog", "Consul", "Usher"),
-                |from, to| { catalog::plan(from, to, catalog::ORIGIN_CONSUL) }
+                |from, to| catalog::plan(from, to, catalog::ORIGIN_CONSUL, &mut in_usher)
             ),
             async {
                 if options.both {
@@ -88,7 +89,8 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
                         sync_side(&usher_state, &consul_state, consul, part, |from, to| catalog::plan(
                             from,
                             to,
-                            catalog::ORIGIN_USHER
+                            catalog::ORIGIN_USHER,
+                            &mut in_consul
                         )),
                         left_members::prune_left_members(consul, moved),
                     );
@@ -122,7 +124,7 @@ async fn sync_side<T>(
     to: &watch::Sender<SideState<T>>,
     client: &ApiClient,
     part: PartReporter<'_>,
-    plan: impl Fn(&[T], &[T]) -> MirrorPlan,
+    mut plan: impl FnMut(&[T], &[T]) -> MirrorPlan,
 ) {
     let (mut from, mut to) = (from.subscribe(), to.subscribe());
     let mut refused = RefusedOperations::default();
