@@ -15,8 +15,8 @@ pub struct HostKnowledge {
     pub own_node: Option<Arc<NodeEntry>>,
     /// Nodes whose agents are gone, in lower case.
     pub dead_nodes: BTreeSet<String>,
-    /// Nodes that were healthy when the doubt began and that gossip has as alive, in lower case. Servers that were cut
-    /// off from them may have marked them as failed.
+    /// Nodes that gossip has as alive and that may have been healthy when the doubt began, in lower case. Servers that
+    /// were cut off from them may have marked them as failed.
     pub living_nodes: BTreeSet<String>,
     /// The networks of the members, each as [`network_of`] gives it.
     pub networks: BTreeSet<IpAddr>,

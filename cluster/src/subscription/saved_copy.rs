@@ -8,6 +8,7 @@
 //! The file has what the agent's own tokens may read, and counts only with the same tokens. It does not have their secrets.
 
 use std::{
+    collections::HashSet,
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, subscriber_acl::own_tokens};
 use usher_catalog::{
-    SubscriptionSource as _,
+    CatalogState, ServiceEntry, SubscriptionSource as _,
     acl::{AclToken, Secret},
     authz::AclResolver,
     msgpack,
@@ -61,6 +62,8 @@ pub(crate) struct CopyFile {
     reserve: Option<Vec<SavedPart>>,
     /// The cache's number of updates at the last write.
     saved_updates: u64,
+    /// The services that had a usable instance at the last write.
+    saved_services: HashSet<String>,
     has_warned: bool,
 }
 
@@ -73,8 +76,17 @@ impl CopyFile {
         acl_resolver: Arc<AclResolver>,
     ) -> Self {
         let (path, tokens, datacenter) = (data_dir.join(FILE), tokens_of(&acl_resolver), datacenter.to_owned());
-        let mut file =
-            Self { path, datacenter, cache, acl_resolver, tokens, reserve: None, saved_updates: 0, has_warned: false };
+        let mut file = Self {
+            path,
+            datacenter,
+            cache,
+            acl_resolver,
+            tokens,
+            reserve: None,
+            saved_updates: 0,
+            saved_services: HashSet::new(),
+            has_warned: false,
+        };
         let path = file.path.clone();
         let parts = match blocking::run(move || read(&path)).await.and_then(|read| read) {
             Ok(saved) if saved.fetched_with == file.digest() => saved.parts,
@@ -124,6 +136,12 @@ impl CopyFile {
         self.cache.context.catalog.update_count() != self.saved_updates
     }
 
+    /// Whether a service has a usable instance, and none in the file: a start from the file would deny it.
+    pub(crate) fn lacks_a_service(&self) -> bool {
+        let state = self.cache.context.catalog.published().state();
+        usable_services(&state).any(|name| !self.saved_services.contains(name))
+    }
+
     /// Writes the file, unless it is better than what this agent has.
     pub(crate) async fn save(&mut self) {
         let catalog = &self.cache.context.catalog;
@@ -132,6 +150,7 @@ impl CopyFile {
         }
         self.saved_updates = catalog.update_count();
         let (keys, state, now) = (catalog.filled_keys(), catalog.published().state(), clock::now());
+        self.saved_services = usable_services(&state).map(str::to_owned).collect();
         // The agent compares its registrations with its own node, which therefore has to come from a server.
         let keys = keys.into_iter().filter(|key| key != catalog.own_node());
         let dated: Vec<_> = keys
@@ -185,6 +204,10 @@ impl SavedPart {
     fn age(&self) -> Duration {
         Duration::from_secs(seconds(clock::now()).saturating_sub(self.current_at))
     }
+}
+
+fn usable_services(state: &CatalogState) -> impl Iterator<Item = &str> {
+    state.service_entries().filter(|entry| !entry.non_critical().is_empty()).map(ServiceEntry::name)
 }
 
 /// The tokens whose rights the copy has; none without access control.

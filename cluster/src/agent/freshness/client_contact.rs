@@ -29,6 +29,8 @@ const ANNOUNCE_AFTER: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Pauses between writes of a copy that has changed. A new agent learns most of its names at first.
 const SAVE_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
+/// The longest of these pauses while the file lacks a service that the agent returns.
+const MAX_PAUSE_WHILE_LACKING: Duration = Duration::from_secs(30);
 
 /// Follows a client agent's contact with the servers.
 pub(super) struct ClientContact {
@@ -38,7 +40,10 @@ pub(super) struct ClientContact {
     started: Instant,
     is_stale: bool,
     save_pauses: Backoff,
+    last_save: Instant,
     next_save: Instant,
+    /// Whether the copy is from the file, and has not been current since.
+    is_from_file: bool,
     /// Since when a server is alive and none is reached, and when that was last logged.
     half_dead: Option<(Instant, Option<Instant>)>,
 }
@@ -59,7 +64,9 @@ impl ClientContact {
             started,
             is_stale: false,
             save_pauses: SAVE_PAUSES,
+            last_save: started,
             next_save: started + START_GRACE,
+            is_from_file: false,
             half_dead: None,
         }
     }
@@ -70,6 +77,7 @@ impl ClientContact {
             if let Some(age) = file.reserve_age() {
                 // Readers must not take the copy for current, even for a moment.
                 agent.catalog.set_doubt(Some(CatalogDoubt { age: Some(age), ..CatalogDoubt::default() }));
+                self.is_from_file = true;
             }
             file.fall_back();
         }
@@ -80,6 +88,7 @@ impl ClientContact {
         let age = copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= MIN_AGE);
         if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
             file.mark_current();
+            self.is_from_file = false;
         }
         match (std::mem::replace(&mut self.is_stale, age.is_some()), self.is_stale) {
             // The host may go down next.
@@ -89,7 +98,7 @@ impl ClientContact {
         }
         self.announce(agent, is_cut_off && has_server);
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
-        Contact { age, is_outdated: false, is_cut_off, has_stalled_writes }
+        Contact { age, is_outdated: false, is_cut_off, has_stalled_writes, is_from_file: self.is_from_file }
     }
 
     /// Says in gossip and in the log that this agent reaches no living server, once that has lasted.
@@ -120,8 +129,10 @@ impl ClientContact {
     }
 
     pub(super) async fn save_if_due(&mut self) {
-        if Instant::now() >= self.next_save && self.file.as_ref().is_some_and(CopyFile::has_news) {
-            self.next_save = Instant::now() + self.save_pauses.next_pause();
+        let Some(file) = self.file.as_ref().filter(|file| file.has_news()) else { return };
+        let now = Instant::now();
+        if now >= self.next_save || now >= self.last_save + MAX_PAUSE_WHILE_LACKING && file.lacks_a_service() {
+            (self.last_save, self.next_save) = (now, now + self.save_pauses.next_pause());
             self.save().await;
         }
     }

@@ -47,6 +47,8 @@ struct Contact {
     is_cut_off: bool,
     /// Whether this agent's writes get no response, so that even a current copy lacks them.
     has_stalled_writes: bool,
+    /// Whether the copy is from the disk. Hosts that it has as failed may have returned before the outage.
+    is_from_file: bool,
 }
 
 /// The way in which an agent follows its leader.
@@ -146,7 +148,8 @@ impl FreshnessTracker<'_> {
         if let Some(outage) = &self.outage {
             let alive =
                 members.iter().filter(|it| it.status == MemberStatus::Alive).map(|it| it.name.to_ascii_lowercase());
-            knowledge.living_nodes = alive.filter(|name| outage.healthy_nodes.contains(name)).collect();
+            knowledge.living_nodes =
+                alive.filter(|name| contact.is_from_file || outage.healthy_nodes.contains(name)).collect();
             knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
             (knowledge.dead_nodes, knowledge.is_cut_off) = (dead_nodes, contact.is_cut_off);
             knowledge.own_node = Some(self.own_node(local));

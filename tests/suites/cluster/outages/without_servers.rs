@@ -59,6 +59,20 @@ fn the_copy_outlives_a_crash_and_max_stale_bounds_it() {
 }
 
 #[test]
+fn a_living_host_overrules_its_failure_in_the_saved_copy() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(2));
+    cluster["c2"].kill();
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 1), "");
+    cluster["c1"].stop(Signal::TERM);
+    cluster["s1"].kill();
+    cluster["c1"].start();
+    cluster["c2"].start();
+    let other = cluster.address("c1").to_string();
+    cluster["c2"].cli(&["join", &other]);
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 2), OLD);
+}
+
+#[test]
 fn the_copy_has_the_rights_of_its_tokens_and_counts_for_no_others() {
     let root = "11111111-1111-4111-8111-111111111111";
     let tokens = |default: &str| json!({"acl": {"tokens": {"master": root, "agent": root, "default": default}}});
