@@ -28,7 +28,7 @@ pub struct HostKnowledge {
 
 /// The corrections in a state.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Corrections {
+pub(crate) struct CopyCorrections {
     pub(crate) knowledge: Arc<HostKnowledge>,
     /// Whether the copy is left out for its age.
     pub(crate) is_too_old: bool,

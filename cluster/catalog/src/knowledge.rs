@@ -26,7 +26,7 @@ use super::{
     Catalog,
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{fold_case, folded_name},
-    host_knowledge::Corrections,
+    host_knowledge::CopyCorrections,
     model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service},
     state::CatalogState,
     subscription::{AddressNames, SubscriptionMeta},
@@ -104,7 +104,7 @@ impl Catalog {
         let (copy, is_too_old) = (self.state(), doubt.age.is_some_and(|age| age > max_age));
         let is_usable = |(base, corrected): &&(Arc<CatalogState>, Arc<CatalogState>)| {
             let fits =
-                |it: &Arc<Corrections>| Arc::ptr_eq(&it.knowledge, &doubt.knowledge) && it.is_too_old == is_too_old;
+                |it: &Arc<CopyCorrections>| Arc::ptr_eq(&it.knowledge, &doubt.knowledge) && it.is_too_old == is_too_old;
             Arc::ptr_eq(base, &copy) && corrected.corrections.as_ref().is_some_and(fits)
         };
         let cached = self.doubt.corrected.load().as_deref().filter(is_usable).map(|(_, state)| state.clone());
@@ -122,7 +122,8 @@ impl CatalogState {
     #[must_use]
     pub fn overruled_by(&self, knowledge: &Arc<HostKnowledge>, is_too_old: bool) -> Self {
         let mut state = if is_too_old { Self::new_subscribed() } else { self.clone() };
-        let mut corrections = Corrections { knowledge: knowledge.clone(), is_too_old, ..Corrections::default() };
+        let mut corrections =
+            CopyCorrections { knowledge: knowledge.clone(), is_too_old, ..CopyCorrections::default() };
         state.correct_instances(&mut corrections);
         if let Some(own) = &knowledge.own_node {
             let is_alone = knowledge.is_cut_off || is_too_old;
@@ -135,7 +136,7 @@ impl CatalogState {
     }
 
     /// Removes the instances that this host no longer has, and sets the health of other hosts.
-    fn correct_instances(&mut self, corrections: &mut Corrections) {
+    fn correct_instances(&mut self, corrections: &mut CopyCorrections) {
         let knowledge = &corrections.knowledge;
         if knowledge.own_node.is_none() && knowledge.dead_nodes.is_empty() && knowledge.living_nodes.is_empty() {
             return;
@@ -144,13 +145,13 @@ impl CatalogState {
             let mut entry = None;
             for instance in &copied.instances {
                 match knowledge.judge(instance) {
-                    Correction::None => {}
-                    Correction::Remove => {
+                    InstanceCorrection::None => {}
+                    InstanceCorrection::Remove => {
                         entry
                             .get_or_insert_with(|| copied.to_changeable())
                             .remove(&instance.node.name, &instance.service.id);
                     }
-                    Correction::HostHealth(status, output) => {
+                    InstanceCorrection::HostHealth(status, output) => {
                         entry
                             .get_or_insert_with(|| copied.to_changeable())
                             .put(with_host_health(instance, status, output));
@@ -173,7 +174,7 @@ impl CatalogState {
         own: &NodeEntry,
         service: &Arc<Service>,
         is_alone: bool,
-        corrections: &mut Corrections,
+        corrections: &mut CopyCorrections,
     ) {
         let name = folded_name(&service.name);
         if !self.is_service_loaded(&name) {
@@ -244,13 +245,13 @@ impl CatalogState {
 
     /// Whether no server can be asked for an address, and no member is in its network.
     pub fn is_in_other_network(&self, address: IpAddr) -> bool {
-        let has_member = |it: &Arc<Corrections>| it.knowledge.networks.contains(&network_of(address));
+        let has_member = |it: &Arc<CopyCorrections>| it.knowledge.networks.contains(&network_of(address));
         self.is_cut_off() && !self.corrections.as_ref().is_some_and(has_member)
     }
 }
 
 /// The change that an instance of the copy needs.
-enum Correction {
+enum InstanceCorrection {
     None,
     Remove,
     /// Another status and output of `serfHealth`.
@@ -258,21 +259,25 @@ enum Correction {
 }
 
 impl HostKnowledge {
-    fn judge(&self, instance: &ServiceInstance) -> Correction {
+    fn judge(&self, instance: &ServiceInstance) -> InstanceCorrection {
         let ServiceInstance { node, service, .. } = instance;
         if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name.eq_ignore_ascii_case(&node.name)) {
             let is_registered = own.service(&service.id).is_some_and(|it| it.name.eq_ignore_ascii_case(&service.name));
-            return if is_registered || service.id == CONSUL_SERVICE { Correction::None } else { Correction::Remove };
+            return if is_registered || service.id == CONSUL_SERVICE {
+                InstanceCorrection::None
+            } else {
+                InstanceCorrection::Remove
+            };
         }
         let is_among = |nodes: &BTreeSet<String>| nodes.contains(&*fold_case(&node.name));
         match instance.host_health() {
             Some(HealthStatus::Critical) if is_among(&self.living_nodes) => {
-                Correction::HostHealth(HealthStatus::Passing, "Agent alive and reachable from this agent")
+                InstanceCorrection::HostHealth(HealthStatus::Passing, "Agent alive and reachable from this agent")
             }
             Some(HealthStatus::Passing | HealthStatus::Warning) if is_among(&self.dead_nodes) => {
-                Correction::HostHealth(HealthStatus::Critical, "Agent not live or unreachable from this agent")
+                InstanceCorrection::HostHealth(HealthStatus::Critical, "Agent not live or unreachable from this agent")
             }
-            _ => Correction::None,
+            _ => InstanceCorrection::None,
         }
     }
 }

@@ -13,7 +13,7 @@ use super::{
     entry::{NodeEntry, ServiceEntry},
     fail_open::FailOpenTable,
     folded_name::FoldedName,
-    host_knowledge::Corrections,
+    host_knowledge::CopyCorrections,
     index_offset::IndexOffset,
     kv::KvTable,
     model::Check,
@@ -62,7 +62,7 @@ pub struct CatalogState {
     pub(super) signing_keys: Arc<SigningKeys>,
     pub(super) fail_open: FailOpenTable,
     /// The agent's corrections in this state, if it doubts its copy.
-    pub(super) corrections: Option<Arc<Corrections>>,
+    pub(super) corrections: Option<Arc<CopyCorrections>>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.
     pub(super) subscribed: Option<Arc<SubscribedTables>>,

@@ -194,13 +194,13 @@ pub(super) fn encode_header(header: &Header<MemberIdentity>) -> Vec<u8> {
 }
 
 /// An update in a message of foca that declares a member dead.
-pub(super) struct Verdict {
+pub(super) struct DeathVerdict {
     pub(super) member: MemberIdentity,
     /// Offset of the update's end in the message.
     end: usize,
 }
 
-impl Verdict {
+impl DeathVerdict {
     /// Turns the update into one without news: alive, in the first incarnation.
     pub(super) fn withdraw(&self, message: &mut [u8]) {
         if let Some(incarnation_and_state) = message.get_mut(self.end - 3..self.end) {
@@ -210,7 +210,7 @@ impl Verdict {
 }
 
 /// The header of a message of foca, and its verdicts. `None` if it cannot be decoded.
-pub(super) fn find_verdicts(message: &[u8]) -> Option<(Header<MemberIdentity>, Vec<Verdict>)> {
+pub(super) fn find_verdicts(message: &[u8]) -> Option<(Header<MemberIdentity>, Vec<DeathVerdict>)> {
     let mut rest = message;
     let (header, _) = get_header(&mut rest).ok()?;
     let updates = if header.message == Message::Broadcast { 0 } else { rest.try_get_u16().unwrap_or(0) };
@@ -218,7 +218,7 @@ pub(super) fn find_verdicts(message: &[u8]) -> Option<(Header<MemberIdentity>, V
     for _ in 0..updates {
         let update = get_member(&mut rest).ok()?;
         if update.state() == State::Down {
-            verdicts.push(Verdict { member: *update.id(), end: message.len() - rest.len() });
+            verdicts.push(DeathVerdict { member: *update.id(), end: message.len() - rest.len() });
         }
     }
     Some((header, verdicts))

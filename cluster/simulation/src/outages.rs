@@ -13,7 +13,7 @@ use super::{
     ClusterSetup,
     cluster::{ClusterSimulation, RECOVERY, SimulationReport, Violated},
     faults::{Fault, Host, PlannedFault},
-    invariants::availability::{Availability, Victims},
+    invariants::availability::{AvailabilityCheck, OutageVictims},
     observer,
 };
 use usher_runtime::simulation::Bug;
@@ -50,7 +50,7 @@ enum OutageKind {
 #[derive(Debug)]
 struct OutagePlan {
     faults: Vec<PlannedFault>,
-    victims: Victims,
+    victims: OutageVictims,
     until: Duration,
 }
 
@@ -67,14 +67,14 @@ impl ClusterSimulation {
     fn run_outages(&mut self) -> Result<(), Violated> {
         self.shared.set_quiet(true);
         let mut random = StdRng::seed_from_u64(self.setup.seed);
-        let everybody = Victims { troubled: (0..self.hosts()).collect(), ..Victims::default() };
-        let mut availability = Availability::new(self.setup.servers, everybody);
+        let everybody = OutageVictims { troubled: (0..self.hosts()).collect(), ..OutageVictims::default() };
+        let mut availability = AvailabilityCheck::new(self.setup.servers, everybody);
         for _ in 0..OUTAGES {
             self.until_all_answer(&mut availability)?;
             let kind = OutageKind::draw(&mut random, Bug::reintroduced());
             let plan = OutagePlan::draw(&mut random, kind, &self.setup, self.sim.elapsed());
             self.shared.note(format_args!("outage: {kind:?} with {:?}", plan.victims));
-            (self.plan, availability) = (plan.faults, Availability::new(self.setup.servers, plan.victims));
+            (self.plan, availability) = (plan.faults, AvailabilityCheck::new(self.setup.servers, plan.victims));
             while self.sim.elapsed() <= plan.until {
                 self.step_and_ask(&mut availability)?;
             }
@@ -83,12 +83,12 @@ impl ClusterSimulation {
     }
 
     /// Runs until every agent has answered every service for a while.
-    fn until_all_answer(&mut self, availability: &mut Availability) -> Result<(), Violated> {
+    fn until_all_answer(&mut self, availability: &mut AvailabilityCheck) -> Result<(), Violated> {
         let began = self.sim.elapsed();
         let mut last_gap = began;
         while self.sim.elapsed() < last_gap + CALM {
             if self.step_and_ask(availability)?
-                && let Err(reason) = Availability::is_whole(&self.shared, self.hosts())
+                && let Err(reason) = AvailabilityCheck::is_whole(&self.shared, self.hosts())
             {
                 last_gap = self.sim.elapsed();
                 if last_gap >= began + RECOVERY {
@@ -100,7 +100,7 @@ impl ClusterSimulation {
     }
 
     /// Runs one tick. Returns whether the agents were asked in it.
-    fn step_and_ask(&mut self, availability: &mut Availability) -> Result<bool, Violated> {
+    fn step_and_ask(&mut self, availability: &mut AvailabilityCheck) -> Result<bool, Violated> {
         self.step()?;
         let is_due = self.sim.elapsed().as_millis().is_multiple_of(100);
         if is_due {
@@ -132,7 +132,7 @@ impl OutagePlan {
     /// Draws an outage that begins at `from`, and the incidents within it. Each of them hits another host.
     fn draw(random: &mut impl Rng, kind: OutageKind, setup: &ClusterSetup, from: Duration) -> Self {
         let until = from + Duration::from_millis(random.random_range(15_000..50_000));
-        let mut plan = Self { faults: Vec::new(), victims: Victims::default(), until };
+        let mut plan = Self { faults: Vec::new(), victims: OutageVictims::default(), until };
         let everybody: Vec<Host> = (0..setup.servers + setup.clients).collect();
         let (mut servers, mut clients): (Vec<Host>, Vec<Host>) =
             everybody.iter().partition(|host| **host < setup.servers);
@@ -148,7 +148,7 @@ impl OutagePlan {
             OutageKind::DeadServers => servers.iter().copied().map(Fault::Kill).collect(),
             OutageKind::LoneClient | OutageKind::LoneServer => {
                 let alone = if kind == OutageKind::LoneClient { &clients[..1] } else { &servers[..1] };
-                plan.victims = Victims { troubled: [alone[0]].into(), alone: [alone[0]].into() };
+                plan.victims = OutageVictims { troubled: [alone[0]].into(), alone: [alone[0]].into() };
                 both_ways(alone, &everybody, None)
             }
             OutageKind::HalfDeadClient => both_ways(&servers, &clients[..1], Some(SERVER_PORT)),

@@ -28,7 +28,7 @@ const MAX_REQUESTS: usize = 32;
 
 /// Verdicts that are being checked, and the members whose verdicts have to be.
 #[derive(Debug, Default)]
-pub(super) struct Accusations {
+pub(super) struct PendingAccusations {
     /// The accused, with the number of requests sent to each.
     accused: BTreeMap<SocketAddr, (MemberIdentity, u32)>,
     /// Members that were taken for dead or suspected, with the time of their return.

@@ -32,7 +32,8 @@ use tokio::time::Instant;
 pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
 use self::{
-    accusations::Accusations, catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress, pace::GossipPace,
+    accusations::PendingAccusations, catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress,
+    pace::GossipPace,
 };
 use super::{
     GossipPool,
@@ -124,7 +125,7 @@ pub(super) struct GossipCore {
     next_round: Option<(foca::Timer<MemberIdentity>, Instant)>,
     /// Members suspected by this one, with their incarnation at that time.
     suspects: Vec<(MemberIdentity, foca::Incarnation)>,
-    accusations: Accusations,
+    accusations: PendingAccusations,
     codec: DatagramCodec,
     /// Network coordinates of this member and of those it has probed.
     coordinates: CoordinateEstimator<SocketAddr>,
@@ -183,7 +184,7 @@ impl GossipCore {
             pace: GossipPace::default(),
             next_round: None,
             suspects: Vec::new(),
-            accusations: Accusations::default(),
+            accusations: PendingAccusations::default(),
             codec,
             coordinates: CoordinateEstimator::default(),
             suspicion_timers: BTreeMap::new(),

@@ -23,7 +23,7 @@ const OTHERS_DEADLINE: Duration = Duration::from_secs(20);
 
 /// The hosts that an outage hits one by one.
 #[derive(Debug, Default)]
-pub(crate) struct Victims {
+pub(crate) struct OutageVictims {
     /// Those whose instances are dead or out of everybody's reach at some time.
     pub(crate) troubled: BTreeSet<Host>,
     /// Those that reach nobody, and so cannot tell who is dead.
@@ -32,7 +32,7 @@ pub(crate) struct Victims {
 
 /// The response of DNS for the service of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum InstanceAnswer {
     Returned,
     /// NXDOMAIN.
     Denied,
@@ -41,17 +41,17 @@ enum Answer {
 }
 
 /// The invariant during one outage and the recovery from it.
-pub(crate) struct Availability {
+pub(crate) struct AvailabilityCheck {
     servers: usize,
-    victims: Victims,
+    victims: OutageVictims,
     /// The time since which the agent of a host runs.
     running: BTreeMap<Host, Duration>,
     /// The time since which the agent of the first host knows that the instance on the second is dead.
     known_dead: BTreeMap<(Host, Host), Duration>,
 }
 
-impl Availability {
-    pub(crate) fn new(servers: usize, victims: Victims) -> Self {
+impl AvailabilityCheck {
+    pub(crate) fn new(servers: usize, victims: OutageVictims) -> Self {
         Self { servers, victims, running: BTreeMap::new(), known_dead: BTreeMap::new() }
     }
 
@@ -62,7 +62,7 @@ impl Availability {
             let agent = agents.get(&asked).ok_or_else(|| format!("host {asked} does not run"))?;
             for host in 0..hosts {
                 let (answer, status) = (answer(agent, host), status(agent, host));
-                if (answer, status) != (Answer::Returned, Some(MemberStatus::Alive)) {
+                if (answer, status) != (InstanceAnswer::Returned, Some(MemberStatus::Alive)) {
                     return Err(format!("host {asked} has host {host} as {status:?}, and its instance as {answer:?}"));
                 }
             }
@@ -87,9 +87,9 @@ impl Availability {
             // A server that knows that others have newer data leaves the answer to them.
             let is_behind = agent.is_server() && agent.catalog().doubt().is_none_or(|doubt| doubt.is_outdated);
             let wrong = match answer(agent, host) {
-                Answer::Denied if is_working => "denies the working",
-                Answer::Unknown if is_working && has_started && !is_behind => "has forgotten the working",
-                Answer::Returned if is_overdue => "returns the dead",
+                InstanceAnswer::Denied if is_working => "denies the working",
+                InstanceAnswer::Unknown if is_working && has_started && !is_behind => "has forgotten the working",
+                InstanceAnswer::Returned if is_overdue => "returns the dead",
                 _ => continue,
             };
             violations.push(format!("availability: host {asked} {wrong} instance of host {host}"));
@@ -106,12 +106,12 @@ impl Availability {
     }
 }
 
-fn answer(agent: &Agent, host: Host) -> Answer {
+fn answer(agent: &Agent, host: Host) -> InstanceAnswer {
     let (state, service) = (agent.catalog().known(Duration::MAX).state, own_service(&name(host)));
     match state.service_entry(&service) {
-        Some(entry) if !entry.non_critical().is_empty() => Answer::Returned,
-        _ if state.is_service_loaded(&service) => Answer::Denied,
-        _ => Answer::Unknown,
+        Some(entry) if !entry.non_critical().is_empty() => InstanceAnswer::Returned,
+        _ if state.is_service_loaded(&service) => InstanceAnswer::Denied,
+        _ => InstanceAnswer::Unknown,
     }
 }
 

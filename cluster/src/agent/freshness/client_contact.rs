@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::Contact;
+use super::LeaderContact;
 use crate::{
     agent::{Inner, leader_forwarder::ClientForwarder},
     outage::tags::{self, CUT_OFF, UNREPORTED},
@@ -71,7 +71,7 @@ impl ClientContact {
         }
     }
 
-    pub(super) fn look(&mut self, agent: &Inner) -> Contact {
+    pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
         let has_started = self.started.elapsed() >= START_GRACE;
         if let Some(file) = self.file.as_mut().filter(|_| has_started) {
             if let Some(age) = file.reserve_age() {
@@ -98,7 +98,7 @@ impl ClientContact {
         }
         self.announce(agent, is_cut_off && has_server);
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
-        Contact { age, is_outdated: false, is_cut_off, has_stalled_writes, is_from_file: self.is_from_file }
+        LeaderContact { age, is_outdated: false, is_cut_off, has_stalled_writes, is_from_file: self.is_from_file }
     }
 
     /// Says in gossip and in the log that this agent reaches no living server, once that has lasted.

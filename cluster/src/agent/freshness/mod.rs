@@ -38,7 +38,7 @@ const AGE_GAUGE: &str = "usher.catalog.stale_seconds";
 
 /// The state of an agent's contact with its leader.
 #[derive(Clone, Copy, Debug, Default)]
-struct Contact {
+struct LeaderContact {
     /// Time since the copy was last known to be current; `None` if it is.
     age: Option<Duration>,
     /// See [`CatalogDoubt::is_outdated`].
@@ -58,7 +58,7 @@ enum ContactSource {
 }
 
 /// A time in which the copy is not current, with its aftermath.
-struct Outage {
+struct StalePeriod {
     began: Instant,
     /// The last look at which the copy was not current.
     last_seen: Instant,
@@ -68,7 +68,7 @@ struct Outage {
 
 struct FreshnessTracker<'a> {
     agent: &'a Inner,
-    outage: Option<Outage>,
+    outage: Option<StalePeriod>,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
 }
@@ -135,7 +135,7 @@ impl FreshnessTracker<'_> {
     /// The doubt about the catalog; `None` while all is well.
     fn doubt(
         &mut self,
-        contact: Contact,
+        contact: LeaderContact,
         members: &MemberList,
         local: &Arc<LocalState>,
         dead_nodes: BTreeSet<String>,
@@ -163,14 +163,18 @@ impl FreshnessTracker<'_> {
 
     fn follow_outage(&mut self, is_stale: bool, now: Instant) {
         if !is_stale {
-            let has_aftermath = |it: &Outage| it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty();
+            let has_aftermath =
+                |it: &StalePeriod| it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty();
             self.outage =
                 self.outage.take().filter(|outage| has_aftermath(outage) && now < outage.last_seen + AFTERMATH);
             self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
             return;
         }
-        let outage =
-            self.outage.get_or_insert_with(|| Outage { began: now, last_seen: now, healthy_nodes: BTreeSet::new() });
+        let outage = self.outage.get_or_insert_with(|| StalePeriod {
+            began: now,
+            last_seen: now,
+            healthy_nodes: BTreeSet::new(),
+        });
         outage.last_seen = now;
         // After a start the copy comes later than the outage.
         if outage.healthy_nodes.is_empty() {

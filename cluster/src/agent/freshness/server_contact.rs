@@ -8,7 +8,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::Contact;
+use super::LeaderContact;
 use crate::agent::Inner;
 use usher_raft::Consensus;
 use usher_runtime::{blocking, clock, datadir::StagedFile};
@@ -40,17 +40,17 @@ impl ServerContact {
         Self { consensus, path, known: (Instant::now(), age), saved: None, has_news: false }
     }
 
-    pub(super) fn look(&mut self) -> Contact {
+    pub(super) fn look(&mut self) -> LeaderContact {
         let leadership = self.consensus.leadership();
         if leadership.is_known {
             (self.known, self.has_news) = ((Instant::now(), Duration::ZERO), true);
-            return Contact::default();
+            return LeaderContact::default();
         }
         if self.has_news {
             self.saved = None;
         }
         let age = self.age().max(leadership.last_contact.unwrap_or_default());
-        Contact { age: Some(age), is_outdated: leadership.misses_entries, ..Contact::default() }
+        LeaderContact { age: Some(age), is_outdated: leadership.misses_entries, ..LeaderContact::default() }
     }
 
     pub(super) async fn save_if_due(&mut self) {

@@ -21,18 +21,18 @@ const WEB: &str = "web.service.consul A";
 
 /// A response of DNS.
 #[derive(Debug)]
-struct Reply {
+struct ReplySummary {
     code: ResponseCode,
     records: usize,
     /// The text of its extended error, if it has one.
     reason: String,
 }
 
-fn ask(host: &ClusterHost, question: &str) -> Result<Reply, String> {
+fn ask(host: &ClusterHost, question: &str) -> Result<ReplySummary, String> {
     let options = QuestionOptions { edns: Some(1232), ..QuestionOptions::default() };
     let message = dns::ask_at(host.dns_address(), question, &options, TIMEOUT).map_err(|error| error.to_string())?;
     let (_, reason) = dns::extended_error(&message).unwrap_or_default();
-    Ok(Reply { code: message.metadata.response_code, records: message.answers.len(), reason })
+    Ok(ReplySummary { code: message.metadata.response_code, records: message.answers.len(), reason })
 }
 
 /// Waits for a response with this code, this number of records, and these words in its reason.
