@@ -62,7 +62,7 @@ struct StalePeriod {
     began: Instant,
     /// The last look at which the copy was not current.
     last_seen: Instant,
-    /// Nodes of the copy that were healthy at first, in lower case.
+    /// Nodes of the copy that may have been healthy at first, in lower case.
     healthy_nodes: BTreeSet<String>,
 }
 
@@ -140,7 +140,7 @@ impl FreshnessTracker<'_> {
         local: &Arc<LocalState>,
         dead_nodes: BTreeSet<String>,
     ) -> Option<CatalogDoubt> {
-        self.follow_outage(contact.age.is_some() || contact.has_stalled_writes, Instant::now());
+        self.follow_outage(contact, Instant::now());
         let mut knowledge = HostKnowledge { is_held_back: tags::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
             return None;
@@ -148,8 +148,7 @@ impl FreshnessTracker<'_> {
         if let Some(outage) = &self.outage {
             let alive =
                 members.iter().filter(|it| it.status == MemberStatus::Alive).map(|it| it.name.to_ascii_lowercase());
-            knowledge.living_nodes =
-                alive.filter(|name| contact.is_from_file || outage.healthy_nodes.contains(name)).collect();
+            knowledge.living_nodes = alive.filter(|name| outage.healthy_nodes.contains(name)).collect();
             knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
             (knowledge.dead_nodes, knowledge.is_cut_off) = (dead_nodes, contact.is_cut_off);
             knowledge.own_node = Some(self.own_node(local));
@@ -161,8 +160,8 @@ impl FreshnessTracker<'_> {
         Some(CatalogDoubt { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
     }
 
-    fn follow_outage(&mut self, is_stale: bool, now: Instant) {
-        if !is_stale {
+    fn follow_outage(&mut self, contact: LeaderContact, now: Instant) {
+        if contact.age.is_none() && !contact.has_stalled_writes {
             let has_aftermath =
                 |it: &StalePeriod| it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty();
             self.outage =
@@ -179,7 +178,7 @@ impl FreshnessTracker<'_> {
         // After a start the copy comes later than the outage.
         if outage.healthy_nodes.is_empty() {
             let state = self.agent.catalog.state();
-            let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed);
+            let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file);
             outage.healthy_nodes = healthy.map(|(name, _)| name.into_owned()).collect();
         }
     }
