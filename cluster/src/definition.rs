@@ -17,19 +17,14 @@ pub const MAX_OUTPUT_BYTES: u32 = 1 << 20;
 pub struct ServiceDefinition {
     /// Unique on this agent; defaults to the name when empty.
     pub id: String,
-    /// Service name, used for lookups.
     pub name: String,
-    /// Tags to filter by.
     pub tags: Vec<String>,
     /// IP address or host name; empty means the node's address.
     pub address: String,
-    /// Further addresses by purpose.
     pub tagged_addresses: BTreeMap<String, ServiceAddress>,
-    /// User-defined metadata.
     pub meta: BTreeMap<String, String>,
     /// Port; with several named ports, the default one.
     pub port: i64,
-    /// Named ports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<NamedPort>,
     /// SRV weights; `None` means 1 for passing and 1 for warning.
@@ -48,7 +43,6 @@ pub struct ServiceDefinition {
     pub enable_tag_override: bool,
     /// Checks that decide the health of the service.
     pub checks: Vec<CheckSpec>,
-    /// ACL token to register with.
     pub token: String,
     /// Lease duration: the instance is returned only while its program renews the lease, by one call, within this time.
     /// `None` needs no renewal. A lease is a TTL check with the id `lease:<id>` that starts as passing.

@@ -72,7 +72,6 @@ impl Domain {
 pub struct DomainMatch<'z> {
     /// The domain that the name is under or equal to.
     pub domain: &'z Domain,
-    /// The number of labels before the domain.
     pub labels_before: usize,
 }
 
@@ -91,7 +90,6 @@ pub struct AnswerConfig {
     failovers: ServicePatterns<Vec<String>>,
     /// TSIG keys that clients sign queries with.
     pub tsig_keys: TsigKeys,
-    /// Zones read from zone files.
     pub(crate) static_zones: StaticZones,
     /// Zones that secondaries may transfer.
     pub(crate) transferable_zones: TransferableZones,
@@ -145,34 +143,25 @@ impl<T> ServicePatterns<T> {
 /// A setting that cannot be compiled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerConfigError {
-    /// The domain is not a DNS name.
     #[error("domain {0:?} is not a DNS name")]
     Domain(String),
-    /// A zone cut is not a DNS name.
     #[error("zone cut {0:?} is not a DNS name")]
     Cut(String),
-    /// A domain with recursors of its own is not a DNS name.
     #[error("dns_config.domain_recursors: {0:?} is not a DNS name")]
     RecursorDomain(String),
-    /// A domain with recursors of its own is one that the catalog answers.
     #[error("dns_config.domain_recursors: {0:?} has no recursors: its names are answered from the catalog")]
     RecursorsForOwnDomain(String),
-    /// A name server is not a DNS name.
     #[error("name server {0:?} is not a DNS name")]
     NameServer(String),
     /// The datacenter and the domain do not form a DNS name.
     #[error("datacenter {0:?} cannot be part of a DNS name under the domain")]
     Datacenter(String),
-    /// A zone file cannot be used.
     #[error(transparent)]
     ZoneFile(#[from] ZoneFileError),
-    /// A zone file covers names that the catalog answers.
     #[error("zone {0:?} cannot be served from a file: the catalog answers its names")]
     RegistryZone(String),
-    /// A TSIG key cannot be used.
     #[error("key {0:?}: {1}")]
     Key(String, TsigKeyError),
-    /// A zone to transfer is not a zone of this server.
     #[error("{0:?} cannot be transferred: it is not a zone of this server (domain, alt_domain, dns_config.zone_cuts)")]
     NoZone(String),
     /// Zone transfers need RFC mode: Consul has none.
@@ -184,7 +173,6 @@ pub enum AnswerConfigError {
     /// DNSSEC needs RFC mode: Consul does not sign.
     #[error("dns_config.dnssec needs dns_config.compat = \"rfc\"")]
     DnssecInConsulMode,
-    /// Signed zone transfers need the keys of signed answers.
     #[error("dns_config.dnssec.sign_transfers needs dns_config.dnssec.enabled = true")]
     SignedTransfersWithoutDnssec,
     /// Dynamic updates need RFC mode: Consul takes none.

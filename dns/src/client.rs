@@ -7,9 +7,7 @@ use usher_catalog::authz::DnsClientMatcher;
 /// The transport that carries a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DnsTransport {
-    /// UDP datagrams.
     Udp,
-    /// A TCP stream.
     Tcp,
     /// DNS over TLS (RFC 7858).
     Tls,
@@ -32,13 +30,11 @@ impl DnsTransport {
 /// The client of a query.
 #[derive(Clone, Debug)]
 pub struct DnsClient {
-    /// The transport of its query.
     pub transport: DnsTransport,
     /// Its address, if known. Cookies are bound to it, and the size of a UDP response depends on it.
     pub address: Option<IpAddr>,
     /// The idle timeout of its connection, if there is one.
     pub idle_timeout: Option<Duration>,
-    /// The credentials it has presented.
     pub credentials: Option<Arc<ClientCredentials>>,
 }
 

@@ -32,7 +32,6 @@ const SERVICES_MAX: usize = 512;
 pub struct QueryCounters {
     /// Queries for forward names, ours and external ones.
     pub domain_queries: u64,
-    /// Queries for reverse names.
     pub reverse_queries: u64,
     /// Queries by type, in the order of [`COUNTED_TYPES`], and all others.
     pub(crate) by_type: [u64; COUNTED_TYPES.len() + 1],
@@ -46,7 +45,6 @@ pub struct QueryCounters {
     pub(crate) stale: u64,
     /// Answers with failing instances.
     pub(crate) failed_open: u64,
-    /// DNSSEC signatures made.
     pub(crate) signatures: u64,
     /// Responses by latency, in the buckets of [`LATENCY_BOUNDS`].
     pub(crate) by_latency: [u64; LATENCY_BOUNDS.len() + 1],
@@ -156,7 +154,6 @@ pub(crate) struct ServiceCounters {
 /// Queries for one service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServiceCounts {
-    /// All queries.
     pub(crate) queries: u64,
     /// Queries answered without records.
     pub(crate) negative: u64,

@@ -47,10 +47,8 @@ const EXTENDED_ERROR: u16 = 15;
 /// A query that cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExplainError {
-    /// The name is not a DNS name.
     #[error("{0:?} is not a DNS name: {1}")]
     Name(String, InvalidName),
-    /// The type is unknown.
     #[error("{0:?} is not a type of DNS records")]
     Type(String),
 }
@@ -58,7 +56,6 @@ pub enum ExplainError {
 /// The explanation of a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// The name and type of the query.
     pub question: String,
     /// The target that the name was parsed as.
     pub read_as: String,
@@ -77,19 +74,13 @@ pub struct Explanation {
 /// An instance, and whether it may be returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceExplanation {
-    /// The name of its node.
     pub node: String,
-    /// The service id.
     pub id: String,
     /// The address of the service, else that of its node.
     pub address: String,
-    /// The port.
     pub port: i64,
-    /// The aggregated status of its checks.
     pub status: String,
-    /// Whether it may be returned.
     pub answerable: bool,
-    /// The reason for either.
     pub why: String,
 }
 

@@ -44,7 +44,6 @@ pub struct ListedInstance {
     pub addresses: Vec<IpAddr>,
     /// The target of its SRV record.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// Clients use the lowest first.
     pub priority: u16,
@@ -55,7 +54,6 @@ pub struct ListedInstance {
 /// The instances of a name at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InstanceList {
-    /// Instances that DNS answers with.
     pub instances: Vec<ListedInstance>,
     /// Whether the nearest come first, because the name asks for that.
     pub is_nearest_first: bool,

@@ -35,7 +35,6 @@ pub enum CompatMode {
 /// When a truncated response has the TC flag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TcPolicy {
-    /// Never.
     Never,
     /// If it is too large for the client, but not if a setting limits the number of its records.
     #[default]
@@ -47,20 +46,16 @@ pub enum TcPolicy {
 /// A zone and its zone file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZoneFile {
-    /// The zone's name.
     pub name: String,
     /// The path of the file. `$INCLUDE` is relative to it.
     pub path: PathBuf,
-    /// The content of the file.
     pub text: Arc<str>,
 }
 
 /// Settings of the DNS interface (`dns_config` and related ones), validated. Replaced as a whole on reload.
 #[derive(Clone, Debug)]
 pub struct DnsPolicy {
-    /// RFC mode or Consul mode.
     pub compat: CompatMode,
-    /// The name of this agent's node.
     pub node_name: String,
     /// This agent's datacenter, lower case.
     pub datacenter: String,
@@ -91,7 +86,6 @@ pub struct DnsPolicy {
     pub log_queries: bool,
     /// Keep statistics of queries and clients for an hour.
     pub history: bool,
-    /// Zones served from zone files.
     pub zones: Vec<ZoneFile>,
     /// TSIG keys of clients (RFC 8945): the name, and algorithm and secret.
     pub keys: Vec<(String, Secret)>,
@@ -116,15 +110,12 @@ pub struct DnsPolicy {
     pub udp_answer_limit: usize,
     /// Maximum number of A, AAAA or ANY answers; 0 for no limit.
     pub a_record_limit: usize,
-    /// Write names uncompressed.
     pub disable_compression: bool,
     /// Add the node's metadata as TXT records.
     pub node_meta_txt: bool,
     /// Return the WAN addresses of instances in other datacenters.
     pub translate_wan_addrs: bool,
-    /// Timers in the SOA record.
     pub soa: SoaTimers,
-    /// Recursors for external names.
     pub recursors: Vec<SocketAddr>,
     /// Recursors for the names at and below a domain, instead of `recursors`; none if such names are not forwarded. The
     /// longest domain applies.
@@ -133,9 +124,7 @@ pub struct DnsPolicy {
     pub recursor_retry_nxdomain: bool,
     /// The resolvers of this host. They resolve host names in the catalog that no recursor is configured for.
     pub host_resolvers: Vec<SocketAddr>,
-    /// Timeout of one recursor.
     pub recursor_timeout: Duration,
-    /// Try recursors in random order.
     pub recursor_random: bool,
     /// Maximum number of cached answers of recursors; 0 for none.
     pub recursor_cache_size: usize,

@@ -32,11 +32,9 @@ pub(crate) enum Field {
     Keyword8(&'static [(&'static str, u8)]),
     /// A 16-bit number, or a word that stands for one.
     Keyword16(&'static [(&'static str, u16)]),
-    /// A record type.
     Type,
     /// The record types that are left, as a bitmap (RFC 4034 section 4.1.2).
     Types,
-    /// A domain name.
     Name,
     /// An IPv4 address.
     Ipv4,

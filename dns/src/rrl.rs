@@ -23,7 +23,6 @@ const V6_BITS: u32 = 56;
 /// The decision on a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RrlAction {
-    /// Send it.
     Send,
     /// Send it without records, with TC.
     Slip,
@@ -38,7 +37,6 @@ pub(crate) enum ResponseClass<'k> {
     Answer(&'k [u8], u16),
     /// No such name, or no such record.
     Negative,
-    /// An error.
     Error,
 }
 

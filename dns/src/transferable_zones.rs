@@ -21,7 +21,6 @@ pub(crate) struct TransferableZones(Arc<[TransferableZone]>);
 pub(crate) struct TransferableZone {
     /// The labels of its name, lower case.
     pub(crate) origin: Vec<u8>,
-    /// Clients that may transfer it.
     allowed: Vec<DnsClientMatcher>,
     serial: AtomicU64,
 }

@@ -59,7 +59,6 @@ pub struct MessageLimit {
     max: usize,
     /// Maximum size without the OPT record.
     max_without_opt: usize,
-    /// Size of the OPT record.
     opt: usize,
     /// Maximum number of a service's answers.
     pub answers_max: usize,
@@ -128,11 +127,9 @@ impl MessageLimit {
 /// The records that go into the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TruncationPlan {
-    /// The number of answers.
     pub answers: usize,
     /// Whether the authority section is kept.
     pub authority: bool,
-    /// The additional records.
     pub additional: AdditionalPlan,
     /// Whether TC is set.
     pub truncated: bool,

@@ -27,7 +27,6 @@ const SECRET_MIN: usize = 16;
 /// A key that cannot be used. Errors do not show its text, which is a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TsigKeyError {
-    /// The name is not a DNS name.
     #[error("its name is not a DNS name")]
     Name,
     /// The algorithm, before the colon, is unknown.
@@ -138,7 +137,6 @@ pub struct SignedRequest {
     pub packet: Vec<u8>,
     /// The name of the key, lower case.
     pub key_name: String,
-    /// Signs the response.
     pub signer: TsigSigner,
 }
 

@@ -179,7 +179,6 @@ pub struct TestAgent {
     process: ChildProcess,
     /// The ports it listens on.
     pub ports: Ports,
-    /// Path of its configuration file.
     pub config: PathBuf,
     folder: TempDir,
 }

@@ -44,7 +44,6 @@ pub fn address_with_port(port: u16) -> Ipv4Addr {
 /// Folder and address for a program's configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct ProgramPlace<'p> {
-    /// The folder for its files.
     pub folder: &'p Path,
     /// The address to listen on.
     pub address: SocketAddr,

@@ -27,7 +27,6 @@ const LEFT_OUT_DOUBLINGS: u32 = 4;
 pub(crate) struct Balancer {
     instances: Vec<BalancedInstance>,
     random: SmallRng,
-    /// Traffic of all connections that are closed.
     closed_traffic: Traffic,
 }
 
@@ -42,7 +41,6 @@ struct BalancedInstance {
     left_out_until: Option<Instant>,
     connections: u64,
     errors: u64,
-    /// Traffic of the connections that are closed.
     closed_traffic: Traffic,
 }
 

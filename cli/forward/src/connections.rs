@@ -43,7 +43,6 @@ pub(crate) struct ConnectionTable(Mutex<ConnectionEntries>);
 struct ConnectionEntries {
     by_id: HashMap<u64, TableEntry>,
     next_id: u64,
-    /// Whether the forward is closed.
     is_closed: bool,
 }
 

@@ -37,7 +37,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Default)]
 pub(crate) struct SharedState {
     pub(crate) options: ArcSwap<ForwardOptions>,
-    /// Connections of all forwards.
     open: AtomicUsize,
     /// Connections that the limit of open files has room for.
     pub(crate) affordable: AtomicUsize,
@@ -69,7 +68,6 @@ impl Drop for SharedSlot {
 /// A forward with its instances and connections.
 pub(crate) struct Forward {
     address: ListenAddress,
-    /// The address as text.
     listen: String,
     target: Mutex<String>,
     proxy_protocol: Mutex<Option<ProxyVersion>>,

@@ -7,11 +7,9 @@ use crate::Traffic;
 
 /// The metrics of one forward.
 pub(crate) struct ForwardMetrics {
-    /// Open connections.
     pub(crate) open: Gauge,
     /// Connections made to instances.
     pub(crate) opened: Counter,
-    /// Connections of clients that were refused.
     pub(crate) refused: Counter,
     /// Attempts to connect to an instance that failed.
     pub(crate) errors: Counter,

@@ -37,11 +37,8 @@ const MAX_THREADS: usize = 16;
 /// A bound socket for a forward.
 #[derive(Debug)]
 pub enum ForwardListener {
-    /// A TCP port.
     Tcp(TcpListener),
-    /// A UDP port.
     Udp(UdpSocket),
-    /// A unix socket.
     Unix(UnixListener),
 }
 

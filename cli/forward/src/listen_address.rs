@@ -12,11 +12,8 @@ const UDP_SCHEME: &str = "udp://";
 /// The place where a forward listens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListenAddress {
-    /// A TCP port.
     Tcp(SocketAddr),
-    /// A UDP port.
     Udp(SocketAddr),
-    /// A unix socket.
     Unix(PathBuf),
 }
 

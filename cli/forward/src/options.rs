@@ -13,9 +13,7 @@ pub struct ForwardOptions {
     pub udp_idle_timeout: Duration,
     /// Time for which a new connection waits if there is no instance.
     pub wait_timeout: Duration,
-    /// Maximum number of connections of all forwards.
     pub max_connections: usize,
-    /// Maximum number of connections of one forward.
     pub max_connections_each: usize,
     /// Whether connections to instances that have become critical are closed.
     pub close_failed: bool,

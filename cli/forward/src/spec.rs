@@ -5,9 +5,7 @@ use crate::{InvalidListenAddress, ListenAddress, ProxyVersion};
 /// A forward as it is configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardSpec {
-    /// Where it listens.
     pub listen: ListenAddress,
-    /// The name that its connections go to.
     pub target: String,
     /// The version of the PROXY protocol that its instances expect, if any.
     pub proxy_protocol: Option<ProxyVersion>,
@@ -16,10 +14,8 @@ pub struct ForwardSpec {
 /// The texts are no [`ForwardSpec`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidForward {
-    /// The left side is invalid.
     #[error(transparent)]
     Listen(#[from] InvalidListenAddress),
-    /// The option of the right side is unknown.
     #[error("{0:?} has an unknown option: give NAME, NAME,send-proxy or NAME,send-proxy-v2")]
     UnknownOption(String),
     /// Version 1 of the PROXY protocol has no datagrams.

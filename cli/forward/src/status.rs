@@ -5,9 +5,7 @@ use std::{net::IpAddr, ops::AddAssign};
 /// A forward, with its instances.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardStatus {
-    /// Where it listens.
     pub listen: String,
-    /// The name that its connections go to.
     pub target: String,
     /// Connections that were refused, because there was no instance or a limit was reached.
     pub refused: u64,
@@ -26,7 +24,6 @@ pub struct ForwardStatus {
 pub struct ClientStatus {
     /// Its address; `None` for all clients of a unix socket.
     pub address: Option<IpAddr>,
-    /// Open connections.
     pub open: u64,
     /// Connections since the forward began, refused ones too.
     pub connections: u64,
@@ -50,7 +47,6 @@ pub struct InstanceStatus {
     pub is_listed: bool,
     /// Whether it is left out for a moment, because it refused a connection.
     pub is_left_out: bool,
-    /// Open connections.
     pub open: u32,
     /// Connections made since the forward began.
     pub connections: u64,
@@ -75,9 +71,7 @@ impl InstanceStatus {
 /// Numbers of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// From clients to instances.
     pub to_instance: u64,
-    /// From instances to clients.
     pub to_client: u64,
 }
 

@@ -26,11 +26,8 @@ type ProviderArgs = BTreeMap<String, String>;
 
 /// Kind of an entry in `retry_join`.
 pub enum JoinEntry {
-    /// An address or a host name.
     Address,
-    /// A provider of addresses.
     Provider(Arc<dyn AddressProvider>),
-    /// A provider that is not supported.
     UnknownProvider(String),
 }
 

@@ -5,18 +5,14 @@ use std::{fmt, net::SocketAddr, path::PathBuf};
 /// Address of an agent's HTTP API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ApiAddress {
-    /// A TCP address.
     Tcp {
         /// Host name or IP address, without brackets.
         host: String,
-        /// The port.
         port: u16,
-        /// Whether to use TLS.
         tls: bool,
         /// Prefix of every path, for agents behind a proxy. Empty or `/…`.
         prefix: String,
     },
-    /// Path of a unix socket.
     Unix(PathBuf),
 }
 
@@ -28,12 +24,7 @@ pub enum ApiAddressError {
     Scheme(String),
     /// A part is missing or invalid.
     #[error("\"{address}\" is not the address of an agent: {problem}")]
-    Form {
-        /// The address as given.
-        address: String,
-        /// Reason of the error.
-        problem: &'static str,
-    },
+    Form { address: String, problem: &'static str },
 }
 
 impl ApiAddress {
@@ -126,7 +117,6 @@ fn split_port(authority: &str) -> Result<(&str, Option<u16>), &'static str> {
 pub enum HttpListenAddr {
     /// IP address and port.
     Tcp(SocketAddr),
-    /// Path of a unix socket.
     Unix(PathBuf),
 }
 

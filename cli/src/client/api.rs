@@ -9,15 +9,11 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentMember {
-    /// Its name.
     #[serde(deserialize_with = "or_empty")]
     pub name: String,
-    /// Its address.
     #[serde(deserialize_with = "or_empty")]
     pub addr: String,
-    /// Its gossip port.
     pub port: u16,
-    /// Its gossip tags.
     #[serde(deserialize_with = "or_empty")]
     pub tags: BTreeMap<String, String>,
     /// Its status as Serf's number.
@@ -28,19 +24,14 @@ pub struct AgentMember {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CatalogNode {
-    /// Its UUID.
     #[serde(rename = "ID", deserialize_with = "or_empty")]
     pub id: String,
-    /// Its name.
     #[serde(deserialize_with = "or_empty")]
     pub node: String,
-    /// Its address.
     #[serde(deserialize_with = "or_empty")]
     pub address: String,
-    /// Its datacenter.
     #[serde(deserialize_with = "or_empty")]
     pub datacenter: String,
-    /// Its further addresses.
     #[serde(deserialize_with = "or_empty")]
     pub tagged_addresses: BTreeMap<String, String>,
     /// Its metadata. Lists of instances call it `NodeMeta`.
@@ -61,10 +52,8 @@ pub struct NodeServices {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeService {
-    /// Its name.
     #[serde(deserialize_with = "or_empty")]
     pub service: String,
-    /// Its tags.
     #[serde(deserialize_with = "or_empty")]
     pub tags: Vec<String>,
 }
@@ -73,13 +62,10 @@ pub struct NodeService {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentCheck {
-    /// Its node's name.
     #[serde(deserialize_with = "or_empty")]
     pub node: String,
-    /// Its ID.
     #[serde(rename = "CheckID", deserialize_with = "or_empty")]
     pub check_id: String,
-    /// Notes for people.
     #[serde(deserialize_with = "or_empty")]
     pub notes: String,
     /// ID of the checked service. Empty for a check of the node.
@@ -91,9 +77,7 @@ pub struct AgentCheck {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentSelf {
-    /// Summary of its configuration.
     pub config: AgentConfig,
-    /// Statistics by group and name.
     #[serde(deserialize_with = "or_empty")]
     pub stats: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -102,10 +86,8 @@ pub struct AgentSelf {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentConfig {
-    /// Its datacenter.
     #[serde(deserialize_with = "or_empty")]
     pub datacenter: String,
-    /// Its node's name.
     #[serde(deserialize_with = "or_empty")]
     pub node_name: String,
     /// Version that it reports to clients.
@@ -117,10 +99,8 @@ pub struct AgentConfig {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeCoordinate {
-    /// The node's name.
     #[serde(deserialize_with = "or_empty")]
     pub node: String,
-    /// Its coordinate.
     pub coord: ApiCoordinate,
 }
 
@@ -141,10 +121,8 @@ pub struct ApiCoordinate {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DatacenterCoordinates {
-    /// Its name.
     #[serde(deserialize_with = "or_empty")]
     pub datacenter: String,
-    /// Its servers.
     #[serde(deserialize_with = "or_empty")]
     pub coordinates: Vec<NodeCoordinate>,
 }
@@ -153,7 +131,6 @@ pub struct DatacenterCoordinates {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftConfiguration {
-    /// The servers.
     #[serde(deserialize_with = "or_empty")]
     pub servers: Vec<RaftServer>,
 }
@@ -162,23 +139,16 @@ pub struct RaftConfiguration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftServer {
-    /// Its Raft ID.
     #[serde(rename = "ID", deserialize_with = "or_empty")]
     pub id: String,
-    /// The node's name.
     #[serde(deserialize_with = "or_empty")]
     pub node: String,
-    /// Address at which other servers reach it.
     #[serde(deserialize_with = "or_empty")]
     pub address: String,
-    /// Whether it is the leader.
     pub leader: bool,
-    /// Whether it votes.
     pub voter: bool,
-    /// Its version of the Raft protocol.
     #[serde(deserialize_with = "or_empty")]
     pub protocol_version: String,
-    /// Last index of its log.
     pub last_index: u64,
 }
 
@@ -186,7 +156,6 @@ pub struct RaftServer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AutopilotConfiguration {
-    /// Whether failed servers are removed.
     pub cleanup_dead_servers: bool,
     /// Maximum time without contact before a server is unhealthy.
     pub last_contact_threshold: String,
@@ -213,13 +182,10 @@ pub struct KeyringResponse {
     /// Whether it is the pool between datacenters.
     #[serde(rename = "WAN")]
     pub wan: bool,
-    /// Its datacenter.
     #[serde(deserialize_with = "or_empty")]
     pub datacenter: String,
-    /// Its network segment.
     #[serde(deserialize_with = "or_empty")]
     pub segment: String,
-    /// Messages from members.
     #[serde(deserialize_with = "or_empty")]
     pub messages: BTreeMap<String, String>,
     /// Number of members that have each key.
@@ -228,7 +194,6 @@ pub struct KeyringResponse {
     /// Number of members that encrypt with each key.
     #[serde(deserialize_with = "or_empty")]
     pub primary_keys: BTreeMap<String, u64>,
-    /// Number of members.
     pub num_nodes: u64,
 }
 

@@ -9,90 +9,46 @@ use crate::output::one_line;
 /// Reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The agent's address is invalid.
     #[error("{0}")]
     Address(#[from] super::address::ApiAddressError),
-    /// An environment variable has an invalid value.
     #[error("{variable}: {problem}")]
-    Environment {
-        /// Name of the variable.
-        variable: String,
-        /// Reason of the error.
-        problem: &'static str,
-    },
-    /// A named file cannot be used.
+    Environment { variable: String, problem: &'static str },
     #[error("Error loading {what}: {}: {problem}", path.display())]
     File {
         /// Purpose of the file.
         what: &'static str,
-        /// Path of the file.
         path: PathBuf,
-        /// Reason of the error.
         problem: String,
     },
-    /// A file for TLS cannot be used.
     #[error("Error loading {0}")]
     TlsFile(TlsError),
     /// TLS cannot be set up.
     #[error("TLS: {0}")]
     Tls(String),
-    /// No agent accepts connections at the address.
     #[error(
         "no agent responds at {address}: {} (is it running there? -http-addr sets another address)",
         describe_io_error(source)
     )]
-    Unreachable {
-        /// Address of the agent.
-        address: String,
-        /// The system's error.
-        source: io::Error,
-    },
+    Unreachable { address: String, source: io::Error },
     /// The response did not arrive in time.
     #[error("{url}: no response within {seconds} s")]
-    Timeout {
-        /// URL of the request.
-        url: String,
-        /// The timeout in seconds.
-        seconds: u64,
-    },
+    Timeout { url: String, seconds: u64 },
     /// The request cannot be built, for example because of a line break in a token.
     #[error("cannot build the request: {source}")]
-    Request {
-        /// Reason of the error.
-        source: http::Error,
-    },
-    /// The HTTP exchange failed.
+    Request { source: http::Error },
     #[error("{url}: {}", describe_http_error(source))]
-    Http {
-        /// URL of the request.
-        url: String,
-        /// Reason of the error.
-        source: hyper::Error,
-    },
-    /// The response exceeds the size limit.
+    Http { url: String, source: hyper::Error },
     #[error("{url}: the response is larger than {limit} bytes")]
     TooLarge {
-        /// URL of the request.
         url: String,
         /// Maximum size in bytes.
         limit: usize,
     },
-    /// The response is not the expected JSON.
     #[error("{url}: unexpected response: {source}")]
-    Json {
-        /// URL of the request.
-        url: String,
-        /// Error of the parser.
-        source: serde_json::Error,
-    },
+    Json { url: String, source: serde_json::Error },
     /// The agent refused the request. Scripts match this text.
     #[error("Unexpected response code: {code} ({})", one_line(text))]
-    Status {
-        /// The HTTP status.
-        code: u16,
-        /// Text of the response.
-        text: String,
-    },
+    Status { code: u16, text: String },
 }
 
 impl From<TlsError> for ClientError {

@@ -9,9 +9,7 @@ use super::api::or_empty;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ApiKvPair {
-    /// The key.
     pub key: String,
-    /// Raft index at which it was created.
     pub create_index: u64,
     /// Raft index of its last change.
     pub modify_index: u64,

@@ -20,7 +20,6 @@ const DEFAULT_ADDRESS: &str = "127.0.0.1:8500";
 /// Address of the agent, credentials and options of requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSettings {
-    /// Address of the agent.
     pub address: ApiAddress,
     /// ACL token. Empty for none.
     pub token: String,
@@ -32,7 +31,6 @@ pub struct ClientSettings {
     pub datacenter: String,
     /// Whether any server may respond.
     pub stale: bool,
-    /// TLS settings.
     pub tls: TlsSettings,
 }
 
@@ -43,9 +41,7 @@ pub struct TlsSettings {
     pub ca_file: Option<PathBuf>,
     /// Directory of CA certificates to trust.
     pub ca_path: Option<PathBuf>,
-    /// Client certificate.
     pub client_cert: Option<PathBuf>,
-    /// Private key of the client certificate.
     pub client_key: Option<PathBuf>,
     /// Name expected in the agent's certificate. Empty for the host's name.
     pub server_name: String,

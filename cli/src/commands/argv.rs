@@ -34,25 +34,19 @@ pub enum FlagError {
         flag: String,
         /// The flag with the similar name.
         meant: String,
-        /// The command that has the flag.
         command: String,
     },
-    /// The last flag lacks its value.
     #[error("flag needs an argument: -{flag}")]
     NoValue {
         /// The flag, without dashes.
         flag: String,
-        /// The command that has the flag.
         command: String,
     },
-    /// A switch has a value that is not a boolean.
     #[error("invalid boolean value \"{value}\" for -{flag}: parse error")]
     NotBoolean {
         /// The flag, without dashes.
         flag: String,
-        /// Its value.
         value: String,
-        /// The command that has the flag.
         command: String,
     },
     /// An argument is not valid UTF-8.

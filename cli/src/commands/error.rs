@@ -18,16 +18,13 @@ pub enum CommandError {
     Request {
         /// Description of the attempt, such as `Error retrieving members`.
         context: String,
-        /// Reason of the failure.
         source: ClientError,
     },
     /// A file with definitions cannot be used. The text names the file and the key.
     #[error("Error: {0}")]
     File(#[from] ConfigError),
-    /// Any other error.
     #[error("{0}")]
     Other(String),
-    /// The result cannot be written.
     #[error("cannot write the result: {0}")]
     Output(#[from] io::Error),
 }

@@ -25,7 +25,6 @@ const DOCKER: &str = "unix:///var/run/docker.sock";
 ///     usher registrar docker
 #[derive(Debug, Subcommand)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     Docker(Args),
 }

@@ -33,7 +33,6 @@ pub struct Args {
 #[serde(rename_all = "PascalCase")]
 struct Version {
     version: &'static str,
-    /// Version of Consul with the same API.
     consul_version: &'static str,
     revision: &'static str,
     prerelease: &'static str,

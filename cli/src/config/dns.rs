@@ -34,11 +34,8 @@ const ZONE_FILE_MAX: u64 = 256 * 1024 * 1024;
 /// Addresses of the encrypted DNS listeners. Empty when off, which is the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncryptedDns {
-    /// DNS over TLS.
     pub tls: Vec<SocketAddr>,
-    /// DNS over HTTPS.
     pub https: Vec<SocketAddr>,
-    /// DNS over QUIC.
     pub quic: Vec<SocketAddr>,
     /// Certificate of these listeners. Set if any of them is on.
     pub certificate: Option<CertificateFiles>,

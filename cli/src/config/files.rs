@@ -53,7 +53,6 @@ pub(super) struct ConfigFile {
 #[derive(Debug, Default)]
 pub struct ConfigFiles {
     pub(super) all: Vec<ConfigFile>,
-    /// Warnings of files that were skipped.
     pub(super) warnings: Vec<Warning>,
 }
 

@@ -10,7 +10,6 @@ use super::{ConfigError, invalid, keys::Settings};
 pub struct ForwardSettings {
     /// The forwards. Their targets stand for instances in DNS.
     pub forwards: Vec<ForwardSpec>,
-    /// Limits and times.
     pub options: ForwardOptions,
 }
 

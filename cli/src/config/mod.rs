@@ -84,60 +84,33 @@ impl fmt::Display for Warning {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A file cannot be read.
     #[error("cannot read {path}: {source}")]
-    Io {
-        /// Path of the file.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// A named file has no known extension, and `-config-format` is not set.
     #[error("cannot read {}: its name must end in .hcl or .json, unless -config-format is set", .0.display())]
     NoFormat(PathBuf),
-    /// A file exceeds the size limit.
     #[error("{path} is larger than {limit} bytes")]
     TooLarge {
-        /// Path of the file.
         path: PathBuf,
         /// Maximum size in bytes.
         limit: u64,
     },
-    /// A folder holds too many files.
     #[error("{path} holds more than {limit} files")]
-    TooManyFiles {
-        /// Path of the folder.
-        path: PathBuf,
-        /// Maximum number of files.
-        limit: usize,
-    },
-    /// A file is not text.
+    TooManyFiles { path: PathBuf, limit: usize },
     #[error("failed to parse {source_name}: {problem}")]
-    NotText {
-        /// Name of the file.
-        source_name: String,
-        /// Reason of the error.
-        problem: TextDecodeError,
-    },
+    NotText { source_name: String, problem: TextDecodeError },
     /// A source has a syntax error, an unknown key or a value of the wrong type.
     #[error("failed to parse {place}: {problem}")]
     Parse {
         /// The source, with line and column if they are known.
         place: String,
-        /// Reason of the error.
         problem: String,
     },
     /// `-config-format` is neither `hcl` nor `json`.
     #[error("-config-format must be either 'hcl' or 'json'")]
     Format,
-    /// An address cannot be used.
     #[error("{key}: {source}")]
-    Address {
-        /// Key of the setting.
-        key: &'static str,
-        /// Reason of the error.
-        source: AddressError,
-    },
+    Address { key: &'static str, source: AddressError },
     /// Services or checks cannot be registered. Each entry has the source and the reason.
     #[error("{}", .0.join("; "))]
     Refused(Vec<String>),
@@ -163,9 +136,7 @@ fn invalid(text: impl Into<String>) -> ConfigError {
 pub struct SocketPermissions {
     /// Permission bits.
     pub mode: Option<u32>,
-    /// User id.
     pub user: Option<u32>,
-    /// Group id.
     pub group: Option<u32>,
 }
 
@@ -178,23 +149,16 @@ pub struct Config {
     pub bootstrap: bool,
     /// Options of the agent: catalog, Raft, gossip, checks.
     pub agent: usher_cluster::agent::Options,
-    /// Settings of the DNS server.
     pub dns: DnsSettings,
-    /// Forwarded ports.
     pub forward: ForwardSettings,
-    /// Settings of the HTTP API.
     pub http: HttpSettings,
     /// TLS options of RPC between agents.
     pub tls: usher_tls::Options,
-    /// Options of the log.
     pub log: logging::Options,
     /// Options of the audit log; `None` if it is disabled.
     pub audit: Option<logging::audit::AuditOptions>,
-    /// Settings of the process.
     pub process: ProcessSettings,
-    /// Watches that the agent runs.
     pub watches: Vec<ConfiguredWatch>,
-    /// Warnings for the user.
     pub warnings: Vec<Warning>,
     /// Services and checks that are left out because they are invalid, with source and reason.
     pub refused_definitions: Vec<String>,
@@ -209,13 +173,11 @@ pub struct Config {
 /// Settings of the DNS server.
 #[derive(Clone, Debug)]
 pub struct DnsSettings {
-    /// Policy for answers.
     pub policy: DnsPolicy,
     /// Port of plain DNS, if it is enabled.
     pub port: Option<u16>,
     /// Listen addresses of plain DNS.
     pub addrs: Vec<SocketAddr>,
-    /// Listeners of encrypted DNS, and their certificate.
     pub encrypted: EncryptedDns,
     /// Whether the server may use io_uring.
     pub io_uring: bool,
@@ -231,37 +193,29 @@ impl DnsSettings {
 /// Settings of the HTTP API.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
-    /// Options of the API.
     pub options: usher_api::http::Options,
     /// Port of plain HTTP, if it is enabled.
     pub port: Option<u16>,
     /// IP addresses in `client_addr`.
     pub client_addrs: Vec<IpAddr>,
-    /// Listen addresses of plain HTTP.
     pub addrs: Vec<HttpListenAddr>,
-    /// Settings of HTTPS.
     pub encrypted: HttpsSettings,
     /// Owner and mode of unix sockets.
     pub sockets: SocketPermissions,
-    /// Filter of the exported metrics.
     pub metrics: usher_api::http::MetricsFilter,
 }
 
 /// Settings of the HTTP API over TLS.
 #[derive(Clone, Debug)]
 pub struct HttpsSettings {
-    /// Port, if it is enabled.
     pub port: Option<u16>,
-    /// Listen addresses.
     pub addrs: Vec<HttpListenAddr>,
-    /// TLS options.
     pub tls: usher_tls::Options,
 }
 
 /// Settings of the agent's process.
 #[derive(Clone, Debug)]
 pub struct ProcessSettings {
-    /// File that holds the process ID.
     pub pid_file: Option<PathBuf>,
     /// Whether to reload the configuration when its files change.
     pub auto_reload: bool,

@@ -14,11 +14,8 @@ pub struct SecureSettings {
     pub data_dir: Option<PathBuf>,
     /// `secure_join_file`. `None` if it is not set.
     pub join_file: Option<PathBuf>,
-    /// The node's name.
     pub node_name: String,
-    /// Whether the agent is a server.
     pub server: bool,
-    /// The agent's datacenter.
     pub datacenter: String,
     /// Domain that DNS answers for, without dots around it.
     pub domain: String,

@@ -31,9 +31,7 @@ use usher_api::schema::definition::{check_from_normalised, service_from_normalis
 /// The merged settings, with canonical names and valid types.
 #[derive(Debug, Default)]
 pub struct MergedConfig {
-    /// The settings.
     pub(super) value: Map<String, Value>,
-    /// Warnings for the user.
     pub(super) warnings: Vec<Warning>,
     /// Services and checks that cannot be registered, with source and reason.
     pub(super) refused_definitions: Vec<String>,
@@ -48,7 +46,6 @@ pub struct MergedConfig {
 /// Definitions of a file or another source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceContent {
-    /// Name of the source.
     pub source: String,
     /// IDs of its services.
     pub services: Vec<String>,

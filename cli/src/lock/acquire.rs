@@ -25,16 +25,13 @@ pub enum AcquireOutcome {
 /// Reason why the lock cannot be acquired.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AcquireError {
-    /// The key cannot be used.
     #[error("{0}")]
     Place(#[from] LockKeyError),
     /// The contender's key cannot be written.
     #[error("failed to make contender entry: {0}")]
     Contender(String),
-    /// The lock cannot be read.
     #[error("failed to read lock: {0}")]
     Read(String),
-    /// The lock cannot be written.
     #[error("failed to acquire lock: {0}")]
     Take(String),
 }

@@ -12,7 +12,6 @@ use super::{
 pub enum CleanupOutcome {
     /// The key does not exist any more.
     Gone,
-    /// The lock is in use.
     InUse,
 }
 

@@ -28,9 +28,7 @@ pub struct LockKeys {
 /// State of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockState {
-    /// Whether this session holds it.
     pub is_mine: bool,
-    /// Whether there is room for another holder.
     pub has_room: bool,
     /// Whether no session holds it.
     pub is_unheld: bool,
@@ -42,10 +40,8 @@ pub struct LockState {
 /// Reason why a key cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LockKeyError {
-    /// The key has another use.
     #[error("Existing key does not match {0} use")]
     Conflict(&'static str),
-    /// The semaphore exists with another limit.
     #[error("semaphore limit conflict (lock: {theirs}, local: {ours})")]
     Limit {
         /// Limit in the store.

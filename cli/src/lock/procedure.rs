@@ -16,11 +16,9 @@ pub trait Procedure {
 /// An event for a procedure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockEvent {
-    /// The procedure begins.
     Started,
     /// A sleep is over.
     Woke,
-    /// Result of a read.
     Read {
         /// Index of the result. The next read can wait for a change after it.
         index: u64,
@@ -29,14 +27,12 @@ pub enum LockEvent {
     },
     /// Whether a request was carried out.
     Done(bool),
-    /// There was no response, or an error.
     Failed(StoreFailure),
 }
 
 /// Error of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFailure {
-    /// Message for people.
     pub text: String,
     /// Whether a retry may succeed: there was no response or no leader.
     pub is_temporary: bool,
@@ -45,63 +41,48 @@ pub struct StoreFailure {
 /// Next action of a procedure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockAction<End> {
-    /// Send this request.
     Request(StoreRequest),
-    /// Sleep for this time.
     Sleep(Duration),
-    /// End with this result.
     Finish(End),
 }
 
 /// A request to the store. Each `key` is complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreRequest {
-    /// Reads keys.
     Read {
         /// The key or prefix.
         what: ReadTarget,
         /// Wait for a change after this index. 0 reads the current state.
         after: u64,
-        /// Maximum time to wait.
         wait: Duration,
         /// Whether the result must not be stale.
         consistent: bool,
     },
-    /// Acquires a key for the session.
     Acquire {
-        /// The key.
         key: String,
-        /// Its flags.
         flags: u64,
     },
     /// Releases a key that the session holds.
     Release {
-        /// The key.
         key: String,
-        /// Its flags.
         flags: u64,
     },
     /// Writes a value, unless the key has changed since `index`. 0 stands for a key that does not exist.
     Write {
-        /// The key.
         key: String,
-        /// Its flags.
         flags: u64,
-        /// Its value.
         value: Vec<u8>,
         /// Expected modify index.
         index: u64,
     },
     /// Deletes a key. With an index, only if the key has not changed since.
     Delete {
-        /// The key.
         key: String,
         /// Expected modify index.
         index: Option<u64>,
     },
     /// Renews the session. It is not carried out if the session does not exist any more.
     Renew {
-        /// Maximum time for the request.
         within: Duration,
     },
 }
@@ -109,8 +90,6 @@ pub enum StoreRequest {
 /// Target of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadTarget {
-    /// One key.
     Key(String),
-    /// All keys with this prefix.
     Prefix(String),
 }

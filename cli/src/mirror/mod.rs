@@ -58,7 +58,6 @@ pub struct Options {
 pub struct MirrorPlan {
     /// Operations for transactions. Those in one group are written together.
     pub operation_groups: Vec<Vec<Value>>,
-    /// Number of mirrored entries.
     pub mirrored: usize,
     /// Number of entries that are left alone, because both sides have them as their own.
     pub shared: usize,

@@ -21,7 +21,6 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(super) struct SideState<T> {
     /// All entries, once they are read.
     pub(super) items: Option<Arc<Vec<T>>>,
-    /// Raft index of the entries.
     pub(super) index: u64,
     /// Error that may make the entries outdated.
     pub(super) problem: Option<String>,

@@ -16,11 +16,9 @@ pub struct SyncStatus {
 
 #[derive(Clone, Debug)]
 struct PartStatus {
-    /// Name of the part, with its direction.
     name: String,
     /// Time since when it is behind. `None` if it is in sync.
     behind: Option<Instant>,
-    /// The current error.
     problem: Option<String>,
     /// Operations that the other side refuses.
     refused: Option<String>,

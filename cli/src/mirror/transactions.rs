@@ -109,7 +109,6 @@ enum TransactionResult {
     Written(u64),
     /// An entry has changed since it was read. The next plan takes that into account.
     Outdated,
-    /// It is refused for this reason.
     Refused(String),
 }
 

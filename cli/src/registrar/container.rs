@@ -28,16 +28,13 @@ pub struct Options {
     pub internal: bool,
     /// Whether only containers that name their service are registered.
     pub explicit: bool,
-    /// Tags for every service.
     pub tags: Vec<String>,
 }
 
 /// A service to register.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ContainerService {
-    /// Its ID at the agent.
     pub id: String,
-    /// Body of its registration.
     pub body: Value,
     /// ID and status of the check that shows the result of the container's own health check.
     pub health: Option<(String, &'static str)>,
@@ -53,7 +50,6 @@ impl ContainerService {
 /// A port of a container that others can reach.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ContainerPort {
-    /// Port number in the container.
     container_port: u16,
     is_udp: bool,
     address: String,

@@ -82,11 +82,8 @@ impl DockerEvent {
 
 /// Keeps the services of containers registered at an agent.
 pub struct Registrar<'a> {
-    /// Client of Docker's API.
     pub docker: &'a ApiClient,
-    /// Client of the agent.
     pub usher: &'a ApiClient,
-    /// Options for all containers.
     pub options: &'a Options,
     /// Services by the ID of their container.
     services_by_container: HashMap<String, Vec<ContainerService>>,
@@ -105,21 +102,12 @@ struct SentRegistration {
 /// Error of Docker or of the agent.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistrarError {
-    /// Docker is not reachable.
     #[error("Docker does not respond at {address}: {source} (is it running? -docker sets another address)")]
-    DockerUnreachable {
-        /// Address of Docker's API.
-        address: String,
-        /// The system's error.
-        source: std::io::Error,
-    },
-    /// A request to Docker failed.
+    DockerUnreachable { address: String, source: std::io::Error },
     #[error("Docker: {0}")]
     Docker(ClientError),
-    /// Docker has ended.
     #[error("Docker has closed the connection")]
     DockerStopped,
-    /// A request to the agent failed.
     #[error("{0}")]
     Agent(#[from] ClientError),
 }

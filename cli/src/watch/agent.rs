@@ -21,9 +21,7 @@ use crate::client::{
 /// A watch with its handler, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredWatch {
-    /// The watch.
     pub watch: WatchSpec,
-    /// The handler for its changes.
     pub handler: WatchHandler,
 }
 

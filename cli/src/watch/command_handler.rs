@@ -18,28 +18,16 @@ const LAST_WORDS: Duration = Duration::from_millis(200);
 /// Reason why a handler failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HandlerError {
-    /// The command cannot be started.
     #[error("cannot run {command}: {source}")]
-    Start {
-        /// Name of the program.
-        command: String,
-        /// The system's error.
-        source: io::Error,
-    },
+    Start { command: String, source: io::Error },
     /// Waiting for the command failed.
     #[error("cannot wait for the handler: {0}")]
     Wait(io::Error),
-    /// The command returned an error.
     #[error("{}", describe_exit(*.0))]
     Failed(ExitStatus),
     /// The request cannot be built or sent.
     #[error("{url}: {problem}")]
-    Http {
-        /// URL of the request.
-        url: String,
-        /// Reason of the error.
-        problem: String,
-    },
+    Http { url: String, problem: String },
 }
 
 /// Destination of a command's output.

@@ -13,7 +13,6 @@ use crate::client::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair};
 /// A change of the watched data.
 #[derive(Clone, Debug)]
 pub struct WatchUpdate {
-    /// Index of the response.
     pub index: u64,
     /// All current data, as compact JSON.
     pub json: String,

@@ -24,11 +24,8 @@ const OUTPUT_SIZE_MAX: i64 = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(default)]
 pub struct WatchParameters {
-    /// Type of the watch.
     pub r#type: String,
-    /// Datacenter to query.
     pub datacenter: String,
-    /// ACL token.
     pub token: String,
     /// Whether any server may respond.
     pub stale: bool,
@@ -55,7 +52,6 @@ pub struct WatchParameters {
 /// A valid watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchSpec {
-    /// Data to watch.
     pub target: WatchTarget,
     /// Datacenter to query. Empty for the agent's own.
     pub datacenter: String,
@@ -70,17 +66,12 @@ pub struct WatchSpec {
 /// Data to watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchTarget {
-    /// A key with its value.
     Key(String),
-    /// All keys with this prefix, with their values.
     KeyPrefix(String),
     /// The names of all services with their tags.
     Services,
-    /// All nodes.
     Nodes,
-    /// The instances of one service.
     Service {
-        /// Its name.
         name: String,
         /// Tags that an instance must have, all of them.
         tags: Vec<String>,
@@ -98,7 +89,6 @@ pub enum WatchTarget {
 /// Selection of checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Checks {
-    /// Checks of a service.
     Service(String),
     /// Checks in a state. `any` stands for all.
     State(String),
@@ -107,13 +97,10 @@ pub enum Checks {
 /// Reason why a watch is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    /// The type is missing.
     #[error("Watch type must be specified")]
     NoType,
-    /// The type is unknown.
     #[error("Unsupported watch type: {0}")]
     Unsupported(String),
-    /// A parameter is missing.
     #[error("Must specify a single {0} to watch")]
     Missing(&'static str),
     /// `service` and `state` exclude each other.
@@ -122,7 +109,6 @@ pub enum WatchError {
     /// The type does not support these parameters.
     #[error("Invalid parameters: [{}]", .0.join(" "))]
     Parameters(Vec<&'static str>),
-    /// The handler is invalid.
     #[error("{0}")]
     InvalidHandler(String),
 }
@@ -234,13 +220,9 @@ pub enum WatchHandler {
 /// An HTTP request to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpHandler {
-    /// URL of the request.
     pub url: Url,
-    /// Its method.
     pub method: String,
-    /// Further headers.
     pub headers: BTreeMap<String, Vec<String>>,
-    /// Timeout of the request.
     pub timeout: Duration,
     /// Whether to accept any certificate of the server.
     pub skip_verify: bool,
@@ -256,9 +238,7 @@ pub struct HandlerParameters {
     pub handler_type: String,
     /// A line for the shell.
     pub handler: String,
-    /// A program and its arguments.
     pub args: Vec<String>,
-    /// Parameters of an HTTP handler.
     pub http_handler_config: Option<HttpHandlerParameters>,
 }
 
@@ -268,9 +248,7 @@ pub struct HandlerParameters {
 pub struct HttpHandlerParameters {
     /// URL of the request.
     pub path: String,
-    /// Its method.
     pub method: String,
-    /// Further headers.
     pub header: BTreeMap<String, Vec<String>>,
     /// Timeout in nanoseconds.
     pub timeout: i64,

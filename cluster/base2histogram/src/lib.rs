@@ -86,7 +86,6 @@ impl<T> Default for Histogram<T> {
 /// Percentiles of the values in a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// Number of values.
     pub samples: u64,
     /// 0.1st percentile.
     pub p0_1: u64,
@@ -96,7 +95,6 @@ pub struct PercentileStats {
     pub p5: u64,
     /// 10th percentile.
     pub p10: u64,
-    /// Median.
     pub p50: u64,
     /// 90th percentile.
     pub p90: u64,

@@ -39,7 +39,6 @@ impl Default for AutopilotConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoredAutopilotConfig {
-    /// The settings.
     pub config: AutopilotConfig,
     /// The Raft index that first set them.
     pub create_index: u64,
@@ -51,7 +50,6 @@ pub struct StoredAutopilotConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutopilotChange {
-    /// The settings.
     pub config: AutopilotConfig,
     /// Applies only if this Raft index last changed the current settings.
     pub cas: Option<u64>,

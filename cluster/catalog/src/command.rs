@@ -66,7 +66,6 @@ pub enum Command {
     Register(Registration),
     /// Removes a node, an instance or a check.
     Deregister(Deregistration),
-    /// Changes the settings of autopilot.
     Autopilot(AutopilotChange),
     /// Runs an operation on a key, or on all keys with a prefix.
     Key(KvOperation),
@@ -83,7 +82,6 @@ pub enum Command {
     UpdateCoordinates(Vec<CoordinateEntry>),
     /// Changes tokens, policies and the rest of access control.
     Access(AclChange),
-    /// Changes the DNSSEC keys.
     Signing(SigningChange),
     /// Changes the rules by which services fail open.
     FailOpen(FailOpenChange),

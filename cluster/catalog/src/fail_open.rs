@@ -47,11 +47,9 @@ pub(crate) struct FailOpenTable {
 /// A name that fails open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailingOpen {
-    /// Its healthy instances.
     pub healthy: usize,
     /// Its instances that are not in maintenance.
     pub total: usize,
-    /// The percentage of the rule.
     pub below: u8,
     /// The best SRV priority of a healthy instance. A failing one with a better priority would displace it.
     min_priority: u16,

@@ -14,7 +14,6 @@ pub struct IndexOffset {
     /// Client index of the last restore; 0 for never.
     #[serde(rename = "restored")]
     pub(super) last_restore_index: u64,
-    /// Id of the last restore.
     #[serde(rename = "by")]
     pub(super) last_restore_id: Option<Uuid>,
 }

@@ -39,13 +39,11 @@ pub struct CatalogDoubt {
     pub age: Option<Duration>,
     /// Whether other servers are known to have newer data, so that clients are better served by them.
     pub is_outdated: bool,
-    /// The agent's own knowledge.
     pub knowledge: Arc<HostKnowledge>,
 }
 
 /// The catalog as the agent knows it.
 pub struct KnownCatalog {
-    /// The state to answer from.
     pub state: Guard<Arc<CatalogState>>,
     /// Time since the copy in it was last known to be current; `None` if it is.
     pub age: Option<Duration>,

@@ -45,13 +45,11 @@ pub struct Node {
     pub name: String,
     /// An IP address, or a host name for an external node.
     pub address: String,
-    /// The datacenter the node belongs to.
     pub datacenter: String,
     /// Further addresses by purpose (`lan`, `wan`, `lan_ipv4`, …).
     pub tagged_addresses: BTreeMap<String, String>,
     /// User-defined metadata.
     pub meta: BTreeMap<String, String>,
-    /// The Raft index that created the node.
     pub create_index: u64,
     /// The Raft index that last changed the node.
     pub modify_index: u64,
@@ -78,7 +76,6 @@ pub struct Service {
     /// Named ports, where there are several; one of them is the default.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<NamedPort>,
-    /// SRV weights, by health.
     pub weights: Weights,
     /// SRV priority: clients choose the lowest that has a healthy instance (RFC 2782). `None` means 1.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,7 +89,6 @@ pub struct Service {
     pub locality: Option<Box<Locality>>,
     /// Whether tags may be changed in the catalog without the agent restoring its own.
     pub enable_tag_override: bool,
-    /// The Raft index that created the instance.
     pub create_index: u64,
     /// The Raft index that last changed the instance.
     pub modify_index: u64,
@@ -102,11 +98,8 @@ pub struct Service {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Locality {
-    /// The Unix socket it listens on.
     pub socket_path: String,
-    /// Its region.
     pub region: String,
-    /// Its zone within the region.
     pub zone: String,
 }
 
@@ -123,7 +116,6 @@ impl Locality {
 pub struct NamedPort {
     /// The name clients ask for.
     pub name: String,
-    /// Its number.
     pub port: i64,
     /// Whether clients that name no port get this one.
     pub default: bool,
@@ -206,13 +198,9 @@ pub struct Check {
     pub node: String,
     /// Unique on its node.
     pub id: String,
-    /// Human-readable name.
     pub name: String,
-    /// The last result.
     pub status: HealthStatus,
-    /// Human-readable notes.
     pub notes: String,
-    /// Output of the last run.
     pub output: String,
     /// Id of the instance checked; empty for a check of the whole node.
     pub service_id: String,
@@ -224,7 +212,6 @@ pub struct Check {
     pub kind: String,
     /// Settings of the check, as far as the registration gave them.
     pub definition: CheckDefinition,
-    /// The Raft index that created the check.
     pub create_index: u64,
     /// The Raft index that last changed the check.
     pub modify_index: u64,

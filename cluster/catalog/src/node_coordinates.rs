@@ -18,12 +18,10 @@ pub const MAX_COORDINATES_PER_COMMAND: usize = 512;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CoordinateEntry {
-    /// The node's name.
     pub node: String,
     /// The network segment; empty for the whole datacenter's. Segments belong to Consul's enterprise edition, and are
     /// stored for clients that register them.
     pub segment: String,
-    /// The coordinate.
     pub coordinate: Coordinate,
 }
 
@@ -42,9 +40,7 @@ pub(super) fn replace_segment(coordinates: &[Arc<CoordinateEntry>], new: Arc<Coo
 /// The point that distances are measured from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin<'a> {
-    /// A node, by its name.
     Node(&'a str),
-    /// The node with that address.
     Address(IpAddr),
 }
 

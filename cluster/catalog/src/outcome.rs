@@ -12,12 +12,8 @@ use super::{
 /// The reason why the catalog refused a command. The state is unchanged. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum CommandRefusal {
-    /// A check names an instance that is not registered on its node.
     #[error("failed inserting check: Missing service registration on node {node:?}")]
-    MissingService {
-        /// The node.
-        node: String,
-    },
+    MissingService { node: String },
     /// The node's name is held by another, living node.
     #[error("{0}")]
     Conflict(String),
@@ -27,10 +23,8 @@ pub enum CommandRefusal {
     /// A condition of the operation is not met: the key's index, its lock holder, or whether it exists.
     #[error("{0}")]
     Unmet(String),
-    /// Operations of a transaction were refused, and with them the whole transaction.
     #[error("{} of the transaction's operations failed", .0.len())]
     Transaction(Vec<FailedOperation>),
-    /// The command holds an invalid value.
     #[error("{0}")]
     Invalid(String),
 }
@@ -40,7 +34,6 @@ pub enum CommandRefusal {
 pub struct FailedOperation {
     /// Its position in the transaction, from 0.
     pub operation: usize,
-    /// The error text.
     pub reason: String,
 }
 
@@ -49,11 +42,8 @@ pub struct FailedOperation {
 pub enum OperationResult {
     /// A key; without its value if it was written or only checked.
     Key(Arc<KvPair>),
-    /// A node.
     Node(Arc<Node>),
-    /// An instance.
     Service(Arc<Service>),
-    /// A check.
     Check(Arc<Check>),
 }
 

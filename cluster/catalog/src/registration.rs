@@ -12,15 +12,10 @@ use super::model::{Check, Node, Service};
 pub struct Registration {
     /// The agent's UUID; if empty, a known node keeps its id.
     pub node_id: String,
-    /// The node's name.
     pub node: String,
-    /// The node's address.
     pub address: String,
-    /// The datacenter the node belongs to.
     pub datacenter: String,
-    /// Further addresses by purpose.
     pub tagged_addresses: BTreeMap<String, String>,
-    /// The node's metadata.
     pub node_meta: BTreeMap<String, String>,
     /// Leaves an existing node as it is, and only adds the service and checks.
     pub skip_node_update: bool,
@@ -47,7 +42,6 @@ impl Registration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Deregistration {
-    /// The node.
     pub node: String,
     /// The instance, or empty.
     pub service_id: String,

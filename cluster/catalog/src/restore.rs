@@ -26,13 +26,11 @@ pub enum RestoreStep {
         /// Id of the restore.
         restore: Uuid,
     },
-    /// Adds a piece of the snapshot.
     Piece {
         /// Id of the restore.
         restore: Uuid,
         /// Number of pieces before this one.
         number: u64,
-        /// The piece.
         piece: Arc<SnapshotPiece>,
     },
     /// Replaces the catalog by the staged one.

@@ -38,7 +38,6 @@ pub struct SigningKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SigningKeys {
-    /// The keys.
     pub keys: Vec<SigningKey>,
     /// Index of the last change; 0 for none.
     pub index: u64,

@@ -11,7 +11,6 @@ use uuid::Uuid;
 pub struct RestoreProgress {
     /// Id of the restore.
     pub restore: Uuid,
-    /// Number of staged pieces.
     pub pieces: u64,
 }
 

@@ -33,7 +33,6 @@ use super::{
 pub struct CatalogState {
     pub(super) nodes: HashMap<FoldedName, Arc<NodeEntry>>,
     pub(super) services: HashMap<FoldedName, Arc<ServiceEntry>>,
-    /// Node ids to node names.
     pub(super) node_ids: OrdMap<FoldedName, FoldedName>,
     /// The names above those of nodes.
     pub(super) node_ancestors: NameAncestors,

@@ -9,9 +9,7 @@ use super::{folded_name::FoldedName, state::CatalogState};
 /// Folded names of entries that differ between two states: added, changed or removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateDiff {
-    /// Services.
     pub services: Vec<Arc<str>>,
-    /// Nodes.
     pub nodes: Vec<Arc<str>>,
 }
 

@@ -25,7 +25,6 @@ use super::{
 pub enum SubscriptionKey {
     /// The instances of a service, with their nodes and health.
     Service(String),
-    /// A node with its instances and checks.
     Node(String),
     /// The nodes and instances with an address (for reverse lookups).
     Address(IpAddr),
@@ -33,25 +32,19 @@ pub enum SubscriptionKey {
     Query(String),
     /// The nodes of a service, by distance from another node.
     NearNode {
-        /// The service.
         service: String,
-        /// The node.
         node: String,
     },
     /// The nodes of a service, by distance from the node with an address.
     NearAddress {
-        /// The service.
         service: String,
-        /// The address.
         address: IpAddr,
     },
     /// The permissions of the token with a secret.
     Rights(Secret),
     /// All policies, roles and tokens, for replication to another datacenter.
     Access,
-    /// The names of all services.
     Services,
-    /// The DNSSEC keys.
     Signing,
 }
 
@@ -139,9 +132,7 @@ pub enum SubscriptionSnapshot {
         #[serde(default)]
         below: bool,
     },
-    /// The names with an address.
     Address {
-        /// Names of nodes, ordered by name.
         nodes: Vec<String>,
         /// Service names of instances, in order.
         services: Vec<String>,
@@ -243,7 +234,6 @@ pub(crate) struct SubscribedTables {
     pub(crate) near: HashMap<SubscriptionKey, (SubscriptionMeta, Arc<DistanceRanks>)>,
     pub(crate) tokens: SubscribedTokens,
     pub(crate) acl: Option<(SubscriptionMeta, SubscribedAcl)>,
-    /// The names of all services.
     pub(crate) service_names: Option<(SubscriptionMeta, Arc<ServiceNames>)>,
     /// The rules of the services that have any.
     pub(crate) fail_open: HashMap<FoldedName, Arc<[FailOpenRule]>>,
@@ -332,9 +322,7 @@ impl AddressNames {
 /// Result of looking up a secret.
 #[derive(Clone, Debug)]
 pub enum TokenLookup {
-    /// The token's permissions.
     Rules(Arc<CompiledRules>),
-    /// No token has the secret.
     NotFound,
     /// The token is not held here: this subscription is needed first.
     NeedsSubscription(SubscriptionKey),

@@ -6,23 +6,17 @@ use super::model::HealthStatus;
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct TableIndexes {
-    /// The list of nodes.
     pub nodes: u64,
     /// The list of service names and their tags.
     pub services: u64,
     /// The services and tags on each node, and the metadata of these nodes.
     pub placements: u64,
-    /// All checks.
     pub checks: u64,
-    /// Passing checks.
     pub passing: u64,
-    /// Warning checks.
     pub warning: u64,
-    /// Critical checks.
     pub critical: u64,
     /// Checks with any other status.
     pub other: u64,
-    /// Node coordinates.
     pub coordinates: u64,
 }
 

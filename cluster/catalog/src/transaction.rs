@@ -18,7 +18,6 @@ pub(super) const MISSING_SERVICE: &str = "Missing service registration";
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOp {
-    /// An operation on a key.
     Key(KvOperation),
     /// An operation on a node, by its name.
     Node(CatalogVerb, Box<Node>),
@@ -26,9 +25,7 @@ pub enum TxnOp {
     Service(CatalogVerb, String, Box<Service>),
     /// An operation on a check, by its node and id.
     Check(CatalogVerb, Box<Check>),
-    /// A whole registration.
     Register(Box<Registration>),
-    /// A removal.
     Deregister(Deregistration),
     /// Refuses the transaction if the node or the service changed after an index. Changes nothing itself.
     Unchanged {
@@ -46,11 +43,9 @@ pub enum TxnOp {
 pub enum CatalogVerb {
     /// Reads it; it must exist.
     Get,
-    /// Adds or replaces it.
     Set,
     /// Adds or replaces it if the given index last changed it; 0 if it must not exist.
     Cas,
-    /// Removes it.
     Delete,
     /// Removes it if the given index last changed it.
     DeleteCas,

@@ -44,7 +44,6 @@ pub enum Topic {
     Catalog,
     /// The list of nodes, or any node's own data.
     Nodes,
-    /// One node, its instances or its checks.
     Node(Arc<str>),
     /// One node and its instances, but not its checks.
     NodeServices(Arc<str>),
@@ -64,37 +63,27 @@ pub enum Topic {
     ServicesBelow(Arc<str>),
     /// The names of the nodes and instances with an address.
     Address(IpAddr),
-    /// The prepared queries.
     Queries,
     /// Network coordinates of any node.
     Coordinates,
-    /// Any check.
     Checks,
     /// The checks in one status. All custom statuses are one topic.
     ChecksInState(HealthStatus),
     /// One key of the key-value store. Keys are case-sensitive.
     Key(Arc<str>),
-    /// All keys with this prefix.
     KeyPrefix(Arc<str>),
-    /// Any session.
     Sessions,
-    /// One session.
     Session(Uuid),
-    /// The sessions of one node.
     SessionsOfNode(Arc<str>),
-    /// Keys with a lock delay.
     LockDelays,
     /// Lease checks (see [`super::lease`]).
     Leases,
     /// Any data of access control.
     Acl,
-    /// Rules of policies and roles.
     AclRules,
     /// Permissions of the token with this secret, whether it exists or not.
     AclToken(SecretDigest),
-    /// The DNSSEC keys.
     Signing,
-    /// The rules by which services fail open.
     FailOpen,
     /// The corrections of an old copy (see [`super::knowledge`]).
     Knowledge,

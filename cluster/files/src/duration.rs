@@ -22,17 +22,10 @@ pub enum DurationError {
     /// The text does not follow the notation.
     #[error("time: invalid duration \"{0}\"")]
     Invalid(String),
-    /// A number without a unit.
     #[error("time: missing unit in duration \"{0}\"")]
     MissingUnit(String),
-    /// A number with an unknown unit.
     #[error("time: unknown unit \"{unit}\" in duration \"{text}\"")]
-    UnknownUnit {
-        /// The unknown unit.
-        unit: String,
-        /// The whole text.
-        text: String,
-    },
+    UnknownUnit { unit: String, text: String },
 }
 
 /// Reads a duration as signed nanoseconds: decimal numbers with an optional fraction, each followed by a unit.

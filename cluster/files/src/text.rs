@@ -10,7 +10,6 @@ pub enum TextDecodeError {
     Utf8 {
         /// Line number, from 1.
         line: usize,
-        /// The first invalid byte.
         byte: u8,
     },
     /// It begins as UTF-16, but is invalid.
@@ -30,7 +29,6 @@ pub enum TextEncoding {
     Utf8WithBom,
     /// Little-endian, as on Windows.
     Utf16Le,
-    /// Big-endian.
     Utf16Be,
 }
 

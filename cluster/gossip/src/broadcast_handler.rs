@@ -25,7 +25,6 @@ pub(super) const MAX_INFLIGHT_RECORDS: usize = 16;
 pub(super) struct GossipBroadcastHandler {
     table: SharedMemberTable,
     events: SharedUserEventBuffer,
-    /// Number of events accepted for broadcast.
     events_passed: usize,
     /// The other members whose records were accepted for broadcast last, oldest first.
     records_passed: VecDeque<SocketAddr>,

@@ -19,7 +19,6 @@ use usher_catalog::coordinate::{Coordinate, DIMENSIONS};
 /// Reason why gossip cannot be decoded or encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum WireError {
-    /// The input ends too early.
     #[error("it ends too early")]
     Short,
     /// A value that this version does not know.
@@ -31,7 +30,6 @@ pub(super) enum WireError {
     /// Longer than its limit.
     #[error("{0} is too long")]
     TooLong(&'static str),
-    /// No room left in the packet.
     #[error("no room left in the packet")]
     NoRoom,
 }

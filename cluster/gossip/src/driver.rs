@@ -52,19 +52,15 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(super) enum DriverCommand {
     /// Build the request that joins the pool of the member at this address.
     BuildJoinRequest(SocketAddr, oneshot::Sender<ExchangeRequest>),
-    /// Handle a reply.
     HandleReply {
         from: SocketAddr,
         reply: ExchangeReply,
         done: Option<oneshot::Sender<()>>,
     },
-    /// Handle a refused connection.
     HandleConnectionRefused(SocketAddr),
-    /// Handle a request.
     HandleRequest(Box<ExchangeRequest>, oneshot::Sender<RequestOutcome>),
     /// Mark a member as down that did not confirm its identity.
     DeclareDown(SocketAddr, oneshot::Sender<()>),
-    /// Return the network coordinates of the pool.
     GetCoordinates(oneshot::Sender<PoolCoordinates>),
     /// Return the start time of this member's process.
     GetStarted(oneshot::Sender<u64>),

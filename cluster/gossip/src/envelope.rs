@@ -63,28 +63,20 @@ pub(super) struct OpenedPacket {
 /// Reason why a message is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub(super) enum RejectReason {
-    /// It is not gossip.
     #[error("it is not gossip")]
     NotGossip,
-    /// It is gossip of a Consul agent.
     #[error("it is gossip of Consul, whose agents cannot be members of a cluster of Usher")]
     Consul,
-    /// It has another version.
     #[error("it is gossip of version {0}, and this agent uses version 1")]
     Version(u8),
-    /// It comes from another cluster.
     #[error("it comes from another cluster")]
     OtherCluster,
-    /// It is plaintext, and there are keys.
     #[error("it is not encrypted, but this agent encrypts gossip: its sender has no key")]
     Unencrypted,
-    /// It is encrypted, and there are no keys.
     #[error("it is encrypted, but this agent has no gossip key")]
     Encrypted,
-    /// It is encrypted with an unknown key.
     #[error("it is encrypted with a key that this agent does not have")]
     UnknownKey,
-    /// It comes from an address that may not gossip.
     #[error("its address is in none of the networks that may gossip (serf_lan_allowed_cidrs, serf_wan_allowed_cidrs)")]
     DisallowedNetwork,
 }

@@ -23,9 +23,7 @@ pub const EVENT_VERSION: u8 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NewEvent {
-    /// Event name.
     pub name: String,
-    /// Payload.
     #[serde(with = "usher_catalog::binary")]
     pub payload: Vec<u8>,
     /// Regular expression for node names: the event concerns only agents whose node matches. Empty means all.
@@ -39,11 +37,9 @@ pub struct NewEvent {
 /// A user event that was fired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserEvent {
-    /// Unique id.
     pub id: Uuid,
     /// Lamport time: higher than that of every event its sender knew.
     pub time: u64,
-    /// Its contents.
     pub event: NewEvent,
 }
 
@@ -53,13 +49,10 @@ pub enum EventError {
     /// Name, payload and filters exceed [`MAX_EVENT_BYTES`] together. Clients match the text.
     #[error("user event exceeds configured limit of {MAX_EVENT_BYTES} bytes before encoding")]
     TooLong,
-    /// This agent has left its pool, or has stopped.
     #[error("the agent has left the cluster")]
     Left,
-    /// The caller lacks permission.
     #[error(transparent)]
     Denied(#[from] PermissionDenied),
-    /// No server has allowed it, for this reason.
     #[error("{0}")]
     NotAllowed(String),
 }
@@ -96,7 +89,6 @@ pub type ServerSignature = [u8; SIGNATURE_BYTES];
 /// An event as gossip delivers it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedEvent {
-    /// The event.
     pub event: Arc<UserEvent>,
     /// The servers' signature; `None` without access control.
     pub signature: Option<ServerSignature>,

@@ -46,7 +46,6 @@ pub(super) struct UserEventBuffer {
     known: BTreeMap<EventKey, BufferedEvent>,
     /// Events that are not delivered yet.
     delayed: BTreeMap<EventKey, DelayedEvent>,
-    /// Whether there are new events.
     has_new: bool,
 }
 

@@ -57,7 +57,6 @@ pub(super) enum ExchangeRequest {
     Identify,
     /// Key operation. Accepted only if encrypted.
     Keyring {
-        /// The operation.
         operation: KeyringOperation,
         /// Signature of a server, in a cluster with access control.
         signature: Option<ServerSignature>,
@@ -84,9 +83,7 @@ pub(super) enum ExchangeReply {
     },
     /// To `Identify`.
     Identity {
-        /// Member name.
         name: String,
-        /// Node UUID.
         id: String,
     },
     /// To `Keyring`.
@@ -95,7 +92,6 @@ pub(super) enum ExchangeReply {
     Security(Vec<u8>),
     /// To `ReadTag`: the value, empty if there is none.
     Tag(String),
-    /// The request is refused, for this reason.
     Refused(String),
 }
 
@@ -106,7 +102,6 @@ pub(super) struct PushPullState {
     pub(super) members: Vec<(Member<MemberIdentity>, u32)>,
     /// Records of all members, the sender's first.
     pub(super) records: Vec<Arc<MemberRecord>>,
-    /// Buffered user events.
     pub(super) events: Vec<WireEvent>,
     /// Further items that the sender has, and does not need in the reply. Members of the version before pass over them,
     /// and reply with their whole state.

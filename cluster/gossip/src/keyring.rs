@@ -39,7 +39,6 @@ pub struct Keyring {
     /// The key of the configuration, if the file lacks it. Either the configuration is outdated, or the keys were
     /// changed while this agent was down. So the key counts only when a member refuses the primary one and knows this.
     configured: Mutex<Option<GossipKey>>,
-    /// Notifies of changes of the keys.
     changed: watch::Sender<()>,
 }
 
@@ -58,12 +57,7 @@ pub enum KeyringError {
     Invalid(String),
     /// The file cannot be read or written.
     #[error("{path}: {reason}")]
-    File {
-        /// Path of the file.
-        path: PathBuf,
-        /// Reason.
-        reason: String,
-    },
+    File { path: PathBuf, reason: String },
 }
 
 impl Keyring {
@@ -298,7 +292,6 @@ fn read(path: &Path) -> Result<Option<Vec<GossipKey>>, KeyringError> {
 /// Key operation on all members of a pool. Keys are base64 texts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyringOperation {
-    /// List the keys.
     List,
     /// Add a key for decryption.
     Install(String),

@@ -106,7 +106,6 @@ pub enum GossipPool {
 /// Settings of a pool member.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The pool.
     pub pool: GossipPool,
     /// Name of the cluster (the datacenter): agents of another one are refused. Empty in the WAN pool.
     pub cluster: String,
@@ -116,7 +115,6 @@ pub struct Options {
     pub node_id: String,
     /// Address at which other members reach this one (UDP and TCP).
     pub advertise: SocketAddr,
-    /// Advertised tags.
     pub tags: BTreeMap<String, String>,
     /// Key of a tag that this member, while it lacks it, copies from the member it joins. It does so before it announces
     /// itself, so that the pool hears of one record instead of two.
@@ -148,23 +146,12 @@ pub struct Options {
 /// Reason why a join failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
-    /// There is no reply from this address.
     #[error("Failed to join {address}: {reason}")]
-    Unreachable {
-        /// Address to join.
-        address: SocketAddr,
-        /// Reason.
-        reason: String,
-    },
+    Unreachable { address: SocketAddr, reason: String },
     /// There is an agent that cannot be joined: it has another cluster, key or version, is one of Consul, or knows this
     /// member's name or id at another address (the text names both addresses).
     #[error("Failed to join {address}: {reason}")]
-    Refused {
-        /// Address to join.
-        address: SocketAddr,
-        /// Reason.
-        reason: String,
-    },
+    Refused { address: SocketAddr, reason: String },
 }
 
 /// Result of [`Gossip::probe`].

@@ -23,7 +23,6 @@ pub(super) const MAX_RECORD_BYTES: usize = 8 * 1024;
 pub(super) enum LeaveIntent {
     /// Takes part in the pool.
     Staying,
-    /// Announced that it is leaving.
     Leaving,
     /// Marked as left by another member.
     Left,
@@ -34,15 +33,12 @@ pub(super) enum LeaveIntent {
 /// Everything known of a member except its liveness.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberRecord {
-    /// Gossip address.
     pub(super) address: SocketAddr,
     /// Start time of the process (see [`super::identity::MemberIdentity`]).
     pub(super) started: u64,
     /// Number of changes that this process made.
     pub(super) version: u32,
-    /// Leave intent.
     pub(super) leave_intent: LeaveIntent,
-    /// Node UUID.
     pub(super) node_id: String,
     /// Name and tags, in the form in which the member is published while it is alive.
     pub(super) alive: Member,

@@ -21,7 +21,6 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 pub(super) struct MemberSnapshot {
     /// Start time of this process (see `MemberIdentity`). The next process has a later one, whatever its clock says.
     pub(super) started: u64,
-    /// Whether this agent left gracefully.
     pub(super) left: bool,
     /// Gossip addresses of the other members.
     pub(super) members: Vec<SocketAddr>,

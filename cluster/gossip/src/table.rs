@@ -48,7 +48,6 @@ const MAX_CONFLICTS: usize = 256;
 pub(super) struct MemberTable {
     own: MemberRecord,
     own_status: MemberStatus,
-    /// This member as it is in the published list.
     own_published: Option<Member>,
     /// Current time; foca passes records on without one.
     now: Instant,
@@ -82,7 +81,6 @@ pub(super) struct MemberEntry {
     pub(super) record: Arc<MemberRecord>,
     /// [`MemberStatus::None`] hides the member.
     pub(super) status: MemberStatus,
-    /// The member as it is in the published list.
     published: Option<Member>,
     /// Whether the member owns its name, whoever else claims it.
     owns_name: bool,

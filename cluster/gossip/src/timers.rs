@@ -9,17 +9,12 @@ use super::identity::MemberIdentity;
 /// Task to run when a timer is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TimerTask {
-    /// A timer of foca.
     Foca(foca::Timer<MemberIdentity>),
-    /// Push/pull with a random member.
     PushPull,
-    /// Reconnect to failed members.
     Reconnect,
-    /// Publish the member list.
     RefreshMembers,
     /// Pull the news that this member misses.
     Pull,
-    /// Reap members.
     Reap,
     /// Contact the members that others take for dead.
     CheckAccusations,
@@ -27,7 +22,6 @@ pub(super) enum TimerTask {
     LastCall(SocketAddr),
     /// Next step of a graceful leave.
     Leave,
-    /// Relay user events.
     RelayEvents,
     /// Deliver user events that waited for their predecessor.
     DeliverEvents,

@@ -24,7 +24,6 @@ pub(super) struct PoolTiming {
     pub(super) pull: Duration,
     /// Interval between the steps of a graceful leave.
     pub(super) leave_step: Duration,
-    /// Interval of reaping.
     pub(super) reap: Duration,
     /// Timeout of a whole exchange over TCP.
     pub(super) exchange: Duration,
@@ -72,11 +71,9 @@ pub(super) fn refresh_pause(members: usize) -> Duration {
 /// Gossip settings that an operator may change; `None` keeps the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GossipTuning {
-    /// Interval between gossip rounds.
     pub gossip_interval: Option<Duration>,
     /// Members contacted in each gossip round.
     pub gossip_nodes: Option<NonZeroUsize>,
-    /// Interval between probes.
     pub probe_interval: Option<Duration>,
     /// Time to wait for an ack before other members are asked to probe as well.
     pub probe_timeout: Option<Duration>,

@@ -56,7 +56,6 @@ const DEFAULT_SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct ProbeOptions {
     /// Bytes of output kept per run, unless the check sets its own limit (`check_output_max_size`).
     pub output_max_size: usize,
-    /// Certificates for checks over TLS.
     pub tls: CheckTlsOptions,
 }
 
@@ -77,7 +76,6 @@ impl ProbeOptions {
 /// Result of one run of a check, or of a program's report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckOutcome {
-    /// The result.
     pub status: HealthStatus,
     /// For display: the response, the program's output, or the error.
     pub output: String,

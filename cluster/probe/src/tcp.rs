@@ -12,7 +12,6 @@ use super::{
 pub(super) struct TcpProbe {
     target: HostPort,
     tls: Option<tls::TlsClient>,
-    /// The address as in the definition.
     address: Box<str>,
 }
 

@@ -25,7 +25,6 @@ const SILENCE: Duration = Duration::from_secs(4);
 /// A UDP check.
 pub(super) struct UdpProbe {
     target: HostPort,
-    /// The address as in the definition.
     address: Box<str>,
 }
 

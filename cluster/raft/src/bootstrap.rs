@@ -27,10 +27,8 @@ use usher_runtime::datadir::write_atomically;
 /// Reason for a refused bootstrap or bootstrap vote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BootstrapError {
-    /// This server is or was part of a cluster.
     #[error("this server is part of a cluster already")]
     NotPristine,
-    /// This server has voted for other initial servers.
     #[error(
         "this server has voted to bootstrap a cluster with other servers: {initial_servers:?}. If one of these is \
          gone for good, stop this server and remove {file}"
@@ -38,16 +36,12 @@ pub enum BootstrapError {
     VotedForOthers {
         /// Raft ids of the initial servers it voted for.
         initial_servers: BTreeSet<u64>,
-        /// File that keeps the vote.
         file: String,
     },
-    /// The initial servers do not include this server.
     #[error("this server ({0}) is not among the initial servers")]
     NotIncluded(u64),
-    /// The vote cannot be written to disk.
     #[error("the vote cannot be stored: {0}")]
     Disk(String),
-    /// Raft has stopped.
     #[error("Raft has stopped: {0}")]
     Stopped(String),
 }

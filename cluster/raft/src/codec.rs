@@ -26,9 +26,7 @@ use usher_catalog::{command::Command, msgpack};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum RecordKind {
-    /// One log entry.
     Entry = 1,
-    /// The vote.
     Vote = 2,
     /// Committed and purged entries of the log.
     LogPosition = 3,
@@ -40,27 +38,20 @@ pub(super) enum RecordKind {
     SnapshotHeader = 6,
     /// One record of the catalog in a snapshot.
     SnapshotRecord = 7,
-    /// End of a snapshot.
     SnapshotTrailer = 8,
     /// Initial servers that this server has voted to bootstrap a cluster with.
     BootstrapVote = 9,
-    /// Start of a segment of the log.
     SegmentHeader = 10,
-    /// Truncation of the log's end.
     LogTruncation = 11,
     /// Head of an AppendEntries request, before its entries.
     Append = 64,
-    /// Response to AppendEntries.
     AppendAnswer = 65,
     /// RequestVote or pre-vote.
     VoteRequest = 66,
     /// Response to RequestVote or pre-vote.
     VoteAnswer = 67,
-    /// Transfer of leadership.
     LeadershipTransfer = 68,
-    /// Response to a transfer of leadership.
     LeadershipTransferAnswer = 69,
-    /// Offer of a snapshot.
     SnapshotOffer = 70,
     /// Response to the offer, and to the snapshot.
     SnapshotOfferAnswer = 71,
@@ -75,30 +66,17 @@ const TAIL: usize = 4;
 /// Reason bytes are not a valid record.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(super) enum CodecError {
-    /// The checksum does not match.
     #[error("checksum does not match: the record is damaged")]
     Damaged,
-    /// Too few bytes.
     #[error("record of {0} bytes is too short")]
     Short(usize),
-    /// A record of another kind.
     #[error("record kind {found} where kind {expected} belongs")]
-    Kind {
-        /// Kind of the record.
-        found: u8,
-        /// Kind expected.
-        expected: u8,
-    },
-    /// Written by a later version of this program.
+    Kind { found: u8, expected: u8 },
     #[error("record version {found} is not known to this version (it knows {VERSION}); was it written by a newer one?")]
-    Version {
-        /// Version of the record.
-        found: u8,
-    },
+    Version { found: u8 },
     /// Intact, but unknown to this version: a new command, or a field of another type.
     #[error("record cannot be parsed by this version: {0}")]
     Body(String),
-    /// The value cannot be encoded.
     #[error("cannot encode: {0}")]
     Encode(String),
 }
@@ -246,7 +224,6 @@ pub(super) struct LogTruncation {
 pub(super) struct CommitMark {
     /// Raft id of the log's server.
     pub(super) raft_id: u64,
-    /// Sequence of the commit.
     pub(super) sequence: u64,
 }
 

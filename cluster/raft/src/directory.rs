@@ -45,7 +45,6 @@ pub(super) struct RaftDirectory {
 pub(super) enum DirectoryContents {
     /// No log, and no remains of one: a log may be created.
     Empty,
-    /// A log.
     ExistingLog,
 }
 

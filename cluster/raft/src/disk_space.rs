@@ -32,7 +32,6 @@ pub(super) struct DiskSpace(Arc<DiskSpaceInner>);
 
 #[derive(Debug)]
 struct DiskSpaceInner {
-    /// The log's folder.
     folder: PathBuf,
     shortages: watch::Sender<Shortages>,
     /// Bytes that still fit into the current segment.

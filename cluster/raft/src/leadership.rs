@@ -25,7 +25,6 @@ pub enum LeaderOnlyError {
     /// The disk is full. Nothing was done.
     #[error("{0}")]
     DiskFull(String),
-    /// Raft has stopped.
     #[error("Raft has stopped: {0}")]
     Stopped(String),
 }
@@ -35,7 +34,6 @@ pub enum LeaderOnlyError {
 pub struct Leadership {
     /// Whether a leader is known and followed: by a recent contact, or, on the leader, by recent responses of a quorum.
     pub is_known: bool,
-    /// Whether this server is the leader.
     pub is_leader: bool,
     /// Whether this server's disk hangs and the leader has committed entries that are not applied here.
     pub misses_entries: bool,
@@ -46,7 +44,6 @@ pub struct Leadership {
 /// Replication progress of another server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// Its Raft id.
     pub raft_id: u64,
     /// Index of the last entry known to match.
     pub matched_index: u64,

@@ -95,9 +95,7 @@ pub struct Options {
     pub directory: Option<PathBuf>,
     /// Address at which other servers reach this one.
     pub address: SocketAddr,
-    /// The node's UUID.
     pub node_id: String,
-    /// The node's name.
     pub node_name: String,
     /// Bootstraps a cluster of this one server if the log is empty.
     pub bootstrap: bool,
@@ -114,7 +112,6 @@ pub struct Options {
 /// A command that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedCommand {
-    /// Log index of its entry.
     pub index: u64,
     /// Result of applying it to the catalog.
     pub outcome: CommandOutcome,
@@ -152,27 +149,13 @@ pub enum ProposeError {
 pub enum RaftStartError {
     /// A file could not be read or created.
     #[error("{path}: {source}")]
-    Io {
-        /// Path of the file.
-        path: PathBuf,
-        /// Error of the system.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// Another process holds the directory's lock.
     #[error("{path} is in use by another process")]
-    InUse {
-        /// Path of the directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// A file was changed since this program wrote it, or was written by another program.
     #[error("{path}: {reason}")]
-    Damaged {
-        /// Path of the file.
-        path: PathBuf,
-        /// Description of the damage.
-        reason: String,
-    },
-    /// Raft stopped during the start.
+    Damaged { path: PathBuf, reason: String },
     #[error("Raft has stopped: {0}")]
     Stopped(String),
 }
@@ -192,15 +175,10 @@ impl RaftStartError {
 pub struct RaftPeer {
     /// Raft id, never reused.
     pub raft_id: u64,
-    /// The node's UUID.
     pub node_id: String,
-    /// The node's name.
     pub node_name: String,
-    /// Address of its server port.
     pub address: String,
-    /// Whether it is the leader.
     pub leader: bool,
-    /// Whether it is a voter.
     pub voter: bool,
 }
 
@@ -209,17 +187,13 @@ pub struct RaftPeer {
 pub struct RaftStatus {
     /// The leader's address, if one is known.
     pub leader: Option<String>,
-    /// Whether this server is the leader.
     pub is_leader: bool,
     /// `Leader`, `Follower`, `Candidate`, `Learner` or `Shutdown`.
     pub role: &'static str,
     /// Time since the last contact with the leader: zero on the leader, `None` if there was none.
     pub last_contact: Option<Duration>,
-    /// The current term.
     pub term: u64,
-    /// Index of the last log entry.
     pub last_log_index: u64,
-    /// Term of the last log entry.
     pub last_log_term: u64,
     /// Index of the last entry known to be committed.
     pub commit_index: u64,

@@ -118,9 +118,7 @@ pub(super) struct LogCacheState {
     pub(super) committed: Option<LogId>,
     /// Bytes of every entry in the log.
     sizes: VecDeque<u32>,
-    /// The newest entries as records.
     records: LogTail<Arc<[u8]>>,
-    /// The newest entries decoded.
     decoded: LogTail<LogEntry>,
     /// First index that is not on disk.
     durable_end: u64,

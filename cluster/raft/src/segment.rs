@@ -99,7 +99,6 @@ fn checksum_of(salt: u64, head: &[u8], records: &[u8]) -> u32 {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SegmentBatch<'a> {
     pub(super) sequence: u64,
-    /// Offset of its records in the file.
     start: usize,
     records: &'a [u8],
 }

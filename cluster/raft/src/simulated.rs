@@ -48,15 +48,8 @@ thread_local! {
 #[derive(Clone, Copy, Debug)]
 pub enum RaftEvent {
     /// The server follows a leader, or is the leader.
-    Leader {
-        /// Term of the leader.
-        term: u64,
-        /// Its Raft id.
-        id: u64,
-    },
-    /// The server has applied an entry.
+    Leader { term: u64, id: u64 },
     Applied {
-        /// Index of the entry.
         index: u64,
         /// Checksum of its command; 0 for other entries.
         checksum: u32,
@@ -92,7 +85,6 @@ struct DiskImage {
 /// Whether a disk accepts writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskHealth {
-    /// Writes succeed.
     Good,
     /// The disk is full: writers wait.
     Full,

@@ -36,7 +36,6 @@ const UNFINISHED: &str = "unfinished";
 pub(super) enum SnapshotData {
     /// The state itself, on a server without a data directory.
     State(Box<CatalogState>),
-    /// A snapshot file.
     File(PathBuf),
     /// A file received from another server: complete, but not checked or renamed yet.
     Received(PathBuf),
@@ -47,7 +46,6 @@ pub(super) enum SnapshotData {
 pub(super) enum SnapshotStore {
     /// The newest snapshot, in memory.
     Memory(Arc<Mutex<Option<(SnapshotMeta, CatalogState)>>>),
-    /// Files in a directory.
     Files(Arc<Files>),
 }
 

@@ -84,11 +84,8 @@ pub(super) struct ProposalResponse(pub(super) Option<CommandOutcome>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RaftNode {
-    /// The node's UUID.
     pub node_id: String,
-    /// The node's name.
     pub name: String,
-    /// Address of its server port.
     pub address: String,
 }
 
@@ -96,13 +93,9 @@ pub struct RaftNode {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerIdentity {
-    /// Its Raft id.
     pub raft_id: u64,
-    /// The node's UUID.
     pub node_id: String,
-    /// The node's name.
     pub name: String,
-    /// Address of its server port.
     pub address: String,
 }
 

@@ -27,7 +27,6 @@ pub(super) enum WalJob {
     Append(Vec<EntryRecord>, IOFlushed<TypeConfig>),
     /// Removes the entries from an index on.
     TruncateFrom(u64, oneshot::Sender<io::Result<()>>),
-    /// Saves a vote.
     Vote(Vec<u8>, oneshot::Sender<io::Result<()>>),
     /// Removes the entries up to one. No caller waits for it.
     Purge(LogId),

@@ -240,7 +240,6 @@ pub(super) fn decode_transfer_answer(bytes: &[u8]) -> Result<TransferLeaderRespo
 /// Offer of a snapshot, sent before its chunks.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotOffer {
-    /// Vote of the leader.
     pub(super) vote: StoredVote,
     /// Last entry and configuration that the snapshot covers.
     pub(super) header: SnapshotHeader,
@@ -251,7 +250,6 @@ pub(super) struct SnapshotOffer {
 /// Response to an offer, and to the whole snapshot once it is installed.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotOfferAnswer {
-    /// Vote of the follower.
     pub(super) vote: StoredVote,
     /// Whether the leader should send the snapshot, or whether it was installed.
     pub(super) accepted: bool,

@@ -93,9 +93,7 @@ pub(super) struct ClusterSimulation {
     pub(super) starts: Vec<(Duration, Host)>,
     /// Hosts that are wiped and have not started since.
     pub(super) wiped: BTreeSet<Host>,
-    /// Hosts whose agents are leaving.
     leaving: Vec<Host>,
-    /// Backups of hosts' data.
     pub(super) backups: BTreeMap<Host, Backup>,
     /// A guard that the configuration of one host lacks.
     pub(super) forgotten: Option<ForgottenGuard>,

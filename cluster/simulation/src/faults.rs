@@ -34,7 +34,6 @@ pub(super) enum Fault {
     Maintenance(Host),
     /// Share of datagrams lost.
     Loss(f64),
-    /// Maximum network delay.
     Delay(Duration),
     /// Maximum time of a sync on the host's disk.
     SlowDisk(Host, Duration),
@@ -156,7 +155,6 @@ impl PlannedFault {
 /// Severity of the faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultIntensity {
-    /// All kinds of faults.
     Heavy,
     /// Up to a tenth of the datagrams lost, small delays, slow disks: no member may be declared failed.
     Light,

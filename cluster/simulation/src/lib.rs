@@ -68,7 +68,6 @@ fn storm_time(usual: Duration) -> Duration {
 /// Software on the hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Software {
-    /// Complete agents.
     Agents,
     /// Gossip only, with more hosts.
     Gossip,

@@ -36,11 +36,9 @@ enum OutageKind {
     LossFromServers,
     /// One port is closed between them.
     ClosedPort(u16),
-    /// All servers are killed.
     DeadServers,
     /// One client agent is cut off from everybody.
     LoneClient,
-    /// One server is.
     LoneServer,
     /// The server port is closed for one client agent.
     HalfDeadClient,

@@ -40,7 +40,6 @@ pub(super) type SharedEntry = (SharedName, u32);
 enum EntryChange {
     Add,
     Remove,
-    /// Changes the status of an instance.
     Update,
 }
 

@@ -46,7 +46,6 @@ pub enum AgentTokenKind {
     Replication,
     /// For DNS queries.
     Dns,
-    /// For services and checks from configuration files.
     ConfigFileRegistration,
 }
 

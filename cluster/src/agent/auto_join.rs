@@ -23,7 +23,6 @@ pub trait AddressProvider: Send + Sync {
 /// The agents to join.
 #[derive(Clone)]
 pub(super) struct JoinTargets {
-    /// Configured addresses.
     pub(super) addresses: Vec<String>,
     /// Sources of more addresses.
     pub(super) providers: Vec<Arc<dyn AddressProvider>>,

@@ -54,7 +54,6 @@ pub(super) struct Bootstrap {
     pub(super) members: watch::Receiver<Arc<MemberList>>,
     /// Agents that may know an existing cluster. Joined before a server bootstraps alone.
     pub(super) join_first: JoinFirst,
-    /// This server.
     pub(super) own: ServerIdentity,
     pub(super) datacenter: String,
 }

@@ -70,7 +70,6 @@ enum ServerSignatures {
     Key(ServerKey),
     /// They sign nothing: there is no access control, or they are of a version that does not sign.
     Unused,
-    /// No server has responded.
     #[default]
     Unknown,
 }

@@ -23,7 +23,6 @@ pub(super) struct PoolSockets {
 pub(super) struct AgentSockets {
     /// Raft and RPC; servers only.
     pub(super) server: Option<TcpListener>,
-    /// Gossip in the datacenter.
     pub(super) lan: PoolSockets,
     /// Gossip between datacenters; servers only, and `None` if it is disabled.
     pub(super) wan: Option<PoolSockets>,

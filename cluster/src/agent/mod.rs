@@ -99,7 +99,6 @@ const EACH_TIME: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AgentStartError {
-    /// Raft could not start.
     #[error(transparent)]
     Consensus(#[from] usher_raft::RaftStartError),
     /// A port could not be opened.
@@ -107,9 +106,7 @@ pub enum AgentStartError {
     Listen {
         /// `tcp` or `udp`.
         protocol: &'static str,
-        /// The address and port.
         address: SocketAddr,
-        /// The system's error.
         source: std::io::Error,
     },
     /// The data directory cannot be used; the text names the file and the reason.
@@ -126,22 +123,16 @@ pub enum AgentStartError {
 /// The part of the configuration files that a reload may change.
 #[derive(Clone, Debug, Default)]
 pub struct ReloadableConfig {
-    /// Services of this host.
     pub services: Vec<ServiceDefinition>,
-    /// Checks of this host.
     pub checks: Vec<CheckSpec>,
-    /// The user's metadata of the node.
     pub node_meta: BTreeMap<String, String>,
-    /// Whether the output of checks is discarded.
     pub discard_check_output: bool,
 }
 
 /// The server that handles a forwarded request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// Any that can be reached.
     Any,
-    /// The leader.
     Leader,
 }
 
@@ -166,7 +157,6 @@ pub trait ApiHandler: Send + Sync + 'static {
 pub struct PoolKeyReport {
     /// Whether this is the pool between datacenters.
     pub wan: bool,
-    /// Its result.
     pub report: KeyringReport,
 }
 
@@ -175,7 +165,6 @@ pub struct PoolKeyReport {
 pub enum PeerName<'a> {
     /// `host:port` of its server port.
     Address(&'a str),
-    /// Its node's UUID.
     Id(&'a str),
 }
 

@@ -19,7 +19,6 @@ use usher_tls::TlsConfigurator;
 /// Start options of an agent. The configuration builds them, already validated.
 #[derive(Clone)]
 pub struct Options {
-    /// The node's name.
     pub node_name: String,
     /// The node's UUID; `None` takes the one stored in the data directory, or creates one.
     pub node_id: Option<String>,
@@ -55,7 +54,6 @@ pub struct Options {
     pub encrypt_wan: Option<String>,
     /// Whether a member with a gossip key accepts and sends unencrypted gossip.
     pub encrypt_strictness: EncryptionPolicy,
-    /// Timing of gossip in the datacenter.
     pub gossip_lan: GossipTuning,
     /// Timing of gossip between datacenters.
     pub gossip_wan: GossipTuning,
@@ -75,7 +73,6 @@ pub struct Options {
     pub hold_back: super::HoldBackOptions,
     /// Autopilot's settings until an operator changes them.
     pub autopilot: AutopilotConfig,
-    /// The address to listen at.
     pub bind: IpAddr,
     /// The address for gossip in the datacenter, if it differs from `bind`.
     pub serf_lan: Option<IpAddr>,
@@ -91,7 +88,6 @@ pub struct Options {
     pub serf_lan_port: u16,
     /// Port of gossip between datacenters (UDP, TCP); `None` if disabled.
     pub serf_wan_port: Option<u16>,
-    /// The user's metadata of the node.
     pub node_meta: BTreeMap<String, String>,
     /// Additional addresses from the configuration; `lan`, `wan` and their `_ipv4`/`_ipv6` forms are added.
     pub tagged_addresses: BTreeMap<String, String>,
@@ -103,11 +99,8 @@ pub struct Options {
     pub snapshot_threshold: u64,
     /// Log entries kept before a snapshot.
     pub trailing_logs: u64,
-    /// Services from configuration files.
     pub services: Vec<ServiceDefinition>,
-    /// Checks from configuration files.
     pub checks: Vec<CheckSpec>,
-    /// Options of the health checks.
     pub health: crate::health::Options,
     /// Whether checks from configuration files may run commands.
     pub enable_local_script_checks: bool,
@@ -119,7 +112,6 @@ pub struct Options {
     pub coordinate_period: Duration,
     /// Whether a server records the changes of services for an hour.
     pub history: bool,
-    /// Access control.
     pub acl: super::acl::Options,
     /// DNSSEC: signing options. The leader manages the keys.
     pub dnssec: super::DnssecOptions,

@@ -49,11 +49,8 @@ pub struct SecuritySettings {
 /// A member, and how it is secured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberSecurity {
-    /// Its name.
     pub name: String,
-    /// Whether it is a server.
     pub is_server: bool,
-    /// Its status in gossip.
     pub status: MemberStatus,
     /// Its report about itself, or the reason for having none.
     pub settings: Result<SecuritySettings, String>,

@@ -56,7 +56,6 @@ pub enum SnapshotError {
     /// No leader confirmed that this server's state is current.
     #[error(transparent)]
     NoLeader(#[from] ProposeError),
-    /// Too many are being taken.
     #[error("too many snapshots are being taken already")]
     Busy,
 }
@@ -65,10 +64,8 @@ pub enum SnapshotError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotRestoreError {
-    /// The file is not a valid snapshot.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// The catalog refused it.
     #[error("{0}")]
     Refused(#[from] CommandRefusal),
     /// Its pieces could not be committed.

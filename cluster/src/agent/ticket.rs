@@ -29,28 +29,22 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A ticket, with what a host needs to present it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTicket {
-    /// The secret.
     pub ticket: Secret,
     /// Addresses of the servers' RPC ports.
     pub servers: Vec<SocketAddr>,
     /// Certificates of the authorities that have signed those of the servers, in PEM.
     pub ca: String,
-    /// The datacenter.
     pub datacenter: String,
-    /// The domain.
     pub domain: String,
 }
 
 /// Reason why a host does not join with its ticket.
 #[derive(Debug, thiserror::Error)]
 pub enum TicketError {
-    /// The authorities' file cannot be used.
     #[error(transparent)]
     Tls(#[from] usher_tls::TlsError),
-    /// A server refuses it.
     #[error("the cluster does not admit this host: {0}")]
     Refused(String),
-    /// No server has answered.
     #[error("no server of the ticket can be reached: {0}")]
     Unreachable(String),
 }

@@ -36,13 +36,10 @@ pub enum ArchiveError {
     /// The compressed data is invalid or cut off.
     #[error("failed to decompress snapshot: {0}")]
     Compression(io::Error),
-    /// Its content cannot be read.
     #[error("failed to read snapshot file: {0}")]
     File(io::Error),
-    /// It contains an unexpected file.
     #[error("failed to read snapshot file: unexpected file {0:?} in snapshot")]
     Unexpected(String),
-    /// A file is missing.
     #[error("failed to read snapshot file: {0} is missing")]
     Missing(&'static str),
     /// `meta.json` is invalid.

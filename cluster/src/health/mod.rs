@@ -58,10 +58,8 @@ use usher_runtime::tasks::Tasks;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReportError {
-    /// There is no TTL check with this id.
     #[error("CheckID \"{0}\" does not have associated TTL")]
     NoTtl(String),
-    /// The agent is stopping.
     #[error("the agent is stopping")]
     Stopped,
 }

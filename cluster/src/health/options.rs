@@ -7,7 +7,6 @@ use usher_probe::ProbeOptions;
 /// Settings of health checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Settings of their runs.
     pub probe: ProbeOptions,
     /// Minimum time between updates of the catalog if only a check's output changes (`check_update_interval`); 0
     /// updates at once.

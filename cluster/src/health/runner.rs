@@ -93,7 +93,6 @@ struct ActiveCheck {
     probe: Arc<Probe>,
     schedule: CheckSchedule,
     thresholds: StatusThresholds,
-    /// Its run, queued or in progress.
     run: Option<ActiveRun>,
     /// Whether its status is the result of a run.
     has_run: bool,

@@ -12,19 +12,14 @@ use usher_catalog::{
 pub struct InstanceTransition {
     /// Time at which this server saw it.
     pub at: SystemTime,
-    /// Name of its node.
     pub node: String,
-    /// Id of the instance.
     pub id: String,
-    /// Address of the instance.
     pub address: String,
-    /// Port of the instance.
     pub port: i64,
     /// State before: a status, `draining`, or empty for a new instance.
     pub before: String,
     /// State after; empty if the instance was removed.
     pub after: String,
-    /// Cause, as text.
     pub cause: String,
 }
 

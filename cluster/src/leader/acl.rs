@@ -27,7 +27,6 @@ const RECORDS_PER_COMMAND: usize = 1024;
 pub struct AclOptions {
     /// Settings of the resolver. Datacenter and node are the agent's.
     pub settings: AclSettings,
-    /// The tokens the agent itself uses.
     pub agent_tokens: AgentTokens,
     /// Secret of a token with all permissions, created by the first leader.
     pub initial_management: Option<Secret>,
@@ -56,7 +55,6 @@ pub struct AclReplicationStatus {
     pub succeeded: Option<u64>,
     /// Time of the last failure, in milliseconds since 1970.
     pub failed: Option<u64>,
-    /// Reason of the last failure.
     pub error: String,
 }
 

@@ -48,9 +48,7 @@ pub(crate) struct AutopilotInput<'a> {
     pub(crate) peers: &'a [RaftPeer],
     /// Progress of each peer, as far as the leader knows it.
     pub(crate) progress: &'a [PeerProgress],
-    /// Index of the leader's last entry.
     pub(crate) last_index: u64,
-    /// The leader's term.
     pub(crate) term: u64,
     pub(crate) now: Instant,
     pub(crate) wall: SystemTime,
@@ -63,11 +61,8 @@ pub(crate) enum AutopilotStep {
     Identify(ServerMember),
     /// Makes a learner a voter.
     Promote(u64),
-    /// Removes a server.
     Remove {
-        /// Its Raft id.
         raft_id: u64,
-        /// Reason, for the log.
         reason: &'static str,
     },
 }

@@ -200,7 +200,6 @@ fn known_generation(peers: &[RaftPeer], members: &MemberList) -> u32 {
 struct MemberWrite {
     member: String,
     command: Command,
-    /// Log message for its success.
     message: &'static str,
 }
 

@@ -33,11 +33,9 @@ const MAX_KEYS: usize = 16;
 /// DNSSEC settings of the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DnssecOptions {
-    /// Whether responses are signed.
     pub enabled: bool,
     /// Whether zone transfers are signed, too.
     pub signs_transfers: bool,
-    /// Algorithm of the keys.
     pub algorithm: DnssecAlgorithm,
     /// Time that a ZSK is active; zero for ever.
     pub zsk_lifetime: Duration,

@@ -12,38 +12,27 @@ use usher_gossip::membership::MemberStatus;
 /// Health of the cluster (Consul's `/v1/operator/autopilot/health`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
-    /// Whether all servers are healthy.
     pub healthy: bool,
     /// Number of voters that may fail before the quorum is lost.
     pub failure_tolerance: usize,
-    /// Health of each server.
     pub servers: Vec<ServerHealth>,
 }
 
 /// Health of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerHealth {
-    /// The node's UUID.
     pub id: String,
-    /// The node's name.
     pub name: String,
-    /// Address of its server port.
     pub address: String,
-    /// Its status in gossip.
     pub status: MemberStatus,
     /// Version of Consul whose API it has.
     pub version: String,
-    /// Whether it is the leader.
     pub leader: bool,
     /// Time since its last response; `None` if there was none.
     pub last_contact: Option<Duration>,
-    /// Term of the leader.
     pub last_term: u64,
-    /// Index of its last log entry.
     pub last_index: u64,
-    /// Whether it is healthy.
     pub healthy: bool,
-    /// Whether it is a voter.
     pub voter: bool,
     /// Time of the last change of `healthy`.
     pub stable_since: SystemTime,

@@ -68,7 +68,6 @@ pub(crate) struct LeaderContext {
     pub(crate) local: Arc<LocalRegistry>,
     pub(crate) members: watch::Receiver<Arc<MemberList>>,
     pub(crate) connections: ServerConnections,
-    /// The datacenter's pool.
     pub(crate) gossip: Gossip,
     /// When silent hosts are left unmarked.
     pub(crate) hold_back: HoldBackOptions,
@@ -76,15 +75,10 @@ pub(crate) struct LeaderContext {
     pub(crate) reconnect_timeout: Duration,
     /// Autopilot settings for a cluster without any.
     pub(crate) autopilot: AutopilotConfig,
-    /// Autopilot's report for operators.
     pub(crate) health_report: HealthReport,
-    /// Renewal of sessions and leases.
     pub(crate) renewals: RenewalService,
-    /// ACL settings of the configuration.
     pub(crate) acl: AclOptions,
-    /// Resolver that has the agent's own tokens.
     pub(crate) acl_resolver: Arc<AclResolver>,
-    /// DNSSEC settings of the configuration.
     pub(crate) dnssec: DnssecOptions,
     /// Status of the ACL replication from the primary datacenter.
     pub(crate) acl_replication: AclReplicationReport,

@@ -41,11 +41,8 @@ use usher_gossip::membership::{Member, MemberStatus, protocol};
 /// This server's own node.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalServer {
-    /// Name of the node.
     pub(crate) name: String,
-    /// Its datacenter.
     pub(crate) datacenter: String,
-    /// Tagged addresses of the node.
     pub(crate) tagged_addresses: BTreeMap<String, String>,
     /// Metadata of the node at the start.
     pub(crate) meta: BTreeMap<String, String>,

@@ -9,13 +9,9 @@ use usher_gossip::membership::{self, Member, MemberStatus};
 /// A server as gossip knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerMember {
-    /// The node's name.
     pub(crate) name: String,
-    /// The node's UUID.
     pub(crate) node_id: String,
-    /// Its datacenter.
     pub(crate) datacenter: String,
-    /// Address of its server port.
     pub(crate) address: SocketAddr,
     /// Number of servers it expects for a bootstrap; 0 if it does not bootstrap.
     pub(crate) bootstrap_expect: u32,
@@ -25,11 +21,9 @@ pub(crate) struct ServerMember {
     pub(crate) version: String,
     /// Generation of the commands it knows ([`Command::GENERATION`]).
     pub(crate) command_generation: u32,
-    /// Whether it has access control.
     pub(crate) has_acl: bool,
     /// Whether its access control allows requests without a token, by its default policy or because it is not enforced.
     pub(crate) acl_allows: bool,
-    /// Its status in gossip.
     pub(crate) status: MemberStatus,
 }
 

@@ -129,7 +129,6 @@ pub enum LocalError {
     /// The service of a check is not registered on this agent.
     #[error("ServiceID \"{0}\" does not exist")]
     UnknownService(String),
-    /// No service with this id is registered on this agent.
     #[error("No service registered with ID \"{0}\"")]
     NoSuchService(String),
     /// A check runs a command, which checks from this source may not.
@@ -138,10 +137,8 @@ pub enum LocalError {
     /// The token may not replace a check of something else.
     #[error("{0}")]
     Denied(#[from] PermissionDenied),
-    /// The catalog refuses the registration.
     #[error("the catalog refuses the registration, so nothing was changed: {0}")]
     Refused(String),
-    /// The agent is stopping.
     #[error("the agent is stopping")]
     Stopped,
 }
@@ -201,7 +198,6 @@ pub struct LocalRegistry {
     acl_resolver: Arc<AclResolver>,
     registrations: RegistrationEditor,
     states: watch::Sender<Arc<LocalState>>,
-    /// Current check definitions.
     specs: watch::Sender<CheckSpecs>,
     results: Arc<CheckResultQueue>,
     /// Number of the last result that the writer has published. Closed when the writer has ended.
@@ -449,7 +445,6 @@ impl LocalRegistry {
 #[derive(Debug, Default)]
 pub(crate) struct InitialRegistrations {
     pub(crate) services: Vec<ServiceDefinition>,
-    /// Checks with their last results.
     pub(crate) checks: Vec<(CheckSpec, HealthStatus, String)>,
 }
 

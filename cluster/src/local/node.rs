@@ -11,17 +11,11 @@ pub(crate) const SEGMENT: &str = "consul-network-segment";
 /// Attributes of this agent's node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OwnNode {
-    /// Node name.
     pub(crate) name: String,
-    /// Node UUID.
     pub(crate) id: String,
-    /// Advertised address.
     pub(crate) address: String,
-    /// Datacenter.
     pub(crate) datacenter: String,
-    /// Further addresses by purpose.
     pub(crate) tagged_addresses: BTreeMap<String, String>,
-    /// Node metadata.
     pub(crate) meta: BTreeMap<String, String>,
 }
 

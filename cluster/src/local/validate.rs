@@ -36,9 +36,7 @@ const MAX_LEASE: Duration = Duration::from_secs(24 * 3600);
 /// Whether checks may run commands, by the source of their definition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ScriptPolicy {
-    /// For configuration files.
     pub(crate) from_config: bool,
-    /// For the HTTP API.
     pub(crate) from_api: bool,
 }
 

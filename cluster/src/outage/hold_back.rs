@@ -72,7 +72,6 @@ pub(crate) enum HoldChange {
     Began,
     /// Most hosts respond.
     Ended,
-    /// The time is over.
     Expired,
 }
 

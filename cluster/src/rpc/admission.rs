@@ -10,7 +10,6 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct AgentIdentity {
-    /// The node's name.
     pub(crate) node: String,
     /// Secret of a token that may write the node.
     pub(crate) token: Secret,
@@ -20,7 +19,6 @@ pub(crate) struct AgentIdentity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct IdentifiedRequest {
-    /// The agent.
     pub(crate) identity: AgentIdentity,
     /// The certificate signing request, in DER.
     #[serde(with = "usher_catalog::binary")]
@@ -31,7 +29,6 @@ pub(crate) struct IdentifiedRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct JoinRequest {
-    /// The node's name.
     pub(crate) node: String,
     /// Secret of the ticket, or of the token that the host has.
     pub(crate) ticket: Secret,

@@ -22,7 +22,6 @@ pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
 /// The complete data of a subscription at one applied index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubscriptionUpdate {
-    /// Key of the subscription.
     pub interest: SubscriptionKey,
     /// Applied index of the server when it read the catalog.
     #[serde(rename = "as_of")]
@@ -35,14 +34,12 @@ pub struct SubscriptionUpdate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "silence")]
     pub since_leader_contact: Option<Duration>,
-    /// The data.
     pub content: SubscriptionSnapshot,
 }
 
 /// Whether a server has a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderPresence {
-    /// It has one.
     Present,
     /// It has had none for this long.
     AbsentFor(Duration),
@@ -63,7 +60,6 @@ impl SubscriptionUpdate {
 pub(crate) struct SubscribeRequest {
     /// Name of the datacenter; empty for the server's own.
     pub(crate) datacenter: String,
-    /// Key of the subscription.
     pub(crate) interest: SubscriptionKey,
     /// Secrets of the subscriber's tokens, whose permissions are combined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -85,7 +81,6 @@ pub(crate) enum RpcRequest {
     },
     /// Commits a command, forwarding it to the leader if necessary.
     Propose {
-        /// The command.
         command: Box<Command>,
         /// Maximum wait for a leader, in milliseconds.
         hold_ms: u64,
@@ -103,7 +98,6 @@ pub(crate) enum RpcRequest {
     ReadIndex,
     /// Reads the data of a subscription once.
     Fetch {
-        /// Key of the subscription.
         interest: SubscriptionKey,
         /// Minimum applied index of the response.
         at_least: u64,
@@ -119,7 +113,6 @@ pub(crate) enum RpcRequest {
     },
     /// Handles an HTTP API request as if the receiver had got it from the client.
     Api {
-        /// The request.
         request: ApiRequest,
         /// Whether only the leader may respond.
         #[serde(rename = "leader")]
@@ -139,9 +132,7 @@ pub(crate) enum RpcRequest {
     /// Reads the receiver's copy of another datacenter's catalog once.
     #[serde(rename = "FetchThere")]
     FetchRemote {
-        /// Name of the datacenter.
         datacenter: String,
-        /// Key of the subscription.
         interest: SubscriptionKey,
         /// Secrets of the caller's tokens, whose permissions are combined.
         #[serde(default)]
@@ -149,7 +140,6 @@ pub(crate) enum RpcRequest {
     },
     /// Judges a user event by the caller's permissions, signs it and fires it.
     FireEvent {
-        /// The event.
         event: NewEvent,
         /// Secret of the caller's token.
         #[serde(default)]
@@ -159,9 +149,7 @@ pub(crate) enum RpcRequest {
     ServerKey,
     /// Asks for the servers' confirmation that a member leaves, without which they take it for failed.
     ConfirmLeave {
-        /// Name of the member.
         node: String,
-        /// Its node's UUID.
         node_id: String,
         /// Start time of its process, as in gossip.
         started: u64,
@@ -173,7 +161,6 @@ pub(crate) enum RpcRequest {
     DnsUpdate(Vec<u8>),
     /// Removes a leaving server from the configuration. Only the leader may respond.
     RemoveServer {
-        /// Its Raft id.
         raft_id: u64,
         /// Secret that proves that the caller is a server.
         #[serde(default)]
@@ -205,7 +192,6 @@ pub(crate) enum RpcResponse {
     Identity(Identity),
     /// Response to `Propose`.
     Applied {
-        /// Log index of the entry.
         index: u64,
         /// Result of applying the command to the catalog.
         outcome: CommandOutcome,
@@ -218,7 +204,6 @@ pub(crate) enum RpcResponse {
     Api(ApiResponse),
     /// Response to `FireEvent`.
     Event {
-        /// Id of the event.
         id: Uuid,
         /// Its Lamport time.
         time: u64,
@@ -229,7 +214,6 @@ pub(crate) enum RpcResponse {
     Signature(Vec<u8>),
     /// Response to `DnsUpdate`: the DNS message.
     DnsUpdated(Vec<u8>),
-    /// Response to all other requests.
     Done,
 }
 
@@ -264,9 +248,7 @@ pub(crate) enum RpcFailure {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Identity {
-    /// The server.
     pub(crate) server: ServerIdentity,
-    /// Its datacenter.
     pub(crate) datacenter: String,
     /// Whether its log has never held anything: it may bootstrap a cluster or join one.
     pub(crate) pristine: bool,
@@ -282,7 +264,6 @@ pub(crate) struct Identity {
 pub struct ApiRequest {
     /// `GET`, `PUT`, …
     pub method: String,
-    /// Path and query.
     pub uri: String,
     /// Node of the agent that received the request.
     pub node: String,
@@ -292,7 +273,6 @@ pub struct ApiRequest {
     pub token: String,
     /// The `Cache-Control` header, or empty.
     pub cache_control: String,
-    /// The body.
     #[serde(with = "usher_catalog::binary")]
     pub body: Vec<u8>,
 }
@@ -301,9 +281,7 @@ pub struct ApiRequest {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ApiResponse {
-    /// The status code.
     pub status: u16,
-    /// Headers of the response.
     pub headers: Vec<(String, String)>,
     /// The body; empty if it comes in chunks.
     #[serde(with = "usher_catalog::binary")]

@@ -85,27 +85,13 @@ pub(crate) trait RpcHandler: Send + Sync + 'static {
 pub(crate) enum CallError {
     /// The request was not sent: nothing was done.
     #[error("rpc error: cannot reach server {server}: {reason}")]
-    Unreachable {
-        /// Address of the server.
-        server: SocketAddr,
-        /// Reason of the failure.
-        reason: String,
-    },
+    Unreachable { server: SocketAddr, reason: String },
     /// The request was sent, but the connection ended without a response: it may or may not have been done.
     #[error("rpc error: lost server {server}: {reason}")]
-    Lost {
-        /// Address of the server.
-        server: SocketAddr,
-        /// Reason of the failure.
-        reason: String,
-    },
+    Lost { server: SocketAddr, reason: String },
     /// No response within the deadline: it may or may not have been done.
     #[error("rpc error: no response from server {server} in time")]
-    Deadline {
-        /// Address of the server.
-        server: SocketAddr,
-    },
-    /// The server responded with a failure.
+    Deadline { server: SocketAddr },
     #[error("{0}")]
     Failed(RpcFailure),
 }

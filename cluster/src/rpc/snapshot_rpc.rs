@@ -38,7 +38,6 @@ pub struct SnapshotStream {
 pub struct SnapshotFreshness {
     /// Index of the last change in it.
     pub index: u64,
-    /// Whether the server knew a leader.
     pub known_leader: bool,
     /// Time since the server's last contact with the leader.
     pub last_contact: Duration,

@@ -42,7 +42,6 @@ pub(super) enum ApplyResult {
     Applied,
     /// The published data is newer.
     Stale,
-    /// The subscription has ended.
     Unsubscribed,
 }
 
@@ -60,7 +59,6 @@ pub(super) struct PartialCatalog {
 }
 
 struct SubscribedContent {
-    /// The next state to publish.
     state: CatalogState,
     subscriptions: HashMap<SubscriptionKey, CachedSubscription>,
     /// Number of updates from servers so far.

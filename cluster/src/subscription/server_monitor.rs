@@ -23,11 +23,8 @@ const AT_ONCE: usize = 8;
 /// Result of the last request.
 struct ServerMonitor {
     context: Arc<SubscriptionContext>,
-    /// The server that responded to it.
     server: Option<SocketAddr>,
-    /// The server's applied index.
     applied_index: u64,
-    /// Whether the server had no leader.
     is_leaderless: bool,
 }
 

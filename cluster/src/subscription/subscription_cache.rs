@@ -47,9 +47,7 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(7);
 pub(crate) struct RemoteCacheOptions {
     /// The partial catalog to fill and publish.
     pub(crate) catalog: Arc<Catalog>,
-    /// Connections for the RPCs.
     pub(crate) connections: ServerConnections,
-    /// Selects the server.
     pub(crate) servers: Arc<dyn ServerSelector>,
     /// The datacenter's name, if `servers` are those of this one and relay its catalog.
     pub(crate) through: Option<Arc<str>>,

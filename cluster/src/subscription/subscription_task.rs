@@ -29,10 +29,11 @@ enum SubscriptionEnd {
     Due,
     /// The server's data is older than the agent's.
     Lagging,
-    /// No server is known.
     NoServer,
     /// The connection was lost or refused, after at least one update (`had_update`) or none.
-    Lost { had_update: bool },
+    Lost {
+        had_update: bool,
+    },
     /// The cache has ended the subscription.
     Unsubscribed,
 }

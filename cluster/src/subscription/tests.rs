@@ -87,9 +87,7 @@ struct Cluster {
     down: Mutex<HashSet<SocketAddr>>,
     /// Servers that accept subscriptions but send nothing.
     mute: Mutex<HashSet<SocketAddr>>,
-    /// The servers that gossip has as alive.
     alive: watch::Sender<Vec<SocketAddr>>,
-    /// Number of other client agents.
     other_agents: usize,
     /// Requests of all kinds, whether or not they reach a server.
     requests: AtomicUsize,

@@ -50,7 +50,6 @@ pub(super) struct UpstreamServers {
     pub(super) selector: Arc<dyn ServerSelector>,
     pub(super) upstream: Arc<dyn SubscriptionUpstream>,
     pub(super) timeouts: ServerTimeouts,
-    /// The servers that are alive.
     alive: watch::Sender<Vec<SocketAddr>>,
     /// The server that was abandoned last for one with a leader.
     abandoned: watch::Sender<Option<SocketAddr>>,

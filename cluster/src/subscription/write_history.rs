@@ -8,7 +8,6 @@ use tokio::sync::watch;
 pub(crate) struct HistoryWrites {
     /// Number of histories before this one.
     history: u64,
-    /// Log index of the last write.
     pub(super) last_index: u64,
 }
 

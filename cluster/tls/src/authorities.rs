@@ -26,9 +26,7 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
 /// Certificate authorities in PEM files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateAuthorities {
-    /// A file of certificates.
     pub file: Option<PathBuf>,
-    /// A folder of such files.
     pub folder: Option<PathBuf>,
     /// Names of the settings for file and folder, for error messages.
     pub settings: [&'static str; 2],
@@ -39,7 +37,6 @@ pub struct CertificateAuthorities {
 pub struct TrustedRoots {
     /// Their names and keys, which verify certificates.
     pub roots: RootCertStore,
-    /// Their certificates.
     pub certificates: Vec<CertificateDer<'static>>,
 }
 

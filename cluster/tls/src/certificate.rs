@@ -22,9 +22,7 @@ use crate::{CertificateError, TlsError, pem, provider};
 /// Paths of a certificate with its chain, and of its key, both in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate's file.
     pub certificate: PathBuf,
-    /// The key's file.
     pub key: PathBuf,
     /// Names of the settings that hold the two paths, for error messages.
     pub setting_names: [&'static str; 2],

@@ -29,7 +29,6 @@ const LIFETIME: Duration = Duration::from_secs(72 * 3600);
 /// Signs with an authority's key.
 pub(super) struct CertificateSigner {
     issuer: Issuer<'static, KeyPair>,
-    /// Certificate of the authority.
     pub(super) authority: CertificateDer<'static>,
 }
 

@@ -33,17 +33,13 @@ pub const FIRST_BYTE: u8 = 0x16;
 /// TLS settings for one kind of connections. `None` and empty values are not configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// This agent's certificate and key.
     pub identity: Option<CertificateFiles>,
-    /// The trusted authorities.
     pub authorities: CertificateAuthorities,
     /// Whether callers must have a certificate of a trusted authority.
     pub verify_incoming: bool,
-    /// Whether outgoing connections are encrypted.
     pub verify_outgoing: bool,
     /// Whether a server's certificate must be for `server.<datacenter>.<domain>`.
     pub verify_server_hostname: bool,
-    /// The domain in these names.
     pub domain: String,
     /// An authority's key, to sign certificates for client agents that have none.
     pub signing_key: Option<PathBuf>,

@@ -30,13 +30,10 @@ const PKCS12_VERSION: &[u8] = &[0x02, 0x01, 0x03];
 /// The reason why a file gives no certificate or key.
 #[derive(Debug, thiserror::Error)]
 pub enum PemError {
-    /// The file cannot be read.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The file is too large for certificates.
     #[error("it is larger than {MAX_FILE_BYTES} bytes")]
     TooLarge,
-    /// Binary data in place of PEM.
     #[error(
         "it is in DER (binary), and PEM is needed: 'openssl x509 -inform DER' or 'openssl pkey -inform DER' converts it"
     )]
@@ -44,25 +41,20 @@ pub enum PemError {
     /// A container with certificate and key.
     #[error("it is a PKCS#12 file (.p12, .pfx), and PEM is needed: 'openssl pkcs12 -nodes' converts it")]
     Pkcs12,
-    /// Java's own container.
     #[error(
         "it is a Java key store, and PEM is needed: first convert it with 'keytool -importkeystore -deststoretype \
              pkcs12'"
     )]
     JavaKeyStore,
-    /// The private key is encrypted.
     #[error("its key is encrypted, which is not supported: 'openssl pkey' decrypts it")]
     EncryptedKey,
-    /// A key of ssh-keygen.
     #[error("its key is in the format of OpenSSH: 'ssh-keygen -p -m PEM' converts it")]
     OpenSshKey,
     /// Text behind the dashes of a `BEGIN` line, with the line's number.
     #[error("line {0} has text after -----BEGIN …-----: insert a line end there")]
     NoLineEnd(usize),
-    /// The PEM data is damaged in another way.
     #[error("its PEM data is damaged: {0}")]
     Damaged(&'static str),
-    /// The file has no certificate in PEM.
     #[error("it has no certificate (PEM)")]
     NoCertificate,
     /// The file has no private key in PEM; it may be a certificate.

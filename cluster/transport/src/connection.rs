@@ -66,7 +66,6 @@ pub struct AcceptedConnection {
 /// The agent that a certificate is signed for, as its token has proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateHolder {
-    /// Name of its node.
     pub node: String,
     /// Accessor id of the token.
     pub token: Uuid,
@@ -81,7 +80,6 @@ pub enum CallerPrivilege {
     CertificateRequest,
     /// Those of client agents: the certificate is not a server's.
     Client,
-    /// All.
     Server,
 }
 
@@ -264,7 +262,6 @@ fn is_for(certificate: &CertificateDer<'_>, name: io::Result<ServerName<'_>>) ->
 pub enum AgentStream {
     /// Without TLS.
     Plain(TcpStream),
-    /// With TLS.
     Encrypted(Box<TlsStream<TcpStream>>),
 }
 

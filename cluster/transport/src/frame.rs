@@ -71,7 +71,6 @@ impl MemoryBudget {
 
 /// A received frame with its share of the budget, released when dropped.
 pub struct ReceivedFrame {
-    /// The frame.
     pub frame: RpcFrame,
     /// Its share; small frames have none.
     pub _taken: Option<OwnedSemaphorePermit>,

@@ -35,11 +35,8 @@ pub const ACCEPTS_CHUNKS: u64 = 1;
 pub enum RpcType {
     /// Raft: entries, heartbeats, votes.
     Raft = 1,
-    /// Calls and subscriptions.
     Calls = 2,
-    /// Transfer of one Raft snapshot.
     Snapshot = 3,
-    /// Transfer of one snapshot for a user.
     UserSnapshot = 4,
     /// Signing of a client agent's certificate.
     Certificate = 5,
@@ -48,7 +45,6 @@ pub enum RpcType {
 /// A caller's handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Handshake {
-    /// Type of the connection.
     pub rpc_type: RpcType,
     /// The caller's Raft id; on connections for calls what it accepts; else 0.
     pub sender: u64,

@@ -84,7 +84,6 @@ pub struct LinkConfig {
 pub struct LinkError {
     /// Whether sending had begun.
     pub sent: bool,
-    /// Reason the link ended.
     pub reason: String,
 }
 

@@ -23,7 +23,6 @@ pub struct LinkPool(Arc<Mutex<PooledLinks>>);
 #[derive(Default)]
 struct PooledLinks {
     open: HashMap<(SocketAddr, Handshake), RpcLink>,
-    /// TLS configuration of the links.
     tls_config: Arc<TlsConfig>,
 }
 

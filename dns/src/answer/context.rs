@@ -13,9 +13,7 @@ use crate::{answer_config::AnswerConfig, dnssec::ZoneSigner};
 /// Everything an answer is made from, at one point in time.
 #[derive(Clone, Copy)]
 pub struct AnswerContext<'a> {
-    /// The catalog.
     pub catalog: &'a CatalogState,
-    /// The configuration.
     pub config: &'a AnswerConfig,
     /// The part of the catalog that DNS clients may read.
     pub read_scope: ReadScope<'a>,

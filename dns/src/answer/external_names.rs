@@ -33,7 +33,6 @@ pub struct ExternalRecord {
     pub owner: Vec<u8>,
     /// TTL in seconds.
     pub ttl: u32,
-    /// Its RDATA.
     pub data: ExternalData,
 }
 

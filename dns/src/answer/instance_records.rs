@@ -41,7 +41,6 @@ pub(super) struct ServiceLookup<'a, 'v> {
     pub(super) may_be_critical: bool,
     /// Whether they are, because the name fails open.
     pub(super) fails_open: bool,
-    /// The name of the requested port.
     pub(super) port_name: Option<&'v str>,
     pub(super) query: &'v RecordQuery<'a>,
     pub(super) context: &'v AnswerContext<'a>,

@@ -17,7 +17,6 @@ use crate::wire::rcode;
 /// How much of the catalog may be returned.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum ReadScope<'a> {
-    /// Everything.
     #[default]
     All,
     /// Entries that these rules allow.

@@ -14,15 +14,12 @@ use crate::{
 /// A query for the records of one owner: the client's own, or one for a name that an answer refers to.
 #[derive(Clone, Copy)]
 pub(crate) struct RecordQuery<'a> {
-    /// The owner of the records.
     pub(crate) owner: RecordName<'a>,
     /// The owner's labels as sent.
     pub(crate) owner_wire: &'a [u8],
-    /// The type.
     pub(crate) qtype: u16,
     /// The zone that the owner is in. It owns the SOA record.
     pub(crate) origin: RecordName<'a>,
-    /// The domain of generated names.
     pub(crate) domain: &'a Domain,
     /// How many more names of our own may be followed.
     pub(crate) chases_left: u8,
@@ -32,7 +29,6 @@ pub(crate) struct RecordQuery<'a> {
     /// aliases itself. It may ask for an address first, to keep the type private (RFC 9156), and would then never see
     /// the SRV and TXT records of the name.
     pub(crate) replaces_aliases: bool,
-    /// Whether the client uses EDNS.
     pub(crate) has_edns: bool,
     /// The client's subnet by EDNS, else its address, if known.
     pub(crate) client_ip: Option<IpAddr>,

@@ -69,11 +69,9 @@ pub(super) struct ByteRange {
 /// The address of an instance or node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RenderedAddress {
-    /// The node's own address.
     Node(IpAddr),
     /// An address that is not the node's own.
     Other(IpAddr),
-    /// A host name.
     HostName(ByteRange),
     /// Neither an address nor a valid name.
     Invalid,
@@ -100,15 +98,12 @@ pub(super) struct RenderedInstance {
     node_txt: ByteRange,
     /// Its own metadata as the strings of one TXT record.
     txt: ByteRange,
-    /// Its SRV priority.
     pub(super) priority: u16,
     /// Its SRV weight, which depends on its status.
     weight: u16,
     /// Its weight in a name that fails open, where a critical instance counts as one with a warning.
     open_weight: u16,
-    /// Its port.
     pub(super) port: u16,
-    /// Whether all its checks are passing.
     pub(super) passing: bool,
 }
 
@@ -123,7 +118,6 @@ pub(super) struct RenderedService {
     pub(super) has_duplicates: [bool; 5],
     /// Whether all have the same priority and weight.
     pub(super) is_uniform: bool,
-    /// Whether one of them is draining.
     pub(super) draining: bool,
     bytes: Vec<u8>,
     /// The instances visible by the most recent rules. The rules of DNS rarely change.

@@ -7,13 +7,11 @@ use crate::wire::{name::RecordBytes, record::ResourceRecord};
 /// The datacenter that is to answer instead of this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DatacenterChoice {
-    /// The datacenter with this name.
     Named(String),
     /// Failover: a datacenter with an instance of the service, because there is none here.
     Failover {
         /// The service, lower case.
         service: String,
-        /// The datacenters to try.
         candidates: QueryFailover,
     },
 }
@@ -31,23 +29,17 @@ pub enum TruncationStyle {
 /// The records of a response, and how to send them.
 #[derive(Debug, Default)]
 pub struct Answer<'a> {
-    /// The response code.
     pub rcode: u8,
-    /// Whether the answer is authoritative.
     pub authoritative: bool,
-    /// Whether recursion is available.
     pub recursion: bool,
     /// Whether the response has EDNS if the request has.
     pub edns: bool,
-    /// Answers.
     pub answers: Vec<ResourceRecord<'a>>,
-    /// Authority section.
     pub authority: Vec<ResourceRecord<'a>>,
     /// Additional section, without OPT.
     pub additional: Vec<ResourceRecord<'a>>,
     /// Bytes that names and texts of the records refer to.
     pub buffer: Vec<u8>,
-    /// How to truncate it.
     pub truncation_style: TruncationStyle,
     /// Whether there are more answers than were collected.
     pub is_incomplete: bool,
@@ -79,7 +71,6 @@ pub struct Answer<'a> {
     pub chased_names: usize,
     /// Parts of the catalog that the answer needs and that are not held here. Until they are, the answer is not valid.
     pub needed_subscriptions: Vec<SubscriptionKey>,
-    /// The datacenter that is to answer instead.
     pub other_datacenter: Option<DatacenterChoice>,
 }
 

@@ -31,9 +31,7 @@ const DRAINING_TTL: u32 = 1;
 /// How instances are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NamingStyle<'q> {
-    /// By their addresses and ports.
     Addresses,
-    /// By their DNS-SD names.
     InstanceNames,
     /// As the one instance that the query names.
     OneInstance,
@@ -283,7 +281,6 @@ struct InstanceSelector<'s> {
     rendered_service: &'s RenderedService,
     visible: Option<&'s VisibleInstances>,
     filter: InstanceFilter<'s>,
-    /// Whether the filter selects all instances.
     is_any: bool,
     only_passing: bool,
 }

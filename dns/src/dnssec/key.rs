@@ -28,7 +28,6 @@ const DIGEST: u8 = 2;
 /// A key pair ready to sign.
 pub(crate) struct DnssecKey {
     pair: SigningKeyPair,
-    /// The RDATA of its DNSKEY record.
     pub(crate) record: Vec<u8>,
     pub(crate) algorithm: u8,
     /// The key tag (RFC 4034 appendix B).

@@ -20,7 +20,6 @@ pub const MINUTES: usize = 60;
 /// Names queried in the last hour, the most frequent first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryStats {
-    /// Names that exist.
     pub names: Vec<NameStats>,
     /// Names that do not exist (NXDOMAIN).
     pub missing: Vec<NameStats>,
@@ -31,11 +30,9 @@ pub struct QueryStats {
 pub struct NameStats {
     /// The name, lower case, with a trailing dot.
     pub name: String,
-    /// Queries in the last hour.
     pub queries: u64,
     /// The same by minute, the oldest first.
     pub minutes: [u32; MINUTES],
-    /// The time of the last query.
     pub last: SystemTime,
     /// Clients by number of queries, the most active first. If a name has many, some are missing.
     pub clients: Vec<ClientStats>,
@@ -44,10 +41,8 @@ pub struct NameStats {
 /// Queries of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientStats {
-    /// The client's address.
     pub address: IpAddr,
     /// Its queries since it was added to the table.
     pub queries: u64,
-    /// The time of its last query.
     pub last: SystemTime,
 }

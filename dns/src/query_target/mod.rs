@@ -58,9 +58,7 @@ pub enum QueryTarget<'q> {
     RemoteNonTerminal,
     /// Addresses in hex: one, or one of each family.
     Addr(IpAddr, Option<IpAddr>),
-    /// The domain to browse for services.
     BrowsingDomain {
-        /// Whether it is this datacenter.
         is_local: bool,
     },
     /// No records and no error: Consul's answer to hex that is not an address.
@@ -69,7 +67,6 @@ pub enum QueryTarget<'q> {
     Node {
         /// Lower case.
         name: Option<&'q str>,
-        /// Whether it is in this datacenter.
         is_local: bool,
     },
     /// The name server's host name, `ns.<domain>`.
@@ -78,7 +75,6 @@ pub enum QueryTarget<'q> {
     NoMatch(NoMatchReason),
     /// A zone transfer at a name that is not a zone apex of this server.
     NotAZone,
-    /// The zone's NS records.
     Ns,
     /// A name outside our domains.
     ExternalName,
@@ -88,27 +84,20 @@ pub enum QueryTarget<'q> {
     PreparedQuery {
         /// Lower case name, or the id.
         name: Option<&'q str>,
-        /// Whether it is in this datacenter.
         is_local: bool,
     },
-    /// A reverse name.
     Reverse(ReverseTarget),
     /// Instances of a service. `name` is `None` if no service can have this name.
     Service {
         /// Lower case.
         name: Option<&'q str>,
-        /// Selects among its instances.
         filter: InstanceFilter<'q>,
-        /// Whether they are in this datacenter.
         is_local: bool,
     },
-    /// The zone's SOA record.
     Soa,
-    /// The transfer of the zone.
     ZoneTransfer,
     /// The list of service types (RFC 6763 section 9).
     ServiceTypes {
-        /// Whether they are in this datacenter.
         is_local: bool,
     },
 }
@@ -120,7 +109,6 @@ pub enum NoMatchReason {
     LabelsAfterKeyword,
     /// The hex digits are not an address.
     InvalidAddress,
-    /// There is no keyword.
     NoKeyword,
     /// It is a name of Consul's service mesh, which Usher does not have.
     ServiceMesh,
@@ -143,7 +131,6 @@ impl fmt::Display for NoMatchReason {
 /// The content of a reverse name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReverseTarget {
-    /// An address.
     Address(IpAddr),
     /// The first part of an address: names exist below it.
     AddressPrefix,
@@ -156,7 +143,6 @@ pub enum ReverseTarget {
 /// Selects instances of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InstanceFilter<'q> {
-    /// By their tags.
     pub tags: TagFilter<'q>,
     /// By the name of a port they have, which is then the port returned; lower case.
     pub port_name: Option<&'q str>,
@@ -176,7 +162,6 @@ impl<'q> InstanceFilter<'q> {
 pub enum TagFilter<'q> {
     /// All of these, separated by dots.
     All(&'q str),
-    /// Any tags.
     Any,
     /// This one. It may contain dots.
     One(&'q str),

@@ -42,11 +42,8 @@ pub(super) struct CacheLimits {
 /// The result of a lookup.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CacheLookup {
-    /// There is no entry.
     Miss,
-    /// A recent failure.
     Failed,
-    /// The answer.
     Fresh(Vec<u8>),
     /// An expired answer, which is to be refreshed.
     Stale(Vec<u8>),

@@ -36,13 +36,10 @@ const DATAGRAM_MAX: usize = 4096;
 /// Why there is no reply.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UpstreamError {
-    /// The socket failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// There was no reply in time.
     #[error("no reply within {0:?}")]
     Timeout(Duration),
-    /// The reply does not match the query.
     #[error("the reply does not match the query")]
     Mismatch,
 }

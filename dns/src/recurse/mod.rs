@@ -360,7 +360,6 @@ impl Inner {
 
 /// The outcome of a query to the recursors.
 enum AskOutcome {
-    /// A reply to pass on.
     Replied(Vec<u8>),
     /// No recursor answered.
     Failed,

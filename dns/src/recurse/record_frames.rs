@@ -24,17 +24,14 @@ pub(super) enum FrameSection {
 /// The fixed fields of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RecordFrame {
-    /// The offset of the record.
     pub(super) start: usize,
     pub(super) section: FrameSection,
     pub(super) rtype: u16,
     /// In an OPT record, the UDP payload size.
     pub(super) class: u16,
-    /// The offset of the TTL.
     ttl_at: usize,
     /// The TTL field. An OPT record has flags there.
     pub(super) ttl_field: u32,
-    /// The range of the RDATA.
     pub(super) data: Range<usize>,
 }
 

@@ -27,9 +27,7 @@ const HOP_BY_HOP: [u16; 4] = [3, 10, 11, 12];
 /// A recursor's reply, new or cached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecursorReply {
-    /// The message.
     pub(crate) message: Vec<u8>,
-    /// Whether its TTL has expired.
     pub(crate) is_stale: bool,
 }
 

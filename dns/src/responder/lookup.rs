@@ -98,15 +98,12 @@ impl LookupFailure {
 /// A lookup that leaves the hot path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AsyncLookup {
-    /// Apply a dynamic update.
     Update,
     /// Verify the signature, whose key is known.
     CheckTsig,
     /// Subscribe to parts of the catalog that are not held here.
     Subscribe(Vec<SubscriptionKey>),
-    /// Forward the client's query.
     Forward,
-    /// Query another datacenter.
     AskDatacenter(DatacenterChoice),
     /// Resolve the addresses of these names (labels), each with its qtype.
     ResolveNames(Vec<(Vec<u8>, u16)>),

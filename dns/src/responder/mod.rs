@@ -64,7 +64,6 @@ impl NameExistence {
 pub enum ResponderOutcome {
     /// It gets no response.
     Dropped,
-    /// The response is written.
     Replied,
     /// Nothing is written: the lookup has to be done first.
     NeedsLookup(AsyncLookup),

@@ -28,9 +28,7 @@ pub(super) const DRAIN: Duration = Duration::from_secs(1);
 /// Limits on connections and their buffers.
 #[derive(Clone, Copy)]
 pub(super) struct ConnectionLimits {
-    /// Maximum number of connections.
     total: usize,
-    /// Maximum number of connections of one client.
     per_client: usize,
     /// Maximum number of bytes buffered for slow clients, over all connections.
     buffered_bytes: usize,
@@ -82,9 +80,7 @@ pub(super) struct ConnectionPermit {
     limiter: Arc<ConnectionLimiter>,
     number: u64,
     last_use: Arc<AtomicU64>,
-    /// Bytes buffered for this connection.
     pub(super) buffered: BufferedBytes,
-    /// Receives the request to close.
     pub(super) eviction: oneshot::Receiver<Eviction>,
 }
 

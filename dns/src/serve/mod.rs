@@ -100,9 +100,7 @@ pub enum DatagramBackend {
 pub struct DnsListenError {
     /// `udp`, `tcp`, `tls`, `https` or `quic`.
     pub protocol: &'static str,
-    /// The address.
     pub address: SocketAddr,
-    /// The system's error.
     pub source: io::Error,
 }
 
@@ -124,7 +122,6 @@ pub struct EncryptedListeners {
 pub struct DnsListeners<'a> {
     /// Addresses of plain DNS, over UDP and TCP.
     pub plain: &'a [SocketAddr],
-    /// Listeners for encrypted DNS.
     pub encrypted: Option<&'a EncryptedListeners>,
     /// Sockets of the previous process. At their addresses they are used before new ones are opened.
     pub inherited: InheritedSockets,

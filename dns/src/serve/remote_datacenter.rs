@@ -48,7 +48,6 @@ struct AnsweringDatacenter {
 /// Finds the datacenter that answers one query.
 pub(super) struct DatacenterSearch<'s> {
     state: &'s DnsServerState,
-    /// The client of the query.
     client: &'s DnsClient,
     datacenters: Option<Arc<dyn RemoteDatacenters>>,
     remote: Option<AnsweringDatacenter>,

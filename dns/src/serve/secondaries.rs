@@ -8,9 +8,7 @@ use parking_lot::Mutex;
 /// The copy of a zone on a secondary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecondaryStatus {
-    /// The address that gets NOTIFY.
     pub address: SocketAddr,
-    /// The zone's name with a trailing dot.
     pub zone: String,
     /// The serial that the secondary answers with, if it has told it.
     pub serial: Option<u32>,
@@ -18,7 +16,6 @@ pub struct SecondaryStatus {
     pub newest_serial: Option<u32>,
     /// When the secondary last accepted a NOTIFY.
     pub notified_at: Option<SystemTime>,
-    /// The last error and its time.
     pub last_error: Option<(SystemTime, String)>,
 }
 

@@ -67,25 +67,19 @@ pub(crate) struct DnsServerState {
     cookie_secret: [u8; 16],
     runtime: Handle,
     no_external_names: ExternalNames,
-    /// Permits for lookups that wait for servers.
     server_lookups: Arc<Semaphore>,
-    /// Permits for lookups that wait for recursors.
     recursor_lookups: Arc<Semaphore>,
     /// Cancelled when lookups have to stop.
     pub(crate) ending: CancellationToken,
     /// Counters of all transports but UDP.
     pub(crate) stream_counters: SharedCounters,
-    /// Counters of lookups over UDP.
     pub(crate) udp_lookup_counters: Arc<SharedCounters>,
-    /// Query statistics.
     pub(crate) query_stats: QueryStatsTable,
     /// The newest version of each zone that may be transferred, by the zone's labels.
     zone_versions: ArcSwap<BTreeMap<Vec<u8>, Arc<ZoneVersion>>>,
-    /// Permits for zone transfers.
     pub(crate) transfers: Arc<Semaphore>,
     /// Status of the secondaries that get a NOTIFY.
     pub(crate) secondaries: SecondaryTable,
-    /// The way of dynamic updates.
     update_route: OnceLock<UpdateRoute>,
     /// Signals new settings.
     pub(crate) reloads: watch::Sender<()>,

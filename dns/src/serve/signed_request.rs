@@ -15,7 +15,6 @@ pub(super) struct VerifiedRequest {
     pub(super) packet: Vec<u8>,
     /// The client, with the key that it signs with.
     pub(super) client: DnsClient,
-    /// Whether it has a signature.
     pub(super) is_signed: bool,
     /// Signs the response; `None` for an unsigned request, and for one with an unknown key.
     pub(super) signer: Option<TsigSigner>,

@@ -15,7 +15,6 @@ use crate::client::{ClientCredentials, DnsClient};
 /// Identities for encrypted DNS.
 #[derive(Clone, Debug)]
 pub struct TlsIdentity {
-    /// The server's certificate.
     pub certificate: Arc<ReloadableCertificate>,
     /// Decides whether clients are asked for a certificate, and which ones are valid.
     pub client_verifier: Arc<dyn ClientCertVerifier>,

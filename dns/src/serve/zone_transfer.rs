@@ -25,7 +25,6 @@ pub(super) type ZoneMessages = zone_transfer::TransferMessages<OwnedSemaphorePer
 pub(super) enum TransferReply {
     /// The whole zone or the changes, in several messages.
     Zone(Box<ZoneMessages>),
-    /// One message.
     Message(Vec<u8>),
 }
 

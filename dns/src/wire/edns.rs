@@ -42,7 +42,6 @@ const SERVER_COOKIE: std::ops::RangeInclusive<usize> = 8..=32;
 /// The parsed OPT record of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Edns {
-    /// The client's UDP payload size.
     pub udp_size: u16,
     /// The EDNS version. Only 0 exists.
     pub version: u8,
@@ -52,25 +51,20 @@ pub struct Edns {
     pub compact_ok: bool,
     /// The client subnet, copied into the response.
     pub subnet: Option<ClientSubnetOption>,
-    /// The cookie option.
     pub cookie: CookieOption,
-    /// Whether the request has the NSID option.
     pub nsid: bool,
     /// Whether the request has the TCP keepalive option.
     pub keepalive: bool,
-    /// Whether the request is padded.
     pub padding: bool,
 }
 
 /// The cookie option of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CookieOption {
-    /// There is none.
     #[default]
     None,
     /// Its length is invalid.
     Broken,
-    /// Only a client cookie.
     Client([u8; CLIENT_COOKIE]),
     /// A client cookie and a server cookie. The latter is `None` if it does not have the 16 bytes of RFC 9018.
     Both([u8; CLIENT_COOKIE], Option<[u8; 16]>),
@@ -176,7 +170,6 @@ fn read_cookie(data: &[u8]) -> CookieOption {
 /// The OPT record of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplyOpt<'a> {
-    /// The UDP payload size of this server.
     pub udp_size: u16,
     /// The response code. Its high bits are in the OPT record.
     pub rcode: u8,

@@ -9,7 +9,6 @@ use super::{LABEL_MAX, NAME_MAX, suffix_table::hash_name};
 /// Bytes borrowed from the catalog's cache or the configuration, or stored in the answer's buffer.
 #[derive(Clone, Copy, Debug)]
 pub enum RecordBytes<'a> {
-    /// Borrowed.
     Borrowed(&'a [u8]),
     /// Offset and length in the answer's buffer.
     InBuffer(u32, u16),

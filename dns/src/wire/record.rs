@@ -13,11 +13,9 @@ pub const RFC8482: &[u8] = b"\x07RFC8482\x00";
 /// A record of class IN.
 #[derive(Clone, Copy, Debug)]
 pub struct ResourceRecord<'a> {
-    /// Its name.
     pub owner: RecordName<'a>,
     /// TTL in seconds.
     pub ttl: u32,
-    /// Its RDATA.
     pub data: RecordData<'a>,
 }
 
@@ -28,19 +26,14 @@ pub enum RecordData<'a> {
     A(Ipv4Addr),
     /// IPv6 address.
     Aaaa(Ipv6Addr),
-    /// The target of an alias.
     Cname(RecordName<'a>),
     /// The answer to ANY queries in minimal responses (RFC 8482 4.2).
     Hinfo,
-    /// The host name of a name server.
     Ns(RecordName<'a>),
-    /// The target of a pointer.
     Ptr(RecordName<'a>),
     /// The type, and RDATA without compressible names.
     Raw(u16, RecordBytes<'a>),
-    /// Start of authority.
     Soa(Soa<'a>),
-    /// Location of a service.
     Srv(Srv<'a>),
     /// Location and protocols of a service.
     Svcb(Svcb<'a>),
@@ -51,11 +44,9 @@ pub enum RecordData<'a> {
 /// The RDATA of an SOA record.
 #[derive(Clone, Copy, Debug)]
 pub struct Soa<'a> {
-    /// The primary name server.
     pub mname: RecordName<'a>,
     /// The mailbox of the person responsible.
     pub rname: RecordName<'a>,
-    /// The zone's serial.
     pub serial: u32,
     /// Refresh, retry, expire and minimum, in seconds.
     pub timers: [u32; 4],
@@ -68,9 +59,7 @@ pub struct Srv<'a> {
     pub priority: u16,
     /// The share of requests among records of equal priority.
     pub weight: u16,
-    /// The port.
     pub port: u16,
-    /// The host.
     pub target: RecordName<'a>,
 }
 
@@ -81,7 +70,6 @@ pub struct Svcb<'a> {
     pub rtype: u16,
     /// Clients use the lowest first. Never 0, which would be an alias.
     pub priority: u16,
-    /// The host.
     pub target: RecordName<'a>,
     /// Encoded parameters with keys below that of the port.
     pub params_before_port: &'a [u8],

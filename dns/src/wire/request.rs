@@ -53,15 +53,10 @@ const ADDITIONAL: usize = 2;
 /// A parsed request. Reused for each message.
 #[derive(Clone, Default)]
 pub struct DnsRequest {
-    /// The message id.
     pub id: u16,
-    /// The header's flags.
     pub flags: u16,
-    /// The query's name.
     pub qname: QName,
-    /// The query's type.
     pub qtype: u16,
-    /// The query's class.
     pub qclass: u16,
     /// The OPT record, if there is one.
     pub edns: Option<Edns>,
@@ -73,14 +68,12 @@ pub struct DnsRequest {
 /// The decision on a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestVerdict {
-    /// Answer the question.
     Answer,
     /// Do not respond.
     Drop,
     /// Respond with this code, in RFC mode with an OPT record if the request has one. NOERROR if only the cookie is to
     /// be checked.
     Reject {
-        /// The response code.
         rcode: u8,
         /// Whether the response has the question.
         has_question: bool,

@@ -62,7 +62,6 @@ impl RecentName {
 /// How names are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NameStyle {
-    /// Whether names are compressed.
     pub compress: bool,
     /// Whether later names may point into SRV targets.
     pub share_targets: bool,
@@ -82,7 +81,6 @@ pub struct MessageWriter<'w> {
 /// Sections for records, with their index in the header's counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageSection {
-    /// Answers.
     Answer = 1,
     /// Name servers and SOA records.
     Authority = 2,

@@ -9,11 +9,9 @@ use super::{LineError, MAX_WORDS};
 pub(super) struct Word<'t> {
     /// The text with its escapes, without the quotes.
     pub(super) text: &'t [u8],
-    /// Whether it was in quotes.
     pub(super) is_quoted: bool,
     /// Whether nothing separates it from the word before, as in `alpn="h2"`.
     pub(super) is_joined: bool,
-    /// The line it is on.
     pub(super) line: u32,
 }
 

@@ -30,7 +30,6 @@ const DEFAULT_TTL: u32 = 60;
 enum Owner {
     /// No entry had one yet.
     Unset,
-    /// A name in the zone.
     Inside(KeyRange),
     /// A name of another zone: its records are left out.
     Outside,
@@ -42,7 +41,6 @@ struct FileScope {
     /// Origin of relative names, in wire format without the root label.
     origin: Vec<u8>,
     owner: Owner,
-    /// The number of the file.
     file: u16,
 }
 
@@ -283,7 +281,6 @@ struct RecordFields<'w, 't> {
     type_text: &'t [u8],
     code: u16,
     entry: Option<&'static TypeEntry>,
-    /// The line of the type.
     line: u32,
     values: &'w [Word<'t>],
 }

@@ -11,7 +11,6 @@ use crate::wire::rtype;
 /// A record of a [`Zone`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordEntry {
-    /// The type.
     pub(crate) rtype: u16,
     /// The TTL in seconds.
     pub(crate) ttl: u32,
@@ -42,7 +41,6 @@ pub(crate) struct Zone {
 /// Records of a zone for a name and a type.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ZoneLookup<'z> {
-    /// The records of this type.
     Found(&'z [RecordEntry]),
     /// The name's CNAME record.
     Alias(&'z RecordEntry),
@@ -54,7 +52,6 @@ pub(crate) enum ZoneLookup<'z> {
     Delegated(&'z [RecordEntry], usize),
     /// The name exists without this type.
     NoData,
-    /// There is no such name.
     NoName,
 }
 

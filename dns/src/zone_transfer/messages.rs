@@ -33,7 +33,6 @@ pub(crate) struct TransferMessages<K> {
     version: Arc<ZoneVersion>,
     records: VecDeque<PendingRecords>,
     id: [u8; 2],
-    /// The question section of the request.
     question: Vec<u8>,
     is_first: bool,
     signer: Option<TsigSigner>,

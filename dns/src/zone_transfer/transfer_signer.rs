@@ -48,7 +48,6 @@ pub(super) struct SigningTerms {
     keys_index: u64,
     /// For how long a secondary answers without a refresh, in seconds.
     expire: u32,
-    /// TTL of NSEC records.
     negative_ttl: u32,
     /// The order keys of the delegated zones.
     cuts: Vec<Vec<u8>>,

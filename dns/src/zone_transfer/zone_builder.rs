@@ -40,7 +40,6 @@ enum CopySignatures {
     /// Copies are not signed.
     #[default]
     Off,
-    /// There are no keys yet.
     AwaitsKeys,
     On(Box<SignedCopy>),
 }

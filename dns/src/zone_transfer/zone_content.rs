@@ -62,7 +62,6 @@ const ADDR: &[u8] = b"\x04addr";
 /// A part of the zone, built from one entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ZonePart {
-    /// The zone's apex.
     Apex,
     /// A service, by its folded name.
     Service(Arc<str>),
@@ -70,7 +69,6 @@ pub(super) enum ZonePart {
     Node(Arc<str>),
     /// The target of SRV records, by its labels.
     Target(Arc<[u8]>),
-    /// An address with a reverse name.
     Address(IpAddr),
     /// The TXT records that clients have registered, at any names.
     Texts,
@@ -114,7 +112,6 @@ struct FoundRecords {
     service: Option<String>,
     records: Vec<Vec<u8>>,
     targets: BTreeSet<Vec<u8>>,
-    /// DNS-SD names of the instances.
     instances: BTreeSet<Vec<u8>>,
     /// Names at which the ports of SRV targets may have TLSA records.
     ports: BTreeSet<Vec<u8>>,

@@ -49,7 +49,6 @@ pub(crate) struct ZoneVersion {
 pub(super) enum IxfrAnswer {
     /// The secondary has this version, or a newer one from another server.
     UpToDate,
-    /// The difference from its version.
     Diff(ZoneDiff),
     /// The whole zone, because the difference is not known or larger.
     WholeZone,

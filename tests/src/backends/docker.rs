@@ -25,9 +25,7 @@ const VERSION: &str = "1.47";
 /// A command that was run in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerExec {
-    /// The container.
     pub container: String,
-    /// The command.
     pub command: Vec<String>,
 }
 

@@ -24,9 +24,7 @@ const UNIMPLEMENTED: &str = "12";
 /// The response for a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrpcHealth {
-    /// SERVING.
     Serving,
-    /// NOT_SERVING.
     NotServing,
     /// No response.
     Hang,

@@ -48,7 +48,6 @@ pub struct ReceivedRequest {
     pub target: String,
     /// The headers, with names in lower case. Of repeated headers the last is kept.
     pub headers: BTreeMap<String, String>,
-    /// The body.
     pub body: Vec<u8>,
 }
 

@@ -28,7 +28,6 @@ const DNS: u16 = 8600;
 /// The role of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostRole {
-    /// A server.
     Server {
         /// Its `-bootstrap-expect`; 0 for a server that joins an existing cluster.
         bootstrap_expect: usize,

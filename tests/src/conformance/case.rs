@@ -29,7 +29,6 @@ pub struct RecordedCase {
     /// Files in the agent's folder, by name.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
-    /// The node name.
     #[serde(default = "RecordedCase::node")]
     pub node: String,
     /// Base settings to omit.
@@ -109,7 +108,6 @@ pub struct CaseStep {
     /// The request's body: JSON, or a string that is sent unchanged.
     #[serde(default, deserialize_with = "present")]
     pub body: Option<Value>,
-    /// The body in hex.
     pub body_hex: Option<String>,
     /// The body as a text repeated to this length.
     pub body_repeat: Option<(String, usize)>,
@@ -234,7 +232,6 @@ pub struct ConcurrentRequest {
     pub at: Option<String>,
     /// Method and path.
     pub http: String,
-    /// The body.
     #[serde(default, deserialize_with = "present")]
     pub body: Option<Value>,
 }

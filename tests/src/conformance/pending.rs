@@ -51,7 +51,6 @@ pub enum PendingSteps {
     Nothing,
     /// These steps, with the reason of each.
     Steps(BTreeMap<usize, String>),
-    /// The whole file, with the reason.
     Whole(String),
 }
 

@@ -50,7 +50,6 @@ pub struct FailedStep {
     pub label: String,
     /// A description of the expected behaviour.
     pub note: String,
-    /// The differences.
     pub differences: Vec<String>,
 }
 

@@ -45,9 +45,7 @@ pub struct Call {
     pub invoked_at: u64,
     /// Time of the response; `u64::MAX` without one.
     pub returned_at: u64,
-    /// The operation.
     pub operation: RegisterOperation,
-    /// Its result.
     pub answer: CallResult,
 }
 

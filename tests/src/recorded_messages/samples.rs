@@ -64,9 +64,7 @@ struct Sampler {
     depth: usize,
     /// The last number, so that neighbours differ.
     number: u8,
-    /// Variants in the current value.
     chosen: Vec<VariantName>,
-    /// Variants with which the current value is to begin.
     beginning: Vec<VariantName>,
     /// Variants of all enums that were met.
     known: BTreeSet<VariantName>,

@@ -30,22 +30,17 @@ impl fmt::Display for ExpressionPosition {
 /// An error in a filter expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
-    /// A syntax error.
     #[error("{at} ({offset}): {problem}")]
     Syntax {
-        /// Position of the error.
         at: ExpressionPosition,
         /// The same position as a byte offset.
         offset: usize,
-        /// Description of the error.
         problem: String,
     },
-    /// A selector that the items do not have.
     #[error("Selector \"{selector}\" is not valid (at {at}; {known})")]
     Selector {
         /// The selector up to its first unknown name.
         selector: String,
-        /// Position of the selector.
         at: ExpressionPosition,
         /// The selectors possible instead.
         known: String,
@@ -55,44 +50,22 @@ pub enum FilterError {
     Operator {
         /// Consul's name of the operator.
         operator: &'static str,
-        /// The selector compared.
         selector: String,
-        /// Position of the selector.
         at: ExpressionPosition,
         /// The operators possible instead.
         possible: &'static str,
     },
-    /// A value of another type than the selector's.
     #[error("Failed to coerce value \"{value}\" for selector \"{selector}\": {problem} (at {at})")]
-    Value {
-        /// The value as given.
-        value: String,
-        /// The selector it is compared with.
-        selector: String,
-        /// Description of the error.
-        problem: String,
-        /// Position of the value.
-        at: ExpressionPosition,
-    },
+    Value { value: String, selector: String, problem: String, at: ExpressionPosition },
     /// An invalid or too large regular expression.
     #[error("Failed to compile regular expression \"{pattern}\": {problem} (at {at})")]
-    Pattern {
-        /// The pattern as given.
-        pattern: String,
-        /// Description of the error.
-        problem: String,
-        /// Position of the pattern.
-        at: ExpressionPosition,
-    },
+    Pattern { pattern: String, problem: String, at: ExpressionPosition },
     /// More than `MAX_LENGTH` bytes.
     #[error("the expression is longer than {MAX_LENGTH} bytes")]
     TooLong,
     /// More than `MAX_DEPTH` nested parentheses and negations.
     #[error("{at}: more than {MAX_DEPTH} parentheses and negations within each other")]
-    TooDeep {
-        /// Position at which the limit is exceeded.
-        at: ExpressionPosition,
-    },
+    TooDeep { at: ExpressionPosition },
     /// More than `MAX_COMPARISONS` comparisons.
     #[error("more than {MAX_COMPARISONS} comparisons in one expression")]
     TooManyComparisons,

@@ -25,17 +25,11 @@ pub type FieldTable<T> = &'static [(&'static str, FieldGetter<T>)];
 
 /// Reads a field of an item.
 pub enum FieldGetter<T: 'static> {
-    /// A string.
     String(fn(&T) -> &str),
-    /// An integer.
     Int(fn(&T) -> i64),
-    /// A boolean.
     Bool(fn(&T) -> bool),
-    /// A list of strings.
     StringList(fn(&T) -> &[String]),
-    /// A map of strings.
     StringMap(fn(&T) -> &BTreeMap<String, String>),
-    /// A field with fields of its own.
     Nested(&'static dyn NestedField<T>),
 }
 
@@ -49,7 +43,6 @@ pub trait NestedField<T>: Sync {
 pub struct NestedStruct<T: 'static, U: 'static> {
     /// Reads the struct.
     pub get: fn(&T) -> &U,
-    /// Its fields.
     pub fields: FieldTable<U>,
 }
 
@@ -57,7 +50,6 @@ pub struct NestedStruct<T: 'static, U: 'static> {
 pub struct NestedList<T: 'static, U: 'static> {
     /// Reads the list.
     pub get: fn(&T) -> &[Arc<U>],
-    /// The fields of an element.
     pub fields: FieldTable<U>,
 }
 
@@ -65,7 +57,6 @@ pub struct NestedList<T: 'static, U: 'static> {
 pub struct NestedMap<T: 'static, U: 'static> {
     /// Reads the map.
     pub get: fn(&T) -> &BTreeMap<String, U>,
-    /// The fields of a value.
     pub fields: FieldTable<U>,
 }
 

@@ -24,7 +24,6 @@ pub(super) enum FilterToken<'a> {
     Text(String),
     /// An invalid token, with the error message.
     Invalid(&'static str),
-    /// The end of the expression.
     End,
 }
 

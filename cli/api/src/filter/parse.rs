@@ -38,7 +38,6 @@ pub(super) struct Comparison {
     pub(super) path: Vec<String>,
     /// Offset of the selector in bytes.
     pub(super) path_at: usize,
-    /// The comparison operator.
     pub(super) operator: Operator,
     /// The value to compare with; empty for `is empty` and `is not empty`.
     pub(super) value: String,
@@ -105,7 +104,6 @@ enum ParseStop {
 struct Parser<'a> {
     text: &'a str,
     tokens: &'a [SpannedToken<'a>],
-    /// Index of the current token.
     at: usize,
     depth: usize,
     comparisons: usize,

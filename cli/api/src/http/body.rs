@@ -15,23 +15,18 @@ use usher_files::duration;
 /// Errors in a body. Replies put `Request decode failed: ` before the text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BodyError {
-    /// The body is empty.
     #[error("EOF")]
     Empty,
-    /// The body ends within a value.
     #[error("unexpected EOF")]
     Truncated,
     /// The body is not valid JSON.
     #[error("{0}")]
     Syntax(String),
-    /// A value has the wrong type.
     #[error("json: cannot unmarshal {found} into field {field} of type {expected}")]
     Type {
-        /// Path of the field.
         field: String,
         /// Its JSON type.
         found: &'static str,
-        /// The expected type.
         expected: &'static str,
     },
     /// A namespace or partition other than `default`, which only Consul Enterprise has.
@@ -39,16 +34,13 @@ pub(super) enum BodyError {
     EnterpriseOnly {
         /// `Namespace` or `Partition`.
         field: String,
-        /// Its value.
         part: String,
     },
-    /// An unknown field.
     #[error("json: unknown field {0:?}")]
     UnknownField(String),
     /// Invalid base64.
     #[error("illegal base64 data: {0}")]
     Base64(String),
-    /// An invalid duration.
     #[error(transparent)]
     Duration(#[from] duration::DurationError),
 }

@@ -8,17 +8,13 @@ use usher_catalog::acl::Secret;
 pub struct ClusterSecrets {
     /// Certificate of the new authority, in PEM.
     pub ca: String,
-    /// Its key.
     pub ca_key: Secret,
     /// Another certificate of the new authority, signed by the former one: agents that know only that accept it.
     pub cross_certificate: String,
-    /// Certificate of the former authority.
     pub former_ca: String,
     /// The token that may do everything.
     pub management: Secret,
-    /// The token that agents share.
     pub agents: Secret,
-    /// The tokens that they replace.
     pub former_tokens: Vec<Secret>,
 }
 
@@ -35,7 +31,6 @@ pub enum SecretsStep {
     Finish,
     /// Use a new token on a client agent, and trust this authority alone.
     UseToken {
-        /// The secret.
         token: Secret,
         /// The authority's certificate, in PEM.
         ca: String,

@@ -44,7 +44,6 @@ use crate::filter::{FieldTable, Filter};
 pub(super) struct RequestContext {
     /// The API's options when the request arrived.
     pub(super) options: Arc<Options>,
-    /// The query parameters.
     pub(super) params: QueryParams,
     /// The decoded path after the route's prefix; empty on exact routes.
     pub(super) path_param: String,
@@ -52,7 +51,6 @@ pub(super) struct RequestContext {
     pub(super) source_node: String,
     /// The client's address, if known.
     pub(super) client_ip: Option<IpAddr>,
-    /// The caller's permissions.
     pub(super) authorizer: Authorizer,
     /// The permissions granted to the request so far.
     pub(super) access: Arc<GrantedAccess>,
@@ -84,9 +82,7 @@ pub(super) struct RequestContext {
 
 /// Context of a request about this agent, whatever datacenter it names.
 pub(super) struct AgentContext {
-    /// The request.
     pub(super) cx: RequestContext,
-    /// The agent and the state of its API.
     pub(super) api: Arc<ApiState>,
     /// Runs a GET request with the caller's token, as if it came from this source.
     pub(super) internal_get: InternalGet,

@@ -56,7 +56,6 @@ pub(super) enum ForwardDecision {
     AnswerLocally,
     /// This agent, from a subscription.
     AnswerFromSubscription(PinnedSubscription),
-    /// Another agent.
     ForwardTo(Destination),
 }
 
@@ -253,9 +252,7 @@ fn ended_early(api: &ApiState) -> ApiError {
 /// Method and URI of a request to forward.
 #[derive(Clone, Debug)]
 pub(super) struct ForwardedRequest {
-    /// The HTTP method.
     pub(super) method: &'static str,
-    /// Path and query.
     pub(super) uri: String,
 }
 

@@ -18,7 +18,6 @@ use super::{
 pub(super) struct ServiceHistoryView {
     /// Start of the recorded changes.
     pub(super) since: String,
-    /// The changes.
     pub(super) changes: Vec<ChangeView>,
 }
 

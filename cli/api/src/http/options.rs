@@ -10,7 +10,6 @@ use super::{limits, metrics::MetricsSinks, request_limiter::RateLimits};
 /// Options of the API; a reload may replace them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Headers added to every response.
     pub response_headers: Vec<(String, String)>,
     /// Path prefixes that get 403.
     pub block_endpoints: Vec<String>,
@@ -34,21 +33,16 @@ pub struct Options {
     pub discovery_max_stale: Duration,
     /// Limit of connections per client address; 0 for none.
     pub http_max_conns_per_client: usize,
-    /// Timeout of the TLS handshake.
     pub https_handshake_timeout: Duration,
-    /// Default duration of a blocking query.
     pub default_query_time: Duration,
-    /// Maximum duration of a blocking query.
     pub max_query_time: Duration,
     /// Limit of a KV value in bytes.
     pub kv_max_value_size: usize,
     /// Limit of a transaction in bytes.
     pub txn_max_req_len: usize,
-    /// Destinations of the agent's metrics.
     pub metrics_sinks: MetricsSinks,
     /// Limits of requests per second on a server.
     pub rate_limits: RateLimits,
-    /// The shortest TTL of a session.
     pub session_ttl_min: Duration,
     /// Whether nodes of other datacenters are listed with their WAN addresses.
     pub translate_wan_addrs: bool,
@@ -56,7 +50,6 @@ pub struct Options {
     pub dotted_names: DottedNames,
     /// Whether JSON is always indented, as with `-dev`.
     pub pretty: bool,
-    /// Options of the web page.
     pub ui: UiOptions,
 }
 
@@ -98,7 +91,6 @@ pub struct UiOptions {
     pub path: Option<String>,
     /// The port of this agent's DNS, for the commands that pages show.
     pub dns_port: Option<u16>,
-    /// The DNS domain.
     pub domain: String,
     /// URL template of a service's dashboard.
     pub dashboard: Option<String>,

@@ -33,7 +33,6 @@ pub(super) struct QueryOptions {
     pub(super) index: u64,
     /// Maximum time to block, before jitter.
     pub(super) wait: Duration,
-    /// The requested consistency.
     pub(super) consistency: Consistency,
     /// Maximum age of a stale result.
     pub(super) max_stale: Option<Duration>,

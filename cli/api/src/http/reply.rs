@@ -18,11 +18,9 @@ use super::{body_encoding, limits::MAX_BUFFERED_LIST};
 pub(super) struct QueryMeta {
     /// The index to block on; at least 1.
     pub(super) index: u64,
-    /// Whether a leader is known.
     pub(super) known_leader: bool,
     /// Time since the data was last known to equal the leader's.
     pub(super) last_contact: Duration,
-    /// Consistency of the read.
     pub(super) consistency: Consistency,
     /// Cache status, if the request permits a cached result.
     pub(super) cache: Option<CacheStatus>,
@@ -33,7 +31,6 @@ pub(super) struct QueryMeta {
 pub(super) struct CacheStatus {
     /// Whether the result was cached.
     pub(super) hit: bool,
-    /// Its age.
     pub(super) age: Duration,
 }
 
@@ -102,13 +99,10 @@ impl ReplyBody {
 
 /// A response that is not an [`ApiError`].
 pub(super) struct Reply {
-    /// The HTTP status.
     pub(super) status: StatusCode,
-    /// The body.
     pub(super) body: ReplyBody,
     /// Metadata of a catalog read.
     pub(super) meta: Option<QueryMeta>,
-    /// Additional headers.
     pub(super) headers: Vec<(Cow<'static, str>, String)>,
 }
 
@@ -176,9 +170,7 @@ fn json_write_error(error: serde_json::Error) -> ApiError {
 /// An error response: a status and a line of text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ApiError {
-    /// The HTTP status.
     pub(super) status: StatusCode,
-    /// The text of the body.
     pub(super) message: String,
     /// Whether to add the headers of a catalog read that no leader answered.
     pub(super) has_read_headers: bool,
@@ -270,9 +262,7 @@ impl From<ReportError> for ApiError {
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequestSource {
-    /// A client on the network.
     Tcp(SocketAddr),
-    /// A client on a Unix socket.
     Unix,
     /// Another agent that forwards a request.
     Agent,

@@ -41,7 +41,6 @@ const TRANSLATE: HeaderName = HeaderName::from_static("x-consul-translate-addres
 pub(super) struct ResponseFormat {
     /// Indented JSON.
     pub(super) pretty: bool,
-    /// Compression with gzip.
     pub(super) gzip: bool,
 }
 

@@ -61,7 +61,6 @@ pub(super) enum AnsweredBy {
     AnyAgent,
     /// Any server, since each has the whole catalog.
     Server,
-    /// The leader.
     Leader,
     /// The leader, or with `?stale` any server.
     LeaderUnlessStale,
@@ -75,13 +74,9 @@ pub(super) struct Route {
     pub(super) pattern: &'static str,
     /// The method, besides `OPTIONS`.
     pub(super) method: &'static str,
-    /// The permission needed.
     pub(super) auth: Auth,
-    /// The agents that can answer.
     pub(super) answered_by: AnsweredBy,
-    /// The limit of the body.
     pub(super) body: BodyLimit,
-    /// The handler.
     pub(super) handler: RouteHandler,
 }
 

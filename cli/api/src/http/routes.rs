@@ -253,7 +253,6 @@ pub(super) enum RouteMatch<'a> {
     Route(&'static Route, Cow<'a, str>),
     /// A redirect to the canonical spelling of the path.
     Redirect(String),
-    /// No route.
     NotFound,
 }
 

@@ -18,25 +18,19 @@ use crate::logging::LogHub;
 
 /// State shared by all requests.
 pub struct ApiState {
-    /// The agent.
     pub agent: usher_cluster::agent::Agent,
     /// This agent's DNS; `None` if it does not serve any.
     pub dns: Option<usher_dns::serve::DnsHandle>,
-    /// This agent's forwarded ports.
     pub forwarder: Arc<usher_forward::Forwarder>,
-    /// The log, for requests that follow it.
     pub log: LogHub,
     /// User events that this agent received.
     pub events: EventBuffer,
-    /// The current options.
     pub options: ArcSwap<Options>,
     /// Web pages that are open in browsers.
     pub live_pages: LivePages,
     /// Past versions of the catalog, for Eureka's deltas.
     pub eureka_deltas: EurekaDeltas,
-    /// Limits the rate of requests.
     pub request_limiter: RequestLimiter,
-    /// The agent's metrics.
     pub metrics: AgentMetrics,
     /// Sends commands to the agent's process.
     pub control: mpsc::Sender<Control>,
@@ -49,10 +43,8 @@ pub struct ApiState {
 /// A command to the agent's process, with the channel for its result.
 #[derive(Debug)]
 pub enum Control {
-    /// Reload the configuration.
     Reload(oneshot::Sender<Result<(), String>>),
     /// Take a step in replacing the agent's secrets.
     RenewSecrets(SecretsStep, oneshot::Sender<Result<Option<ClusterSecrets>, String>>),
-    /// Leave the cluster and exit.
     Leave(oneshot::Sender<()>),
 }

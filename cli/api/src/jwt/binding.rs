@@ -12,7 +12,6 @@ const SELECTABLE: FieldTable<Claims> = &[
 /// A part of a name's template.
 #[derive(Debug, PartialEq, Eq)]
 enum TemplatePart<'a> {
-    /// Literal text.
     Text(&'a str),
     /// The name of a claim, such as `value.team`, and its offset in bytes.
     Variable(&'a str, usize),

@@ -49,7 +49,6 @@ pub struct JwtConfig {
     pub(super) keys: Vec<DecodingKey>,
     /// The place where the issuer publishes its keys.
     pub(super) key_server: Option<KeyServer>,
-    /// Permitted signature algorithms.
     pub(super) algorithms: Vec<Algorithm>,
     /// The required issuer; empty for any.
     pub(super) issuer: String,

@@ -37,7 +37,6 @@ pub enum JwtError {
     /// None of the keys is the one that signed it. The issuer may have published it since they were fetched.
     #[error("no known key successfully validated the token signature")]
     UnknownKey,
-    /// Any other reason.
     #[error("{0}")]
     Invalid(String),
 }

@@ -42,9 +42,7 @@ pub struct AuditOptions {
 /// A file of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditSink {
-    /// Its name in error messages.
     pub name: String,
-    /// Its path and rotation.
     pub rotation: LogRotation,
     /// Its permissions, such as `0o600`. A file that exists gets them, too.
     pub mode: u32,
@@ -62,7 +60,6 @@ pub struct AuditError {
 /// An operation that a caller completed or was refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditEvent {
-    /// The interface that it came in through.
     pub interface: AuditInterface,
     /// The caller's token; `None` if nobody has it, or without access control.
     pub caller: Option<AuditCaller>,
@@ -92,16 +89,13 @@ pub enum AuditInterface {
     /// The HTTP API and the web page.
     #[default]
     Http,
-    /// DNS updates.
     DnsUpdate,
 }
 
 /// The token of a caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditCaller {
-    /// Its public ID.
     pub accessor: Uuid,
-    /// Its description.
     pub description: String,
 }
 

@@ -23,7 +23,6 @@ pub struct LogRotation {
     pub path: String,
     /// Bytes after which the file is rotated; 0 for no limit.
     pub max_bytes: u64,
-    /// Time after which the file is rotated.
     pub max_age: Duration,
     /// Number of rotated files to keep; 0 for all, negative for none.
     pub max_files: i64,
@@ -33,7 +32,6 @@ pub struct LogRotation {
 #[derive(Debug)]
 pub(super) struct RotatingFile {
     rotation: LogRotation,
-    /// Permissions of new files.
     mode: u32,
     file: File,
     written: u64,

@@ -48,9 +48,7 @@ pub struct Options {
     pub level: Level,
     /// Write JSON lines instead of text.
     pub json: bool,
-    /// An additional file.
     pub file: Option<LogRotation>,
-    /// An additional syslog destination.
     pub syslog: Option<SyslogTarget>,
 }
 

@@ -22,7 +22,6 @@ pub struct KeyTable {
     pub name: &'static str,
     /// Whether names are compared without underscores (`ServiceID` is `service_id`).
     pub any_style: bool,
-    /// Keys that have an effect.
     pub effective: &'static [SettingKey],
     /// Keys that are accepted without effect.
     pub ineffective: &'static [SettingKey],
@@ -31,13 +30,10 @@ pub struct KeyTable {
 /// A known key.
 #[derive(Clone, Copy, Debug)]
 pub struct SettingKey {
-    /// The canonical name.
     pub name: &'static str,
     /// Alternative names.
     pub aliases: &'static [&'static str],
-    /// The type of its value.
     pub value_type: ValueType,
-    /// Its effect.
     pub effect: KeyEffect,
     /// The range of integers that its type can hold.
     pub type_range: [i64; 2],
@@ -57,7 +53,6 @@ pub struct SettingKey {
     pub flags: &'static [&'static str],
     /// Its name in `DebugConfig`, if the value is shown there unchanged.
     pub debug: &'static str,
-    /// Whether the value is secret.
     pub secret: bool,
     /// Documentation in one line of Markdown.
     pub help: &'static str,
@@ -68,29 +63,18 @@ pub struct SettingKey {
 pub enum ValueType {
     /// `true` or `false`.
     Bool,
-    /// An integer.
     Int,
-    /// A number.
     Float,
-    /// A string.
     String,
-    /// A duration in Go's syntax.
     Duration,
-    /// A list of strings.
     StringList,
     /// A list of strings, or a single string in place of a list with one element.
     StringOrList,
-    /// A map of strings.
     StringMap,
-    /// A map of string lists.
     StringListMap,
-    /// A map of durations.
     DurationMap,
-    /// An object with known keys.
     Object(&'static KeyTable),
-    /// A list of such objects.
     ObjectList(&'static KeyTable),
-    /// A map of such objects.
     ObjectMap(&'static KeyTable),
     /// Any value; ignored.
     Any,
@@ -99,7 +83,6 @@ pub enum ValueType {
 /// The effect of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyEffect {
-    /// The setting takes effect.
     Used,
     /// No effect, since there is nothing to change here (`disable_update_check`). No warning.
     Ignored,
@@ -268,7 +251,6 @@ macro_rules! settings {
         $(#[$about])*
         #[derive(Clone, Debug, Default, serde::Deserialize)]
         #[serde(default)]
-        #[allow(missing_docs, reason = "each says itself what it is for")]
         $visible struct $name { $($visible $key: $type,)* }
 
         #[allow(clippy::needless_update, reason = "some say everything")]

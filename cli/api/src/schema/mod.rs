@@ -29,43 +29,21 @@ pub enum InputSource {
 /// A value that does not match its table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SchemaError {
-    /// Unknown keys.
     #[error("{}", unknown_text(.0))]
     UnknownKeys(Vec<UnknownKey>),
-    /// A value of the wrong type.
     #[error("'{path}' expected {expected}, got {found}")]
-    WrongType {
-        /// Path of the key.
-        path: String,
-        /// The expected type.
-        expected: &'static str,
-        /// The type found.
-        found: &'static str,
-    },
+    WrongType { path: String, expected: &'static str, found: &'static str },
     /// A namespace or partition other than `default`, which only Consul Enterprise has.
     #[error("{path} {part:?}: only \"default\" exists; others are a Consul Enterprise feature")]
-    EnterpriseOnly {
-        /// Path of the key.
-        path: String,
-        /// The value.
-        part: String,
-    },
-    /// An invalid duration.
+    EnterpriseOnly { path: String, part: String },
     #[error("{path}: invalid duration: {problem}")]
-    Duration {
-        /// Path of the key.
-        path: String,
-        /// Description of the error.
-        problem: String,
-    },
+    Duration { path: String, problem: String },
 }
 
 /// An unknown key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownKey {
-    /// Path of the key.
     pub path: String,
-    /// A known key with a similar name.
     pub suggestion: Option<&'static str>,
 }
 
@@ -80,9 +58,7 @@ fn unknown_text(keys: &[UnknownKey]) -> String {
 /// A key that is accepted without effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IneffectiveKey {
-    /// Path of the key.
     pub path: String,
-    /// The reason why it has no effect.
     pub effect: KeyEffect,
 }
 
@@ -91,7 +67,6 @@ pub struct IneffectiveKey {
 pub struct NormalisedObject {
     /// The value, with canonical names, without wrapping lists, and with durations in nanoseconds.
     pub value: Map<String, Value>,
-    /// Keys that have no effect.
     pub ineffective: Vec<IneffectiveKey>,
 }
 

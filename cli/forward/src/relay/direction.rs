@@ -24,7 +24,6 @@ enum HeldBytes {
     None,
     /// In a buffer, from this position.
     Copied(Box<[u8]>, u32),
-    /// In a pipe.
     Piped(Pipe),
 }
 

@@ -46,11 +46,9 @@ impl AclFlags {
 /// A kind of ACL entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AclResource {
-    /// Name in messages.
     pub(super) name: &'static str,
     /// API path of one entry, without its ID.
     item_path: &'static str,
-    /// API path of the list.
     list_path: &'static str,
     /// Field with the ID.
     id: &'static str,
@@ -126,7 +124,6 @@ impl AclResource {
 
 /// Client of an agent's ACL API.
 pub struct AclClient {
-    /// Client of the agent.
     pub client: ApiClient,
     namespace: String,
 }

@@ -42,7 +42,6 @@ use crate::output::Output;
 ///     usher acl set-agent-token default 0bc6bc46-f25e-4262-b2d9-ffbe1d96be6f
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     #[command(subcommand)]
     AuthMethod(auth_method::Command),

@@ -39,11 +39,8 @@ const DAY: u64 = 24 * 3600;
 pub(super) struct AgentCertificates {
     /// Certificate of encrypted DNS, if that is enabled.
     dns: Option<Arc<ReloadableCertificate>>,
-    /// Verifies the certificates of DNS clients.
     dns_clients: Arc<ClientVerifier>,
-    /// TLS of the HTTP API.
     pub(super) https: TlsConfigurator,
-    /// TLS of RPC between agents.
     pub(super) internal_rpc: TlsConfigurator,
     uses: Arc<Mutex<Vec<Arc<CertificateUse>>>>,
 }

@@ -28,7 +28,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Reason why a join string cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum JoinStringError {
-    /// The join string is incomplete or invalid.
     #[error(
         "invalid join string ({JOIN}, secure_join_file): copy the whole output of `usher secure ticket`, or for a \
          server the whole content of secure/join-servers"
@@ -36,12 +35,7 @@ pub(super) enum JoinStringError {
     Invalid,
     /// A file cannot be read or written.
     #[error("{path}: {source}")]
-    File {
-        /// Path of the file.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
 }
 
 /// Join string of an agent.
@@ -50,7 +44,6 @@ pub(super) enum JoinStringError {
 pub(super) enum JoinString {
     /// The string of `join-servers` or `join-clients`.
     Bundle(Box<JoinBundle>),
-    /// A ticket.
     Ticket(Box<JoinTicket>),
 }
 
@@ -61,7 +54,6 @@ pub(super) struct JoinBundle {
     pub(super) join: Vec<String>,
     /// The gossip key.
     pub(super) encrypt: String,
-    /// Certificate of the authority.
     pub(super) ca: String,
     /// Secret of the token for agents.
     pub(super) agents: String,
@@ -75,7 +67,6 @@ pub(super) struct JoinBundle {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct ServerSecrets {
-    /// Private key of the authority.
     pub(super) ca_key: String,
     /// Secret of the token that may do everything.
     pub(super) management: String,

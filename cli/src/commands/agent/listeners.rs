@@ -45,9 +45,7 @@ impl BindError {
 /// HTTP sockets of an agent.
 #[derive(Debug)]
 pub(super) struct HttpSockets {
-    /// Listeners to serve.
     pub(super) listeners: Vec<HttpListener>,
-    /// Files of the unix sockets.
     pub(super) socket_files: Vec<UnixSocketFile>,
 }
 

@@ -10,7 +10,6 @@ use crate::config::ConfigError;
 /// Reason why the agent cannot be secured.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecureError {
-    /// The configuration cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// Its secrets were not made by `-secure`.
@@ -19,7 +18,6 @@ pub(super) enum SecureError {
          docs/operations.md and docs/access-control.md describe"
     )]
     NotSecured,
-    /// There is no data directory to keep the files in.
     #[error("secure = true (-secure) needs data_dir (-data-dir), where the keys are stored")]
     NoDataDir,
     /// `secure = false` in the data directory of a secured agent.
@@ -28,13 +26,10 @@ pub(super) enum SecureError {
          protection, move that file away"
     )]
     IsSecured(PathBuf),
-    /// A client agent has no join string.
     #[error("a secured client agent needs {JOIN} or secure_join_file: the output of `usher secure ticket` on a server")]
     NoJoinString,
-    /// The join string cannot be read.
     #[error(transparent)]
     JoinString(#[from] JoinStringError),
-    /// A server has the join string for client agents.
     #[error(
         "the given string ({JOIN}, secure_join_file) is for client agents: a server joins with the string in the file \
          secure/join-servers"
@@ -48,10 +43,5 @@ pub(super) enum SecureError {
     Certificate(String),
     /// A file cannot be read or written.
     #[error("{path}: {source}")]
-    File {
-        /// Path of the file.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
 }

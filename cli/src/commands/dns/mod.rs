@@ -18,7 +18,6 @@ use crate::output::Output;
 ///     usher dns top
 #[derive(clap::Subcommand, Debug)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     Explain(explain::Args),
     History(history::Args),

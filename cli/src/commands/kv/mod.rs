@@ -33,7 +33,6 @@ const PATH: &str = "/v1/kv";
 ///     usher kv delete config/web/port
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     Delete(delete::Args),
     Export(export::Args),

@@ -15,7 +15,6 @@ use crate::output::Output;
 ///     usher operator raft list-peers
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     #[command(subcommand)]
     Autopilot(autopilot::Command),

@@ -19,7 +19,6 @@ use crate::output::Output;
 ///     usher secure rotate
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     Check(check::Args),
     Revoke(revoke::Args),

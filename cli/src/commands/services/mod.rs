@@ -29,7 +29,6 @@ use crate::output::Output;
 ///     usher services fail-open web -below=50
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
-#[expect(missing_docs, reason = "clap shows what stands at the arguments")]
 pub enum Command {
     Deregister(Box<deregister::Args>),
     FailOpen(Box<fail_open::Args>),

@@ -10,7 +10,6 @@ use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrSt
 pub(in crate::config) struct Interface {
     /// The interface's name, such as `eth0`.
     pub(in crate::config) name: String,
-    /// The address with its network.
     pub(in crate::config) address: IpNet,
     /// Interface flags, such as `IFF_UP`.
     pub(in crate::config) flags: InterfaceFlags,

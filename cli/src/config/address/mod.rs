@@ -21,7 +21,6 @@ use super::{ConfigError, invalid};
 /// Address of a client listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ClientAddress {
-    /// An IP address.
     Ip(IpAddr),
     /// A unix socket (`unix:///path`).
     Unix(PathBuf),
@@ -33,15 +32,12 @@ pub enum AddressError {
     /// Neither an IP address nor a template.
     #[error("invalid ip address: {0}")]
     Invalid(String),
-    /// A template with a syntax or evaluation error.
     #[error("template \"{template}\": {problem}")]
     Template {
         /// The whole text of the setting.
         template: String,
-        /// Reason of the error.
         problem: String,
     },
-    /// A template that matches no address of this host.
     #[error("template \"{0}\" matches no address of this host")]
     NoMatch(String),
     /// Several private IPv4 addresses, and none is configured.

@@ -16,17 +16,13 @@ pub struct AclToken {
     pub accessor: Uuid,
     /// The secret that clients send.
     pub secret: Secret,
-    /// Human-readable description.
     pub description: String,
     /// Ids of its policies.
     pub policies: Vec<Uuid>,
     /// Ids of its roles.
     pub roles: Vec<Uuid>,
-    /// Its service identities.
     pub services: Vec<ServiceIdentity>,
-    /// Its node identities.
     pub nodes: Vec<NodeIdentity>,
-    /// Its templated policies.
     pub templates: Vec<AclTemplatedPolicy>,
     /// Whether it is valid only in the datacenter that created it.
     pub local: bool,
@@ -36,7 +32,6 @@ pub struct AclToken {
     pub created: u64,
     /// Expiration time, in milliseconds since 1970.
     pub until: Option<u64>,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -53,7 +48,6 @@ impl AclToken {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceIdentity {
-    /// The service.
     pub name: String,
     /// Datacenters it applies in; empty for all.
     pub datacenters: Vec<String>,
@@ -63,9 +57,7 @@ pub struct ServiceIdentity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeIdentity {
-    /// The node.
     pub name: String,
-    /// Its datacenter.
     pub datacenter: String,
 }
 
@@ -85,19 +77,14 @@ pub struct AclTemplatedPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AclPolicy {
-    /// Its id.
     pub id: Uuid,
-    /// Its name.
     pub name: String,
-    /// Human-readable description.
     pub description: String,
     /// The rules as text, as the user wrote them.
     pub text: String,
-    /// The parsed rules.
     pub rules: Vec<AclRule>,
     /// Datacenters it applies in; empty for all.
     pub datacenters: Vec<String>,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -114,21 +101,14 @@ impl AclPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AclRole {
-    /// Its id.
     pub id: Uuid,
-    /// Its name.
     pub name: String,
-    /// Human-readable description.
     pub description: String,
     /// Ids of its policies.
     pub policies: Vec<Uuid>,
-    /// Its service identities.
     pub services: Vec<ServiceIdentity>,
-    /// Its node identities.
     pub nodes: Vec<NodeIdentity>,
-    /// Its templated policies.
     pub templates: Vec<AclTemplatedPolicy>,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -138,21 +118,16 @@ pub struct AclRole {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AuthMethod {
-    /// Its name.
     pub name: String,
     /// Its kind: `jwt`.
     pub kind: String,
-    /// Display name.
     pub display_name: String,
-    /// Human-readable description.
     pub description: String,
     /// Lifetime of tokens created by a login, in milliseconds; 0 for until logout.
     pub max_ttl: u64,
     /// Whether tokens created by a login are valid in every datacenter.
     pub global: bool,
-    /// Its settings, as JSON.
     pub config: String,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -162,21 +137,16 @@ pub struct AuthMethod {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BindingRule {
-    /// Its id.
     pub id: Uuid,
-    /// Human-readable description.
     pub description: String,
-    /// Name of the auth method.
     pub method: String,
     /// Filter on the claims of the login; empty to match all.
     pub selector: String,
-    /// The kind of grant.
     pub kind: BindType,
     /// Name of the grant, which may contain variables for claims.
     pub bind_name: String,
     /// Name to insert into a templated policy.
     pub bind_vars_name: String,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -195,7 +165,6 @@ pub enum BindType {
     Role,
     /// The policy with that name, if it exists.
     Policy,
-    /// A templated policy.
     TemplatedPolicy,
 }
 
@@ -226,7 +195,6 @@ pub enum AclChange {
     EnsureDefaults(Box<AclDefaults>),
     /// Bootstrap: creates the first token. Possible once, and again if `reset` is the index of the last bootstrap.
     Bootstrap {
-        /// The token.
         token: Box<AclToken>,
         /// The reset index, as given by an operator.
         reset: Option<u64>,
@@ -235,7 +203,6 @@ pub enum AclChange {
     CreateToken(Box<AclToken>),
     /// Replaces a token's description, policies, roles and identities.
     UpdateToken(Box<AclToken>),
-    /// Removes tokens.
     DeleteTokens(Vec<Uuid>),
     /// Adds a policy, or replaces the one with the same id.
     PutPolicy(Box<AclPolicy>),
@@ -251,13 +218,11 @@ pub enum AclChange {
     DeleteMethod(String),
     /// Adds a binding rule, or replaces the one with the same id.
     PutBinding(Box<BindingRule>),
-    /// Removes a binding rule.
     DeleteBinding(Uuid),
     /// Replaces the secret that servers authenticate to each other with.
     ReplaceServerSecret(Secret),
     /// Replicates changes of another datacenter.
     Mirror {
-        /// New and changed entries.
         put: Vec<AclRecord>,
         /// Ids of policies, roles and tokens that were removed there.
         gone: Vec<Uuid>,
@@ -280,15 +245,10 @@ pub struct AclDefaults {
 /// One entry of access control, for snapshots and for replication to other datacenters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclRecord {
-    /// A policy.
     Policy(Arc<AclPolicy>),
-    /// A role.
     Role(Arc<AclRole>),
-    /// A token.
     Token(Arc<AclToken>),
-    /// An auth method.
     Method(Arc<AuthMethod>),
-    /// A binding rule.
     Binding(Arc<BindingRule>),
     /// Data that belongs to no single entry.
     #[serde(rename = "Standing")]
@@ -299,7 +259,6 @@ pub enum AclRecord {
         /// Index at which the first token was created; 0 for never.
         #[serde(rename = "bootstrapped")]
         bootstrap_index: u64,
-        /// Index of the last change.
         index: u64,
     },
 }

@@ -27,7 +27,6 @@ pub(crate) struct AclTables {
     pub(crate) server_secret: Secret,
     /// Index at which the first token was created; 0 for never.
     pub(crate) bootstrap_index: u64,
-    /// Index of the last change.
     pub(crate) index: u64,
 }
 

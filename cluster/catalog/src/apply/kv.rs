@@ -124,7 +124,6 @@ enum LockChange {
     Keep,
     /// This session holds the lock.
     Acquire(Uuid),
-    /// The lock is released.
     Release,
 }
 

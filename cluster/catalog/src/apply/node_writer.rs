@@ -19,7 +19,6 @@ pub(super) struct NodeWriter<'a> {
     pub(super) state: &'a mut CatalogState,
     pub(super) index: u64,
     pub(super) changes: &'a mut ChangeSet,
-    /// The node that the command changes.
     pub(super) node: FoldedName,
     rebuild: RebuildSet,
     /// Services whose instances' own checks changed.
@@ -30,7 +29,6 @@ pub(super) struct NodeWriter<'a> {
 enum RebuildSet {
     /// Those with these folded ids.
     Some(BTreeSet<String>),
-    /// All.
     All,
 }
 

@@ -17,11 +17,9 @@ use crate::{
 pub(super) enum NodeAction {
     /// Leaves it unchanged.
     Keep,
-    /// Adds or replaces it.
     Put,
     /// Renames it: removes the node with the old name and everything on it, then adds or replaces this one.
     Rename {
-        /// The old name.
         from: FoldedName,
     },
 }

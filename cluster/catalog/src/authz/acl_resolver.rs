@@ -25,7 +25,6 @@ use crate::{
 /// Access control settings of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclSettings {
-    /// Whether access control is on.
     pub enabled: bool,
     /// Whether permissions without a matching rule are given.
     pub allow_by_default: bool,
@@ -35,9 +34,7 @@ pub struct AclSettings {
     pub key_list_policy: bool,
     /// Behaviour while no server can be reached.
     pub down_policy: DownPolicy,
-    /// The agent's datacenter.
     pub datacenter: String,
-    /// The agent's node name.
     pub node: String,
 }
 
@@ -68,9 +65,7 @@ pub enum DownPolicy {
     /// Known permissions stay in effect.
     #[default]
     Extend,
-    /// Everything is refused.
     Deny,
-    /// Everything is allowed.
     Allow,
 }
 
@@ -178,7 +173,6 @@ pub struct AclResolver {
     agent_tokens: ArcSwap<AgentTokens>,
     token_changes: watch::Sender<()>,
     denials: DenialLog,
-    /// Permissions of the recovery token.
     recovery_rules: Arc<CompiledRules>,
     /// Permissions of unknown tokens while `enforce` is off.
     unknown_token_rules: Arc<CompiledRules>,

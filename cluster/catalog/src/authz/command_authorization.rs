@@ -25,7 +25,6 @@ use crate::{
 /// The reason why a command is rejected before it enters the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandRejection {
-    /// A permission is missing.
     #[error(transparent)]
     Denied(#[from] PermissionDenied),
     /// The refusal the catalog would give. Transactions list each refused operation in it.

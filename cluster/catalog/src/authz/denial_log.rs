@@ -16,19 +16,13 @@ const MAX_DENIALS: usize = 1000;
 pub struct LoggedDenial {
     /// Accessor id of the token.
     pub accessor: Uuid,
-    /// Description of the token.
     pub description: String,
-    /// The resource.
     pub resource: Resource,
-    /// The access level that was required.
     pub access: AccessLevel,
-    /// The name of the resource.
     pub name: String,
     /// The interface of the last such request.
     pub entry_point: EntryPoint,
-    /// Number of requests.
     pub count: u64,
-    /// Time of the last one.
     pub last_at: SystemTime,
 }
 

@@ -14,7 +14,6 @@ pub enum DnsClientMatcher {
     Certificate(String),
     /// Clients whose certificate has a name with this suffix, which begins with a dot.
     CertificateSuffix(String),
-    /// Clients in this network.
     Network(IpNet),
 }
 

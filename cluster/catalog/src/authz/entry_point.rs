@@ -7,8 +7,6 @@ pub enum EntryPoint {
     Http,
     /// The HTTP API, for this agent itself. The recovery token is valid only here.
     AgentHttp,
-    /// DNS.
     Dns,
-    /// RPC from another agent.
     Rpc,
 }

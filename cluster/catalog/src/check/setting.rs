@@ -14,13 +14,10 @@ pub struct CheckSetting {
     pub name: &'static str,
     /// Name in the HTTP API and in Consul's data.
     pub api_name: &'static str,
-    /// Type of its value.
     pub value_type: SettingType,
-    /// The checks that have it.
     pub applies_to: AppliesTo,
     /// The default in Markdown; empty for an empty value and `false`.
     pub default: &'static str,
-    /// Description in Markdown.
     pub help: &'static str,
     pub(super) get: fn(&CheckSpec) -> Value,
     pub(super) set: fn(&mut CheckSpec, &Value),
@@ -30,7 +27,6 @@ pub struct CheckSetting {
 /// The checks that have a setting.
 #[derive(Clone, Copy, Debug)]
 pub enum AppliesTo {
-    /// All checks.
     Every,
     /// Those that the agent runs at each interval.
     Polled,
@@ -45,13 +41,10 @@ pub enum SettingType {
     Flag,
     /// An integer that is not negative.
     Number,
-    /// A string.
     Text,
     /// `passing`, `warning` or `critical`.
     Status,
-    /// A list of strings.
     List,
-    /// Lists of strings by name.
     ListMap,
     /// A duration: nanoseconds in JSON values.
     Duration,

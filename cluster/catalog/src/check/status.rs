@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// The result of a check. Consul's catalog accepts any text, so unknown ones are kept as they are.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum HealthStatus {
-    /// Healthy.
     Passing,
     /// Degraded. DNS still answers it, unless only passing instances are wanted.
     Warning,

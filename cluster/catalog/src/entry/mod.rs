@@ -28,7 +28,6 @@ pub type ReaderCache = OnceLock<Arc<dyn Any + Send + Sync>>;
 /// An address, parsed once at registration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum HostAddress {
-    /// An IP address.
     Ip(IpAddr),
     /// Any other text as registered: a host name, or nothing.
     Name(Arc<str>),

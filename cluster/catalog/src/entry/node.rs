@@ -13,9 +13,7 @@ use super::{
 /// A node with its instances and checks.
 #[derive(Clone, Debug, Default)]
 pub struct NodeEntry {
-    /// The node itself.
     pub node: Arc<Node>,
-    /// Its address.
     pub address: HostAddress,
     /// Its instances, ordered by id.
     pub services: SortedList<Service>,

@@ -134,7 +134,6 @@ impl ServiceEntry {
 
 /// Effect of adding or removing an instance.
 pub(crate) struct ServiceEntryChange {
-    /// The replaced or removed instance.
     pub(crate) old: Option<Arc<ServiceInstance>>,
     /// Whether the service's display name or the union of its tags changed.
     pub(crate) listing_changed: bool,

@@ -8,9 +8,7 @@ use crate::model::{Check, HealthStatus, Node, SERF_HEALTH, Service, UNREPORTED_P
 /// One instance for readers: the service, its node and its health, rebuilt when any of them changes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceInstance {
-    /// The node it runs on.
     pub node: Arc<Node>,
-    /// The instance itself.
     pub service: Arc<Service>,
     /// The node's checks, then its own, each ordered by id.
     pub checks: Arc<[Arc<Check>]>,
@@ -18,7 +16,6 @@ pub struct ServiceInstance {
     pub status: HealthStatus,
     /// Its own address, or its node's if it has none.
     pub address: HostAddress,
-    /// Its node's address.
     pub node_address: HostAddress,
 }
 

@@ -7,11 +7,9 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KvOperation {
-    /// The kind of operation.
     pub verb: KvVerb,
     /// The key, or the prefix for operations on a tree.
     pub key: String,
-    /// The new value.
     #[serde(with = "crate::binary")]
     pub value: Vec<u8>,
     /// The new flags.
@@ -53,7 +51,6 @@ pub enum KvVerb {
     Delete,
     /// Deletes the key if the given index last changed it.
     DeleteCas,
-    /// Deletes all keys with the prefix.
     DeleteTree,
     /// Reads the key. A missing one is returned without a value.
     GetOrEmpty,

@@ -7,7 +7,6 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KvPair {
-    /// The key.
     pub key: Box<str>,
     /// The value: any bytes.
     #[serde(with = "crate::binary")]
@@ -18,7 +17,6 @@ pub struct KvPair {
     pub lock_index: u64,
     /// The session that holds the lock.
     pub session: Option<Uuid>,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,

@@ -13,7 +13,6 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PreparedQuery {
-    /// Its id.
     pub id: Uuid,
     /// The name clients run it by; empty for one that is run by its id alone. For a template, the prefix of such names.
     pub name: String,
@@ -21,15 +20,12 @@ pub struct PreparedQuery {
     pub session: Option<Uuid>,
     /// Token it runs with; the client's if empty.
     pub token: Secret,
-    /// Template settings, if it is a template.
     pub template: QueryTemplate,
-    /// The service lookup.
     pub service: ServiceQuery,
     /// TTL of DNS responses, as written (`10s`); empty for that of the service.
     pub ttl: String,
     /// `ttl` as a duration.
     pub ttl_time: Duration,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -69,7 +65,6 @@ impl QueryTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceQuery {
-    /// The service's name.
     pub name: String,
     /// Failover to other datacenters when no instance is left.
     pub failover: QueryFailover,
@@ -172,6 +167,5 @@ pub enum QueryChange {
     Create(Box<PreparedQuery>),
     /// Replaces the query with the same id.
     Update(Box<PreparedQuery>),
-    /// Removes a query.
     Delete(Uuid),
 }

@@ -23,7 +23,6 @@ pub(crate) struct PreparedQueryTable {
     by_session: OrdSet<(Uuid, Uuid)>,
     /// The names above those of queries.
     name_ancestors: NameAncestors,
-    /// Index of the last removal of a query.
     pub(crate) last_removal_index: u64,
 }
 

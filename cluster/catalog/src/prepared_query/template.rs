@@ -22,7 +22,6 @@ const MAX_DEPTH: usize = 8;
 /// The reason why a query is no valid template. The texts begin as Consul's do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
-    /// The kind of template is unknown.
     #[error("Bad Template.Type '{0}'")]
     Kind(String),
     /// The regular expression is invalid.
@@ -30,14 +29,7 @@ pub enum TemplateError {
     Regexp(String),
     /// An expression between `${` and `}` is invalid.
     #[error("Bad format '{text}' in {field}: {problem}")]
-    Text {
-        /// The whole text.
-        text: String,
-        /// The field that contains it.
-        field: &'static str,
-        /// The problem.
-        problem: String,
-    },
+    Text { text: String, field: &'static str, problem: String },
 }
 
 /// Compiles the regular expression of a template, if it has one.

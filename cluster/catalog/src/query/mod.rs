@@ -79,7 +79,6 @@ const MIN_ID_PREFIX: usize = 2;
 pub struct Indexed<T> {
     /// Index of the last change to the result.
     pub index: u64,
-    /// The result.
     pub value: T,
 }
 

@@ -22,9 +22,7 @@ use crate::folded_name::fold_case;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TokenRules {
-    /// The token's public id.
     pub accessor: Uuid,
-    /// The token's description.
     pub description: String,
     /// The rules of its policies, roles and identities.
     pub rules: Vec<SourcedRule>,
@@ -37,7 +35,6 @@ pub struct TokenRules {
 /// A rule and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourcedRule {
-    /// The rule.
     pub rule: AclRule,
     /// Its source, for people: `policy "ops"`.
     pub source: String,
@@ -59,7 +56,6 @@ const MAX_CACHED_DATACENTERS: usize = 64;
 #[derive(Debug)]
 pub struct CompiledRules {
     token_rules: Arc<TokenRules>,
-    /// The datacenter they apply in.
     datacenter: Box<str>,
     /// The same token's permissions in other datacenters, where some were needed.
     in_other_datacenters: Mutex<Vec<Arc<CompiledRules>>>,
@@ -90,11 +86,9 @@ struct DecidingRule<'a> {
 /// Result of an authorization, with its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessDecision {
-    /// Whether the permission is given.
     pub allowed: bool,
     /// The rule that decides; `None` if no rule matches.
     pub rule: Option<AclRule>,
-    /// Sources of the rule.
     pub sources: Vec<String>,
 }
 

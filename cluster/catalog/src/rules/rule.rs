@@ -12,19 +12,13 @@ pub enum Resource {
     Acl,
     /// Agents, by node name.
     Agent,
-    /// User events.
     Event,
-    /// Keys of the key-value store.
     Key,
-    /// The gossip keys.
     Keyring,
-    /// Nodes.
     Node,
     /// Cluster operations: voters, autopilot.
     Operator,
-    /// Prepared queries.
     Query,
-    /// Services.
     Service,
     /// Sessions, by node name.
     Session,
@@ -83,7 +77,6 @@ impl Resource {
 pub enum AccessLevel {
     /// No access. Among rules for the same name it wins over all others.
     Deny,
-    /// Read.
     Read,
     /// Read all keys with a prefix at once. Only for keys.
     List,
@@ -111,13 +104,11 @@ impl AccessLevel {
 /// One rule of a policy. Displayed as in a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AclRule {
-    /// The kind of resource.
     pub resource: Resource,
     /// The name it applies to; empty for resources without names.
     pub name: String,
     /// Whether `name` is a prefix.
     pub prefix: bool,
-    /// The access level.
     pub access: AccessLevel,
 }
 
@@ -147,11 +138,9 @@ impl fmt::Display for AclRule {
 /// A permission that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Permission<'a> {
-    /// The kind of resource.
     pub resource: Resource,
     /// The resource's name; empty for resources without names.
     pub name: &'a str,
-    /// The access level.
     pub access: AccessLevel,
     /// Whether `name` is a prefix, and the permission is for every key with it.
     pub(super) is_prefix: bool,

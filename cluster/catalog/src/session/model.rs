@@ -11,11 +11,8 @@ use crate::outcome::CommandRefusal;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Session {
-    /// Its id.
     pub id: Uuid,
-    /// Human-readable name.
     pub name: String,
-    /// The node it lives on.
     pub node: String,
     /// How long after its end the keys it held cannot be locked, at most [`Session::MAX_LOCK_DELAY`].
     pub lock_delay: Duration,
@@ -29,7 +26,6 @@ pub struct Session {
     pub node_checks: Vec<String>,
     /// Ids of the service checks it depends on.
     pub service_checks: Vec<String>,
-    /// The Raft index that created it.
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -56,7 +52,6 @@ pub enum SessionBehavior {
     /// The key stays, without a lock.
     #[default]
     Release,
-    /// The key is deleted.
     Delete,
 }
 

@@ -45,65 +45,43 @@ use super::{
 /// One record of a snapshot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SnapshotRecord {
-    /// A node.
     Node {
-        /// The node.
         node: Arc<Node>,
         /// Index of the last change to the node or its instances, without their checks.
         index: u64,
         /// Index of the last change to its checks.
         checks_index: u64,
     },
-    /// An instance on a node.
     Service {
-        /// The node's name.
         node: String,
-        /// The instance.
         service: Arc<Service>,
     },
-    /// A check.
     Check(Arc<Check>),
-    /// The indexes of a service name.
     ServiceIndexes {
-        /// The name.
         name: Arc<str>,
         /// Index of the last change to any instance, its node or its health.
         index: u64,
         /// Index of the last change to the instances' own checks.
         checks_index: u64,
     },
-    /// A removed node.
     GoneNode {
-        /// Its name.
         name: Arc<str>,
-        /// Index of its removal.
         index: u64,
     },
     /// A service without instances, whose last one was removed.
     GoneService {
-        /// Its name.
         name: Arc<str>,
-        /// Index of its removal.
         index: u64,
     },
-    /// Settings of autopilot.
     Autopilot(StoredAutopilotConfig),
-    /// A key.
     Key(Arc<KvPair>),
-    /// A removed key.
     GoneKey {
-        /// The key.
         name: Arc<str>,
-        /// Index of its removal.
         index: u64,
     },
-    /// A session.
     Session(Arc<Session>),
-    /// A key with a lock delay.
     LockDelay {
-        /// The key.
         key: Arc<str>,
-        /// The lock delay.
         delay: LockDelay,
     },
     /// Offset between log indexes and client indexes, if there is one.
@@ -113,16 +91,12 @@ pub enum SnapshotRecord {
     Restoring(Uuid),
     /// An encoded piece of that restore.
     Staged(#[serde(with = "crate::binary")] Arc<[u8]>),
-    /// A prepared query.
     Query(Arc<PreparedQuery>),
-    /// The coordinate of a node.
     #[serde(rename = "Located")]
     Coordinate(Arc<CoordinateEntry>),
     /// An entry of access control.
     Access(AclRecord),
-    /// The DNSSEC keys.
     Signing(Arc<SigningKeys>),
-    /// A rule by which services fail open.
     FailOpen(FailOpenRule),
     /// The indexes of the tables. Always the last record.
     Indexes {

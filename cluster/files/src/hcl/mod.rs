@@ -22,7 +22,6 @@ const MAX_DEPTH: usize = 64;
 /// A position in a text, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextPosition {
-    /// Line number.
     pub line: usize,
     /// Column, in characters (in bytes for errors in JSON).
     pub column: usize,
@@ -32,9 +31,7 @@ pub struct TextPosition {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}:{}: {problem}", at.line, at.column)]
 pub struct HclError {
-    /// The position of the error.
     pub at: TextPosition,
-    /// The problem.
     pub problem: String,
 }
 

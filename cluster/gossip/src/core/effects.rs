@@ -10,9 +10,7 @@ use crate::identity::MemberIdentity;
 /// Effects requested since they were last applied, and the state of the current probe.
 #[derive(Debug, Default)]
 pub(super) struct FocaEffects {
-    /// Datagrams to send.
     pub(super) sends: Vec<(MemberIdentity, Vec<u8>)>,
-    /// Timers to set.
     pub(super) timers: Vec<(Timer<MemberIdentity>, Duration)>,
     /// Whether a member came up, went down or was replaced.
     pub(super) changed: bool,
@@ -20,7 +18,6 @@ pub(super) struct FocaEffects {
     pub(super) returned: Vec<SocketAddr>,
     /// Member that did not answer a probe.
     pub(super) failed_probe: Option<MemberIdentity>,
-    /// The current probe.
     pub(super) probe: Option<ActiveProbe>,
     /// Whether the probed member has acknowledged the ping directly since this was last taken.
     pub(super) acknowledged: bool,
@@ -36,7 +33,6 @@ pub(super) struct ActiveProbe {
     /// The ping as foca encoded it.
     pub(super) ping: Vec<u8>,
     pub(super) answered: bool,
-    /// Time at which the ping was sent.
     pub(super) sent: Option<Instant>,
 }
 

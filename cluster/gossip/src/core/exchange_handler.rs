@@ -24,7 +24,6 @@ const FEW_MEMBERS: usize = 32;
 /// Outcome of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RequestOutcome {
-    /// Send this reply.
     Reply(ExchangeReply),
     /// The requester claims a name or id that another member holds. Send [`ExchangeRequest::Identify`] to the holder.
     /// If its reply is not `expected`, call [`GossipCore::declare_down`] and handle the request again; otherwise refuse

@@ -12,7 +12,6 @@ pub(super) enum LeaveProgress {
     AnnouncingLeaving(u32),
     /// Announcing status `left`, for this many more rounds.
     AnnouncingLeft(u32),
-    /// Left.
     Done,
 }
 

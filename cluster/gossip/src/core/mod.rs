@@ -86,15 +86,19 @@ pub(super) struct CoreSettings {
 /// Action for the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum CoreOutput {
-    /// Send a datagram.
-    Datagram { to: SocketAddr, payload: Vec<u8> },
+    Datagram {
+        to: SocketAddr,
+        payload: Vec<u8>,
+    },
     /// Send a request over TCP, and pass the reply to [`GossipCore::on_reply`].
-    Request { to: SocketAddr, request: ExchangeRequest, deadline: Duration },
-    /// Publish the new member list.
+    Request {
+        to: SocketAddr,
+        request: ExchangeRequest,
+        deadline: Duration,
+    },
     Members(Arc<MemberList>),
     /// Deliver a user event on this agent.
     Event(SignedEvent),
-    /// This member has left the pool.
     Left,
 }
 

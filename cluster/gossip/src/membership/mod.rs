@@ -68,13 +68,10 @@ impl Deref for Member {
 pub struct MemberInfo {
     /// Node name (`<name>.<datacenter>` in the WAN pool).
     pub name: String,
-    /// Advertised address.
     pub address: std::net::IpAddr,
-    /// Gossip port.
     pub port: u16,
     /// Advertised tags: `role`, `dc`, `id`, `vsn`, `build`, `port`, …
     pub tags: MemberTags,
-    /// Status in the pool.
     pub status: MemberStatus,
 }
 
@@ -100,11 +97,8 @@ impl MemberInfo {
 /// Serf's member statuses. The numbers are those of Consul's HTTP API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberStatus {
-    /// Unknown.
     None = 0,
-    /// Responds to probes.
     Alive = 1,
-    /// Announced that it is leaving.
     Leaving = 2,
     /// Left gracefully, or by `force-leave`.
     Left = 3,

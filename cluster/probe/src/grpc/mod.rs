@@ -67,7 +67,6 @@ pub(super) struct GrpcProbe {
     target: HostPort,
     origin: Uri,
     service: Box<str>,
-    /// The address as in the definition.
     address: Box<str>,
     tls: Option<tls::TlsClient>,
 }

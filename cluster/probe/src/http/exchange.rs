@@ -30,9 +30,15 @@ const MAX_HEADERS: usize = 1000;
 /// The response to one request.
 pub(super) enum HopResponse {
     /// The final response: its status and reason phrase, and the beginning of its body.
-    Final { status: StatusCode, reason: String, body: Vec<u8> },
-    /// A redirect.
-    Redirect { status: StatusCode, location: Option<HeaderValue> },
+    Final {
+        status: StatusCode,
+        reason: String,
+        body: Vec<u8>,
+    },
+    Redirect {
+        status: StatusCode,
+        location: Option<HeaderValue>,
+    },
 }
 
 impl HttpProbe {

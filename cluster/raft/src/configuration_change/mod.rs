@@ -36,7 +36,6 @@ pub enum ConfigurationChangeError {
     /// This server is not the leader. Nothing was done.
     #[error("not the leader")]
     NotLeader,
-    /// No such server.
     #[error("server {0} is not part of the configuration")]
     NotFound(u64),
     /// The remaining voters would have no quorum. Nothing was done.
@@ -57,10 +56,8 @@ pub enum ConfigurationChangeError {
         "too few voters agreed to the change within {AGREEMENT:?}: it may still be completed when they respond again"
     )]
     TimedOut,
-    /// Refused for this reason.
     #[error("{0}")]
     Refused(String),
-    /// Raft has stopped.
     #[error("Raft has stopped: {0}")]
     Stopped(String),
 }

@@ -74,7 +74,6 @@ pub(super) struct RecoveredLog {
 pub(super) struct WalBatch {
     /// Entries to append and to truncate, in order.
     pub(super) changes: Vec<LogChange>,
-    /// The vote, if it changed.
     pub(super) vote: Option<Vec<u8>>,
     /// Last entry known to be committed.
     pub(super) committed: Option<LogId>,

@@ -43,9 +43,7 @@ const TEMPORARY_SUFFIX: &str = ".tmp";
 #[derive(Debug, thiserror::Error)]
 #[error("data directory {path}: {reason}")]
 pub struct DataDirError {
-    /// The directory or file.
     pub path: PathBuf,
-    /// The reason.
     pub reason: String,
 }
 

@@ -14,9 +14,7 @@ pub type Sent = HashMap<(IpAddr, u8, bool), u64>;
 /// A rule of a firewall: it drops packets without a word.
 #[derive(Clone, Copy, Debug)]
 pub struct DropRule {
-    /// Their sender.
     pub from: IpAddr,
-    /// Their receiver.
     pub to: IpAddr,
     /// The port at either end; `None` for all.
     pub port: Option<u16>,

@@ -1,7 +1,5 @@
 //! Sockets that are turmoil's if they are created inside a simulation, and tokio's elsewhere. Their methods are tokio's.
 
-#![allow(missing_docs, reason = "tokio documents the methods")]
-
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},

@@ -30,9 +30,7 @@ use usher_raft::{AppliedCommand, ProposeError};
 /// Identity a command is committed with.
 #[derive(Clone)]
 pub(super) enum CommandCaller {
-    /// The agent itself.
     Agent,
-    /// The holder of this token.
     Token(Arc<str>),
 }
 

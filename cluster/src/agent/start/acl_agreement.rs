@@ -18,9 +18,7 @@ use usher_raft::{Consensus, RaftPeer};
 
 /// Compares this server's access control with the cluster's.
 pub(super) struct AclAgreement {
-    /// Whether it is enabled here.
     is_enabled: bool,
-    /// UUID of this server's node.
     node_id: String,
     consensus: Consensus,
     members: watch::Receiver<Arc<MemberList>>,

@@ -26,7 +26,6 @@ pub(super) struct AgentBase {
     pub(super) connections: ServerConnections,
     /// Members of the datacenter's gossip pool; empty until gossip has started.
     pub(super) members: watch::Receiver<Arc<MemberList>>,
-    /// The servers among them.
     pub(super) servers: KnownServers,
     pub(super) router: Router,
     /// The first fatal error outside of Raft.

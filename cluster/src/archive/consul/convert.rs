@@ -39,7 +39,6 @@ pub(in super::super) fn read(
 /// State kept between records.
 #[derive(Default)]
 struct StateConverter {
-    /// Index of the last change.
     index: u64,
     /// The node whose services and checks follow.
     node: Option<String>,

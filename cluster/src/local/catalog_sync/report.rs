@@ -11,7 +11,6 @@ pub(super) struct SyncReport {
     mode: SyncMode,
     /// Whether something is registered, and not only removed.
     registers: bool,
-    /// Removed services and checks.
     removed: Vec<SyncTarget>,
     /// Registered tags that others may change.
     tags: Option<Vec<String>>,

@@ -36,11 +36,8 @@ pub(crate) type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;
 /// Unit of synchronisation with the catalog. Ids are folded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SyncTarget {
-    /// The attributes of the node.
     Node,
-    /// A service with its checks.
     Service(String),
-    /// A node check.
     Check(String),
 }
 

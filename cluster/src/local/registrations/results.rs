@@ -10,7 +10,6 @@ use usher_catalog::model::{Check, HealthStatus};
 /// Latest result of a check.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckResult {
-    /// Definition that was run.
     pub(crate) spec: Arc<CheckSpec>,
     pub(crate) status: HealthStatus,
     pub(crate) output: String,

@@ -61,9 +61,7 @@ pub(super) struct TcpServer {
 pub(super) enum StreamProtocol {
     /// Plain DNS over TCP.
     Dns,
-    /// DNS over TLS.
     Tls(TlsHandshaker),
-    /// DNS over HTTPS.
     Https(TlsHandshaker),
 }
 

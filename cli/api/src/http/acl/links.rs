@@ -35,11 +35,8 @@ pub(super) struct ResolvedLinks {
     pub(super) policies: Vec<Uuid>,
     /// IDs of roles.
     pub(super) roles: Vec<Uuid>,
-    /// Service identities.
     pub(super) services: Vec<ServiceIdentity>,
-    /// Node identities.
     pub(super) nodes: Vec<NodeIdentity>,
-    /// Templated policies.
     pub(super) templates: Vec<AclTemplatedPolicy>,
 }
 

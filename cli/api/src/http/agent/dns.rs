@@ -24,7 +24,6 @@ pub(in crate::http) struct SecondaryView {
     pub(in crate::http) zone: String,
     /// The serial that the secondary answers with.
     pub(in crate::http) serial: Option<u32>,
-    /// The newest serial here.
     pub(in crate::http) newest_serial: Option<u32>,
     /// When the secondary last accepted a NOTIFY; empty if it did not.
     pub(in crate::http) notified: String,

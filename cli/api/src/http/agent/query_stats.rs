@@ -23,7 +23,6 @@ const DEFAULT_LIMIT: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct TopNamesView {
-    /// Names that exist.
     pub(in crate::http) names: Vec<NameStatsView>,
     /// Names that do not exist.
     pub(in crate::http) missing: Vec<NameStatsView>,

@@ -150,7 +150,6 @@ async fn process_request<B: RequestBody>(
 enum PreparedRequest<B> {
     /// A handler to run, here or on another agent. The body of a write is not read yet.
     Handler(&'static Route, Option<ForwardedRequest>, RequestContext, Option<B>),
-    /// A complete reply.
     Reply(Reply),
 }
 

@@ -17,7 +17,6 @@ use crate::http::{
 
 /// Result of the lookup.
 pub(super) enum RouteLookup<'p> {
-    /// The request has a route.
     Route(RequestedRoute<'p>),
     /// The request needs no handler.
     Reply(Reply),

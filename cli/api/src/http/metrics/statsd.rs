@@ -40,7 +40,6 @@ pub struct MetricsSinks {
 enum LabelStyle {
     /// As part of the name.
     Plain,
-    /// As tags.
     Tags,
 }
 

@@ -69,7 +69,6 @@ pub enum ListenSocket {
 /// A listener of the API.
 #[derive(Debug)]
 pub struct HttpListener {
-    /// The socket.
     pub socket: ListenSocket,
     /// TLS settings; `None` for plain HTTP.
     pub tls: Option<TlsConfigurator>,

@@ -57,11 +57,8 @@ const ROOT_PARAM: &str = "at";
 
 /// The target of a request that may be for the page.
 pub(super) enum UiRoute<'p> {
-    /// The route of this path.
     Path(Cow<'p, str>),
-    /// A redirect to the page's path.
     Redirect(String),
-    /// No page.
     NotFound,
 }
 

@@ -12,7 +12,6 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// Request to the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LeaseRequest {
-    /// Renew the lease.
     Renew,
     /// Register the service again, which also starts a lease.
     Register,
@@ -25,7 +24,6 @@ pub(super) enum LeaseOutcome {
     Done,
     /// The agent does not know the service.
     Forgotten,
-    /// The request failed, for the given reason.
     Failed(String),
 }
 
@@ -35,7 +33,6 @@ pub(super) struct LeaseStep {
     /// Time to wait before the request.
     pub(super) wait: Duration,
     pub(super) request: LeaseRequest,
-    /// New message for the user.
     pub(super) message: Option<String>,
 }
 
