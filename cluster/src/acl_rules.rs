@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 use usher_catalog::authz::{AccessLevel, AclRule, Resource};
-use usher_files::hcl;
+use usher_syntax::hcl;
 
 /// Resources of the service mesh and of cluster peering. Usher has neither, so their rules are ignored.
 const IGNORED_RESOURCES: [&str; 4] = ["identity", "identity_prefix", "mesh", "peering"];

@@ -16,7 +16,7 @@
 //! - [`history`]: status changes of service instances in the last hour.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
-//! - `deadline_queue`: deadlines by key. `reintroduced_bugs`: for simulations.
+//! - `reintroduced_bugs`: for simulations.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
 
@@ -24,7 +24,6 @@ pub mod acl_rules;
 pub mod agent;
 pub mod archive;
 pub mod datacenter;
-mod deadline_queue;
 pub mod definition;
 pub mod health;
 pub mod history;

@@ -1,7 +1,7 @@
 //! Changes of commands for the bugs that a simulation reintroduces.
 
 use usher_catalog::{command::Command, transaction::TxnOp};
-use usher_runtime::simulation::Bug;
+use usher_platform::simulation::Bug;
 
 /// Returns the command, without its conditions if that bug is reintroduced.
 pub(crate) fn without_conditions(command: Command) -> Command {

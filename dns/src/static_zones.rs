@@ -364,7 +364,7 @@ impl IncludeFiles for IncludedFiles {
         let left = self.bytes_left.checked_sub(metadata.len());
         self.bytes_left = left.ok_or(format!("included files have at most {MAX_INCLUDED_BYTES} bytes in all"))?;
         let bytes = fs::read(path).map_err(|error| error.to_string())?;
-        usher_files::decode_text(&bytes).map_err(|error| error.to_string())
+        usher_syntax::decode_text(&bytes).map_err(|error| error.to_string())
     }
 }
 

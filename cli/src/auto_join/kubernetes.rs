@@ -10,7 +10,7 @@ use usher_cluster::agent::AddressProvider;
 
 use super::{ProviderArgs, cloud_api::CloudApi};
 use crate::client::{request_target::RequestTarget, settings::EnvLookup};
-use usher_api::values::go_bool;
+use usher_syntax::values::go_bool;
 
 /// Folder with the credentials of a pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

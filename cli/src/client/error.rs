@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use usher_tls::TlsError;
+use usher_net::tls::TlsError;
 
 use crate::output::one_line;
 

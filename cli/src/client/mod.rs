@@ -44,7 +44,7 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
-use usher_runtime::tasks;
+use usher_platform::tasks;
 
 use self::{
     address::ApiAddress, connect::Connector, json_list::JsonListParser, request_target::RequestTarget,

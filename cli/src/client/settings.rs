@@ -12,7 +12,7 @@ use super::{
     error::{ClientError, describe_io_error},
     flags::{ClusterFlags, HttpFlags},
 };
-use usher_api::values::go_bool;
+use usher_syntax::values::go_bool;
 
 /// Address of the agent if none is set.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8500";
@@ -104,7 +104,7 @@ impl ClientSettings {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
         let failed = |problem| ClientError::File { what: "token file", path: path.clone(), problem };
         let bytes = std::fs::read(path).map_err(|error| failed(describe_io_error(&error)))?;
-        let text = usher_files::decode_text(&bytes).map_err(|problem| failed(problem.to_string()))?;
+        let text = usher_syntax::decode_text(&bytes).map_err(|problem| failed(problem.to_string()))?;
         match text.trim() {
             "" => Ok(self.token.clone()),
             token => Ok(token.to_owned()),

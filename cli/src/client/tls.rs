@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use usher_tls::{CertificateAuthorities, ServerVerifier, certificate::CertificateFiles};
+use usher_net::tls::{CertificateAuthorities, ServerVerifier, certificate::CertificateFiles};
 
 use super::{error::ClientError, settings::TlsSettings};
 
@@ -20,7 +20,7 @@ pub fn client_config(settings: &TlsSettings) -> Result<Arc<ClientConfig>, Client
         (Some(_), None) => return Err(ClientError::Tls("a client certificate needs its key (-client-key)".into())),
         (None, Some(_)) => return Err(ClientError::Tls("a client key needs its certificate (-client-cert)".into())),
     };
-    Ok(Arc::new(usher_tls::client_config(verifier(settings)?, identity.as_ref())?))
+    Ok(Arc::new(usher_net::tls::client_config(verifier(settings)?, identity.as_ref())?))
 }
 
 fn verifier(settings: &TlsSettings) -> Result<ServerVerifier, ClientError> {

@@ -14,7 +14,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 
-use usher_api::values::{did_you_mean, go_bool};
+use usher_syntax::values::{did_you_mean, go_bool};
 
 /// Error for arguments that cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -26,7 +26,7 @@ pub fn load(word: &str) -> Result<Vec<u8>, CommandError> {
 /// Like [`load`], for text such as rules. Accepts all encodings in which editors save it.
 pub fn load_text(word: &str) -> Result<String, CommandError> {
     let bytes = load(word)?;
-    usher_files::decode_text(&bytes)
+    usher_syntax::decode_text(&bytes)
         .map_err(|problem| CommandError::Other(format!("Error! Failed to read text: {problem}")))
 }
 

@@ -13,7 +13,7 @@ use clap::ArgAction;
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use usher_api::values::go_duration;
+use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
 use crate::{

@@ -12,7 +12,7 @@ use clap::{
 
 use super::argv::FlagError;
 use crate::output::Output;
-use usher_api::values::did_you_mean;
+use usher_syntax::values::did_you_mean;
 
 /// Description of the program in two lines.
 pub const ABOUT: &str = "Usher is a discovery server: programs register with the agent on their host and are found by \

@@ -15,7 +15,7 @@ use crate::{
         spec::{WatchParameters, WatchSpec},
     },
 };
-use usher_api::values::go_bool;
+use usher_syntax::values::go_bool;
 
 /// Run a command whenever something in the catalog, or a key, changes
 ///

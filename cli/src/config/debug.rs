@@ -8,7 +8,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use serde_json::{Map, Value, json};
 use usher_gossip::membership::API_VERSION;
-use usher_tls::certificate::CertificateFiles;
+use usher_net::tls::certificate::CertificateFiles;
 
 use super::{
     Config, HttpListenAddr,

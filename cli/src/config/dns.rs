@@ -13,7 +13,7 @@ use usher_dns::{
     answer_config::AnswerConfig,
     policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy, ZoneFile},
 };
-use usher_tls::{CertificateAuthorities, certificate::CertificateFiles};
+use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 
 use super::{
     ConfigError, Warning,
@@ -210,7 +210,7 @@ fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
         return Err(wrong(&format!("it has {length} bytes, but the maximum is {ZONE_FILE_MAX}")));
     }
     let bytes = fs::read(path).map_err(|error| wrong(&error))?;
-    let text = usher_files::decode_text(&bytes).map_err(|error| wrong(&error))?;
+    let text = usher_syntax::decode_text(&bytes).map_err(|error| wrong(&error))?;
     // Files from Windows have CRLF line endings.
     let text = text.replace("\r\n", "\n").into();
     Ok(ZoneFile { name: name.trim_matches('.').to_lowercase(), path: path.into(), text })

@@ -131,7 +131,7 @@ impl ConfigFiles {
             return Err(ConfigError::TooLarge { path: path.to_owned(), limit: MAX_FILE });
         }
         let name = path.display().to_string();
-        let text = usher_files::decode_text(&bytes)
+        let text = usher_syntax::decode_text(&bytes)
             .map_err(|problem| ConfigError::NotText { source_name: name.clone(), problem })?;
         self.all.push(ConfigFile { name, text, format });
         Ok(())

@@ -4,8 +4,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use usher_cluster::health::Options;
+use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 use usher_probe::{CheckTlsOptions, ProbeOptions};
-use usher_tls::{CertificateAuthorities, certificate::CertificateFiles};
 
 use super::{ConfigError, keys::Settings};
 

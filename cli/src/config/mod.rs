@@ -47,7 +47,7 @@ use std::{
 
 use serde_json::{Map, Value};
 use usher_dns::policy::DnsPolicy;
-use usher_files::TextDecodeError;
+use usher_syntax::TextDecodeError;
 
 #[cfg(test)]
 pub(crate) use self::keys::AGENT_TABLE;
@@ -153,7 +153,7 @@ pub struct Config {
     pub forward: ForwardSettings,
     pub http: HttpSettings,
     /// TLS options of RPC between agents.
-    pub tls: usher_tls::Options,
+    pub tls: usher_net::tls::Options,
     pub log: logging::Options,
     /// Options of the audit log; `None` if it is disabled.
     pub audit: Option<logging::audit::AuditOptions>,
@@ -210,7 +210,7 @@ pub struct HttpSettings {
 pub struct HttpsSettings {
     pub port: Option<u16>,
     pub addrs: Vec<HttpListenAddr>,
-    pub tls: usher_tls::Options,
+    pub tls: usher_net::tls::Options,
 }
 
 /// Settings of the agent's process.

@@ -14,7 +14,7 @@ use usher_cluster::{
     definition::{CheckSpec, ServiceDefinition},
     local::{validate_declared_check, validate_declared_service},
 };
-use usher_files::hcl;
+use usher_syntax::hcl;
 
 use super::{
     ConfigError, Warning, audit,

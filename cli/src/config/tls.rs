@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use usher_tls::{CertificateAuthorities, Options, certificate::CertificateFiles};
+use usher_net::tls::{CertificateAuthorities, Options, certificate::CertificateFiles};
 
 use super::{ConfigError, Warning, invalid, keys::Settings, listen::enabled_port};
 use usher_api::http::TLS_PROTOCOLS;

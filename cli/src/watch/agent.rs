@@ -4,7 +4,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use tokio::task::JoinHandle;
-use usher_runtime::tasks;
+use usher_platform::tasks;
 
 use super::{
     command_handler::{self, HandlerOutput},

@@ -33,7 +33,7 @@ impl VirtualNode {
     /// Name of the node that an instance is on, or is to be registered on.
     pub fn node_of(self, service_id: &str, state: &CatalogState) -> &'static str {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::VirtualNodesAreHosts.is_reintroduced() {
+        if usher_platform::simulation::Bug::VirtualNodesAreHosts.is_reintroduced() {
             return self.former_name.unwrap_or(self.name);
         }
         let is_on = |name: &str| state.node_entry(name).is_some_and(|entry| entry.service(service_id).is_some());

@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use usher_runtime::net::TcpStream;
+use usher_platform::net::TcpStream;
 
 /// Timeout of the reply. A Consul agent answers at once.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -28,7 +28,7 @@ use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::MemberList,
 };
-use usher_runtime::{
+use usher_platform::{
     net::{TcpListener, TcpStream, UdpSocket},
     tasks::Tasks,
 };
@@ -321,7 +321,7 @@ async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: &GossipShared) -
         }
         ExchangeRequest::Keyring { operation, .. } => {
             let keyring = shared.keyring.clone();
-            match usher_runtime::blocking::run(move || keyring.apply(&operation)).await {
+            match usher_platform::blocking::run(move || keyring.apply(&operation)).await {
                 Ok(reply) => ExchangeReply::Keyring(reply),
                 Err(error) => ExchangeReply::Refused(format!("the operation failed: {error}")),
             }

@@ -18,7 +18,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use usher_runtime::datadir;
+use usher_platform::datadir;
 
 /// Bytes that encryption adds to a message.
 pub(super) const ENCRYPTION_OVERHEAD_BYTES: usize = NONCE_BYTES + 16;
@@ -100,7 +100,7 @@ impl Keyring {
     /// A keyring with the configured key alone, if this one lacks it.
     pub(super) fn configured_key(&self) -> Option<Self> {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::ConfiguredKeyIsIgnored.is_reintroduced() {
+        if usher_platform::simulation::Bug::ConfiguredKeyIsIgnored.is_reintroduced() {
             return None;
         }
         let key = self.configured.lock().clone()?;

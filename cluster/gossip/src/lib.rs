@@ -88,7 +88,7 @@ use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::{Member, MemberList, MemberStatus},
 };
-use usher_runtime::{
+use usher_platform::{
     backoff::Backoff,
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
@@ -353,7 +353,7 @@ impl Gossip {
         let transport = transport.with_keyring(Arc::new(configured));
         let Ok(accepted) = transport.exchange(address, request, self.timing.exchange).await else { return reply };
         let keyring = keyring.clone();
-        match usher_runtime::blocking::run(move || keyring.adopt_configured_key()).await {
+        match usher_platform::blocking::run(move || keyring.adopt_configured_key()).await {
             Ok(Ok(())) => pool_log!(*pool, info, "the keys have changed: `encrypt` is now the primary key"),
             Ok(Err(error)) => {
                 pool_log!(*pool, error, "`encrypt` is now the primary key, but cannot be stored: {error}")
@@ -474,7 +474,7 @@ impl Gossip {
     ) -> Result<keyring::KeyringReply, String> {
         if *member.name == *self.name {
             let keyring = self.shared.keyring.clone();
-            return usher_runtime::blocking::run(move || keyring.apply(&operation)).await.map_err(|it| it.to_string());
+            return usher_platform::blocking::run(move || keyring.apply(&operation)).await.map_err(|it| it.to_string());
         }
         let address = SocketAddr::new(member.address, member.port);
         let request = ExchangeRequest::Keyring { operation, signature };
@@ -518,7 +518,7 @@ impl Gossip {
             if written.as_ref() != Some(&snapshot) {
                 let (path, snapshot) = (path.clone(), snapshot.clone());
                 // Runs elsewhere, since a slow disk must not hold up gossip. It fails only if the runtime ends.
-                let _ = usher_runtime::blocking::run(move || snapshot.write(&path)).await;
+                let _ = usher_platform::blocking::run(move || snapshot.write(&path)).await;
             }
             let stopped = self.shared.stop.is_cancelled();
             if stopped && written.as_ref() == Some(&snapshot) {
@@ -581,6 +581,6 @@ fn rng() -> StdRng {
 }
 
 fn now_in_microseconds() -> u64 {
-    let now = usher_runtime::clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = usher_platform::clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.as_micros()).unwrap_or(u64::MAX)
 }

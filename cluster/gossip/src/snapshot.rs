@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::table::is_active;
 use crate::membership::{Member, MemberStatus};
-use usher_runtime::datadir;
+use usher_platform::datadir;
 
 /// Members kept; any one of them is enough to rejoin.
 const MAX_MEMBERS: usize = 256;

@@ -27,7 +27,7 @@ use super::{
     exchange::{ExchangeReply, ExchangeRequest},
     keyring::Keyring,
 };
-use usher_runtime::net;
+use usher_platform::net;
 
 /// Largest frame: the state of 20,000 members fits.
 const MAX_FRAME_BYTES: usize = 12 * 1024 * 1024;

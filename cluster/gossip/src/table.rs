@@ -34,7 +34,7 @@ use super::{
     record::{LeaveIntent, MemberRecord},
 };
 use crate::membership::{Member, MemberStatus, RECONNECT_TIMEOUT};
-use usher_files::duration;
+use usher_syntax::duration;
 
 /// Members in the table; records of further ones are refused.
 pub(super) const MAX_MEMBERS: usize = 20_000;

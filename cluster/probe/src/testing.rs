@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 use usher_catalog::check::CheckSpec;
-use usher_tls::CertificateAuthorities;
+use usher_net::tls::CertificateAuthorities;
 
 use super::{CheckOutcome, CheckTlsOptions, Probe, ProbeOptions};
 

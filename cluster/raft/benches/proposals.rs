@@ -17,8 +17,8 @@ use usher_catalog::{
     command::{Command, Registration},
     model::{Check, Service},
 };
+use usher_net::transport::AgentTransport;
 use usher_raft::{Consensus, Options};
-use usher_transport::AgentTransport;
 
 const RUN: Duration = Duration::from_secs(3);
 

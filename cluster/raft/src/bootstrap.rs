@@ -22,7 +22,7 @@ use super::{
     types::RaftNode,
 };
 use crate::ServerIdentity;
-use usher_runtime::datadir::write_atomically;
+use usher_platform::datadir::write_atomically;
 
 /// Reason for a refused bootstrap or bootstrap vote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -100,7 +100,7 @@ impl BootstrapVotes {
             let disk = |error: String| BootstrapError::Disk(format!("{}: {error}", path.display()));
             let record = codec::encode(RecordKind::BootstrapVote, &vote).map_err(|error| disk(error.to_string()))?;
             let target = path.clone();
-            let written = usher_runtime::blocking::run(move || write_atomically(&target, &record)).await;
+            let written = usher_platform::blocking::run(move || write_atomically(&target, &record)).await;
             written.map_err(io::Error::other).and_then(|written| written).map_err(|error| disk(error.to_string()))?;
         }
         *current = Some(vote);

@@ -25,7 +25,7 @@ use super::{
     codec::{self, CommitMark, RecordKind},
     segment::{SECTOR, decode_sector, encode_sector},
 };
-use usher_runtime::datadir::{create_file, sync_file};
+use usher_platform::datadir::{create_file, sync_file};
 
 /// Time without a commit after which the mark is synced.
 const QUIET: Duration = Duration::from_millis(100);

@@ -20,7 +20,7 @@ use std::{
 };
 
 use super::{RaftStartError, commit_mark};
-use usher_runtime::datadir::sync_directory;
+use usher_platform::datadir::sync_directory;
 
 const LOCK: &str = "lock";
 const LOG: &str = "log";

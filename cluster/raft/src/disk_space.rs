@@ -15,7 +15,7 @@ use std::{
 
 use tokio::sync::watch;
 
-use usher_runtime::datadir::is_disk_full;
+use usher_platform::datadir::is_disk_full;
 
 /// Interval at which a full disk is tried again.
 pub(super) const RETRY: Duration = Duration::from_millis(500);

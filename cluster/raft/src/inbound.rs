@@ -26,7 +26,7 @@ use super::{
     types::{LogId, TypeConfig, term_of},
     wire,
 };
-use usher_transport::{
+use usher_net::transport::{
     AgentStream,
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, write_frames},
     link::{CANCEL, PING, PONG},
@@ -67,7 +67,7 @@ impl Consensus {
         let (raft, contact, log, failure) =
             (self.raft.clone(), self.leader_contact.clone(), self.log.clone(), self.failure.clone());
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::HiddenLag.is_reintroduced() {
+        if usher_platform::simulation::Bug::HiddenLag.is_reintroduced() {
             contact.renew();
         }
         contact.note_commit_index(request.leader_commit.map_or(0, |committed| committed.index));

@@ -86,7 +86,7 @@ use self::{
     types::{TypeConfig, term_of},
 };
 use usher_catalog::{Catalog, authz::PermissionDenied, command::CommandOutcome};
-use usher_transport::{AgentTransport, frame::MemoryBudget};
+use usher_net::transport::{AgentTransport, frame::MemoryBudget};
 
 /// Options of this server's Raft node.
 #[derive(Clone, Debug)]
@@ -336,7 +336,7 @@ impl Consensus {
                 tracing::warn!(target: "agent.server.raft", "Raft did not stop cleanly: {error}");
             }
             let snapshots = self.snapshots.clone();
-            if let Err(error) = usher_runtime::blocking::run(move || snapshots.close()).await {
+            if let Err(error) = usher_platform::blocking::run(move || snapshots.close()).await {
                 tracing::warn!(target: "agent.server.raft", "the snapshots were not closed cleanly: {error}");
             }
             if let Err(error) = self.log.close().await {

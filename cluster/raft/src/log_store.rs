@@ -115,7 +115,7 @@ impl LogStore {
             return;
         };
         let (jobs, log, is_pending) = (jobs.downgrade(), Arc::downgrade(&self.shared), self.is_save_pending.clone());
-        usher_runtime::tasks::spawn(async move {
+        usher_platform::tasks::spawn(async move {
             let committed = || log.upgrade().and_then(|log| log.cache.committed());
             let mut before = None;
             while std::mem::replace(&mut before, committed()) != before {

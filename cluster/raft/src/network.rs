@@ -37,14 +37,14 @@ use super::{
     types::{LogId, RaftNode, TypeConfig},
     wire,
 };
-use usher_runtime::backoff;
-use usher_transport::{
+use usher_net::transport::{
     AgentTransport,
     frame::RpcFrame,
     handshake::{Handshake, RpcType},
     link::{LinkConfig, LinkError, PendingReply, RpcLink},
     pool::LinkPool,
 };
+use usher_platform::backoff;
 
 /// Timeouts of the connections. A silent peer is dialled again soon, so that a healed network is used at once and not
 /// at TCP's next retransmission.

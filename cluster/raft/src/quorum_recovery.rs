@@ -44,7 +44,7 @@ use super::{
     wal::{LogChange, RecoveredLog, Wal, WalBatch},
 };
 use usher_catalog::{CatalogState, ChangeSet};
-use usher_runtime::datadir::{sync_directory, write_atomically};
+use usher_platform::datadir::{sync_directory, write_atomically};
 
 /// Entries read at once.
 const ENTRIES_PER_READ: u64 = 1024;

@@ -23,7 +23,7 @@ use super::{
     codec::{self, RecordKind, SegmentHeader as Head},
     disk_space::{DiskSpace, SEGMENT_BYTES},
 };
-use usher_runtime::datadir::{FILE_MODE, free_space, sync_directory, sync_file};
+use usher_platform::datadir::{FILE_MODE, free_space, sync_directory, sync_file};
 
 /// Bytes that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;

@@ -65,7 +65,7 @@ impl LookupState {
 /// servers may have exchanged their addresses, so that the configured one is another server's now.
 fn resolve_address(server: &RaftNode, live: &[RaftNode]) -> String {
     #[cfg(feature = "simulation")]
-    if usher_runtime::simulation::Bug::ConfiguredAddresses.is_reintroduced() {
+    if usher_platform::simulation::Bug::ConfiguredAddresses.is_reintroduced() {
         return server.address.clone();
     }
     let is_same = |it: &&RaftNode| it.node_id.eq_ignore_ascii_case(&server.node_id) && it.name == server.name;

@@ -37,7 +37,7 @@ use super::{
     wal_writer::{self, WalJobQueue},
 };
 use usher_catalog::CatalogState;
-use usher_runtime::simulation::{self, Bug};
+use usher_platform::simulation::{self, Bug};
 
 thread_local! {
     static DISKS: RefCell<BTreeMap<IpAddr, SimulatedDisk>> = const { RefCell::new(BTreeMap::new()) };

@@ -22,7 +22,7 @@ use super::{
     types::{SnapshotMeta, term_of},
 };
 use usher_catalog::CatalogState;
-use usher_runtime::datadir::{create_file, create_private_directory, is_disk_full, sync_directory, sync_file};
+use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory, sync_file};
 
 /// Snapshots kept: the newest, and one more for operators.
 const SNAPSHOTS_KEPT: usize = 2;
@@ -276,7 +276,7 @@ mod tests {
         types::{Membership, RaftNode, StoredMembership, log_id},
     };
     use usher_catalog::ChangeSet;
-    use usher_runtime::simulation::synced_files;
+    use usher_platform::simulation::synced_files;
 
     fn meta(index: u64) -> SnapshotMeta {
         let server = RaftNode { node_id: "id".to_owned(), name: "n1".to_owned(), address: "127.0.0.1:8300".to_owned() };

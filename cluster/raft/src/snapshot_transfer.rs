@@ -31,12 +31,12 @@ use super::{
     types::{SnapshotMeta, TypeConfig, Vote},
     wire::{self, ANSWER, ANSWER_LIMIT, END, FAILED, OFFER, SNAPSHOT_CHUNK, SnapshotOffer, SnapshotOfferAnswer},
 };
-use usher_runtime::datadir::{FILE_MODE, free_space};
-use usher_transport::{
+use usher_net::transport::{
     AgentTransport,
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
 };
+use usher_platform::datadir::{FILE_MODE, free_space};
 
 /// Bytes of one chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -89,7 +89,7 @@ async fn open(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<(Box<dyn As
         SnapshotData::File(path) | SnapshotData::Received(path) => path,
         SnapshotData::State(state) => {
             let meta = meta.clone();
-            let bytes = usher_runtime::blocking::run(move || super::snapshot_format::to_bytes(&meta, &state)).await;
+            let bytes = usher_platform::blocking::run(move || super::snapshot_format::to_bytes(&meta, &state)).await;
             let bytes = bytes.map_err(io::Error::other)??;
             let length = bytes.len() as u64;
             return Ok((Box::new(Cursor::new(bytes)), length));
@@ -204,7 +204,7 @@ async fn wait_for_space(path: &Path, length: u64) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path).to_owned();
     for _ in 0..MAX_SPACE_CHECKS {
         let checked = folder.clone();
-        if usher_runtime::blocking::run(move || free_space(&checked)).await?? >= length {
+        if usher_platform::blocking::run(move || free_space(&checked)).await?? >= length {
             return Ok(());
         }
         tokio::time::sleep(SPACE_CHECK_PAUSE).await;
@@ -229,7 +229,7 @@ async fn receive_state<R: AsyncRead + Unpin>(
     let mut bytes = Vec::new();
     receive_chunks(frames, &mut bytes, length).await?;
     let expected = meta.clone();
-    let state = usher_runtime::blocking::run(move || super::snapshot_format::from_bytes(&expected, &bytes)).await;
+    let state = usher_platform::blocking::run(move || super::snapshot_format::from_bytes(&expected, &bytes)).await;
     Ok(SnapshotData::State(Box::new(state.map_err(io::Error::other)??)))
 }
 

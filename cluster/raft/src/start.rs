@@ -34,7 +34,7 @@ use super::{
     wal::{RecoveredLog, Wal},
 };
 use usher_catalog::{Catalog, CatalogState};
-use usher_runtime::tasks;
+use usher_platform::tasks;
 
 /// Pause before a new leader tries again to publish its address.
 const ADDRESS_PAUSE: Duration = Duration::from_millis(1);
@@ -148,7 +148,7 @@ impl OpenedStorage {
             return Ok(Self::in_memory());
         };
         let node_id = options.node_id.clone();
-        let opened = usher_runtime::blocking::run(move || Self::in_directory(&path, &node_id, failure)).await;
+        let opened = usher_platform::blocking::run(move || Self::in_directory(&path, &node_id, failure)).await;
         opened.map_err(|error| RaftStartError::Stopped(error.to_string()))?
     }
 

@@ -154,7 +154,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::SilentSnapshot.is_reintroduced() {
+        if usher_platform::simulation::Bug::SilentSnapshot.is_reintroduced() {
             self.publish(ChangeSet::default());
             return Ok(());
         }
@@ -191,5 +191,5 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
 /// Runs blocking file operations off the async threads.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    usher_runtime::blocking::run(work).await?
+    usher_platform::blocking::run(work).await?
 }

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use usher_tls::{
+use usher_net::tls::{
     CertificateAuthorities, Options as TlsOptions, TlsConfig, TlsConfigurator, certificate::CertificateFiles,
 };
 

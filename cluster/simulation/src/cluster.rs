@@ -29,11 +29,11 @@ use super::{
     operators::{self, Backup, ForgottenGuard},
     time,
 };
-use usher_raft::simulated::{DiskHealth, SimulatedDisk};
-use usher_runtime::simulation::{
+use usher_platform::simulation::{
     Bug,
     packet_loss::{self, DropRule},
 };
+use usher_raft::simulated::{DiskHealth, SimulatedDisk};
 
 /// Step of the simulation: the network delivers at this granularity.
 const TICK: Duration = Duration::from_millis(5);

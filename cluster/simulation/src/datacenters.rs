@@ -41,8 +41,8 @@ use usher_cluster::{
     agent::{Agent, ApiHandler, Options, acl},
     rpc::message::{ApiRequest, ApiResponse},
 };
+use usher_platform::simulation::packet_loss;
 use usher_raft::{ProposeError, simulated::SimulatedDisk};
-use usher_runtime::simulation::packet_loss;
 use uuid::Uuid;
 
 const TICK: Duration = Duration::from_millis(5);

@@ -11,8 +11,8 @@ use super::{
     invariants::{closed, completeness, convergence},
     observer, operators, renewals, replacement,
 };
+use usher_platform::simulation::Bug;
 use usher_raft::simulated::DiskHealth;
-use usher_runtime::simulation::Bug;
 
 /// Deadline for all hosts to notice a dead one.
 const NOTICING: Duration = Duration::from_secs(20);

@@ -24,7 +24,7 @@ use usher_cluster::{
     local::definition::ServiceDefinition,
 };
 use usher_gossip::{Gossip, GossipPool};
-use usher_runtime::{
+use usher_platform::{
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
 };

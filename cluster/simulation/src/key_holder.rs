@@ -23,7 +23,7 @@ use super::{
 use crate::closed_cluster::AsManagement as _;
 use usher_cluster::agent::Agent;
 use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
-use usher_runtime::{
+use usher_platform::{
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
 };

@@ -54,7 +54,7 @@ mod workload;
 
 use std::time::Duration;
 
-use usher_runtime::simulation::Bug;
+use usher_platform::simulation::Bug;
 
 pub use self::run::{Scenario, SimulationRun, for_each_seed, measure_traffic};
 use self::{faults::FaultIntensity, observer::observe};

@@ -12,7 +12,7 @@ use std::{
 };
 
 use tempfile::TempDir;
-use usher_tls::TlsConfigurator;
+use usher_net::tls::TlsConfigurator;
 
 use super::{
     Software,

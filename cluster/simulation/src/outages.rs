@@ -16,7 +16,7 @@ use super::{
     invariants::availability::{AvailabilityCheck, OutageVictims},
     observer,
 };
-use usher_runtime::simulation::Bug;
+use usher_platform::simulation::Bug;
 
 /// Outages in a run.
 const OUTAGES: usize = 2;

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use tempfile::TempDir;
-use usher_runtime::simulation::synced_files;
+use usher_platform::simulation::synced_files;
 
 use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
 use usher_cluster::{

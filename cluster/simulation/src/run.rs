@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use usher_runtime::simulation::Bug;
+use usher_platform::simulation::Bug;
 
 use crate::{
     ClusterSetup,
@@ -45,7 +45,7 @@ pub struct SimulationRun {
     /// Decides the setup, the faults and all randomness.
     #[arg(long, default_value_t = 0)]
     pub seed: u64,
-    /// A bug to put back, by its name in cluster/runtime/src/simulation/bug.rs.
+    /// A bug to put back, by its name in cluster/base/platform/src/simulation/bug.rs.
     #[arg(long, value_parser = |name: &str| Bug::named(name).ok_or("no bug has this name"))]
     pub bug: Option<Bug>,
     /// Prints the log with this filter, such as agent=info or simulation=debug,info.

@@ -1,5 +1,5 @@
 //! Names that several writers change at once, by the commands that DNS updates (`dns/src/update`) and Eureka's clients
-//! (`cli/api/src/http/eureka`) cause. Each writer adds entries of its own, and removes some of them later.
+//! (`cluster/api/src/http/eureka`) cause. Each writer adds entries of its own, and removes some of them later.
 
 use std::{net::Ipv4Addr, time::Duration};
 

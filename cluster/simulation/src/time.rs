@@ -10,7 +10,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use usher_runtime::simulation::EPOCH;
+use usher_platform::simulation::EPOCH;
 
 /// Monotonic clock at the start of a simulation: more than any duration that is subtracted from it.
 const BEGIN: Duration = Duration::from_secs(1_000_000);

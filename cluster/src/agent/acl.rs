@@ -20,8 +20,8 @@ use usher_catalog::{
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
 };
+use usher_platform::datadir::{DataDirError, data_dir_error, write_atomically};
 use usher_raft::{AppliedCommand, ProposeError};
-use usher_runtime::datadir::{DataDirError, data_dir_error, write_atomically};
 
 /// File that keeps the tokens set by the API. Consul's name.
 const TOKENS: &str = "acl-tokens.json";
@@ -170,7 +170,9 @@ impl Agent {
             let path = path.join(TOKENS);
             let result = {
                 let path = path.clone();
-                usher_runtime::blocking::run(move || persist_token(&path, kind, secret)).await.and_then(|result| result)
+                usher_platform::blocking::run(move || persist_token(&path, kind, secret))
+                    .await
+                    .and_then(|result| result)
             };
             result.map_err(|source| TokenNotPersisted { path, source })
         })

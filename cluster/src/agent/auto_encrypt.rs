@@ -11,9 +11,8 @@ use crate::{
     rpc::{self, admission::AgentIdentity},
     subscription::server_selector::ServerSelector as _,
 };
-use usher_runtime::backoff::Backoff;
-use usher_tls::UnsignedIdentity;
-use usher_transport::AgentTransport;
+use usher_net::{tls::UnsignedIdentity, transport::AgentTransport};
+use usher_platform::backoff::Backoff;
 
 /// Pause while no server is known, and the first one after a failed request.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

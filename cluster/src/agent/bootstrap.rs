@@ -33,8 +33,8 @@ use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},
 };
+use usher_platform::backoff::Backoff;
 use usher_raft::{Consensus, ServerIdentity};
-use usher_runtime::backoff::Backoff;
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
 /// if they refuse the connection.

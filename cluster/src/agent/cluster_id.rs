@@ -23,8 +23,8 @@ use usher_gossip::{
     Gossip,
     membership::{Member, MemberList, MemberStatus},
 };
+use usher_platform::datadir::write_atomically;
 use usher_raft::{Consensus, RaftStatus};
-use usher_runtime::datadir::write_atomically;
 
 /// Gossip tag that carries the cluster id.
 pub(super) const CLUSTER_TAG: &str = "cluster";
@@ -94,7 +94,7 @@ impl ClusterIdTracker {
             if id != self.id {
                 let is_other = self.id.is_some() && id.is_some();
                 #[cfg(feature = "simulation")]
-                let is_other = is_other && !usher_runtime::simulation::Bug::FormerIndexes.is_reintroduced();
+                let is_other = is_other && !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced();
                 self.persist_id(id).await;
                 if is_other {
                     on_other_cluster();
@@ -151,7 +151,7 @@ impl ClusterIdTracker {
         }
         self.id = id;
         let (Some(path), id) = (self.path.clone(), self.id.clone()) else { return };
-        let result = usher_runtime::blocking::run(move || match id {
+        let result = usher_platform::blocking::run(move || match id {
             Some(id) => write_atomically(&path, id.as_bytes()),
             None if path.exists() => std::fs::remove_file(&path),
             None => Ok(()),
@@ -246,7 +246,7 @@ fn client_cluster_id(known: Option<&str>, members: &[Member]) -> Option<String> 
 
 /// A UUIDv7, so that ids sort by age.
 fn new_cluster_id() -> String {
-    let now = usher_runtime::clock::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let now = usher_platform::clock::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
     Builder::from_unix_timestamp_millis(now, &rand::random()).into_uuid().to_string()
 }
@@ -271,7 +271,7 @@ fn others<'a>(own: Option<&str>, members: &'a [Member]) -> BTreeMap<&'a str, Vec
 fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<MemberList>) -> Arc<MemberList> {
     let Some(own) = own else { return members };
     #[cfg(feature = "simulation")]
-    if usher_runtime::simulation::Bug::AnyCluster.is_reintroduced() {
+    if usher_platform::simulation::Bug::AnyCluster.is_reintroduced() {
         return members;
     }
     let servers = members.servers();

@@ -133,7 +133,7 @@ impl EventService {
             return LeaveGuard::default();
         }
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::UnsignedLeaves.is_reintroduced() {
+        if usher_platform::simulation::Bug::UnsignedLeaves.is_reintroduced() {
             return LeaveGuard::default();
         }
         let service = Arc::downgrade(self);

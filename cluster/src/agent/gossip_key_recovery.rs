@@ -15,8 +15,8 @@ use usher_gossip::{
     Gossip, Keyring,
     membership::{Member, MemberList, MemberStatus},
 };
-use usher_runtime::backoff::Backoff;
-use usher_transport::AgentTransport;
+use usher_net::transport::AgentTransport;
+use usher_platform::backoff::Backoff;
 
 /// Time without servers after which a server is asked, and the longest pause between two attempts.
 const CUT_OFF_FOR: Duration = Duration::from_secs(5);

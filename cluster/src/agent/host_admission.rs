@@ -33,7 +33,7 @@ use usher_gossip::{
     Keyring,
     membership::{Member, MemberList},
 };
-use usher_runtime::clock;
+use usher_platform::clock;
 
 /// Time limit for a change of the tokens.
 const CHANGE_TIME: Duration = Duration::from_secs(5);

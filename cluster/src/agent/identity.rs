@@ -9,9 +9,9 @@ use usher_catalog::command::Command;
 
 use super::Options;
 use crate::local::node::{OwnNode, with_segment};
-use usher_files::duration;
 use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, protocol};
 use usher_raft::ServerIdentity;
+use usher_syntax::duration;
 
 /// The catalog node of an agent with these options.
 pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {

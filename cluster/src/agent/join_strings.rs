@@ -9,7 +9,7 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 
 use usher_gossip::Keyring;
-use usher_runtime::datadir::write_atomically;
+use usher_platform::datadir::write_atomically;
 
 /// The files, in the folder `secure` of the data directory.
 const FILES: [&str; 2] = ["secure/join-servers", "secure/join-clients"];
@@ -20,7 +20,7 @@ pub(super) async fn maintain_join_strings(data_dir: Arc<Path>, keyring: Arc<Keyr
     loop {
         if let Some(key) = keyring.primary_key() {
             let data_dir = data_dir.clone();
-            let updated = usher_runtime::blocking::run(move || {
+            let updated = usher_platform::blocking::run(move || {
                 FILES.iter().try_for_each(|file| update_file(&data_dir.join(file), &key))
             });
             if let Err(error) = updated.await.and_then(|updated| updated) {

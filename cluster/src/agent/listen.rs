@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{AgentStartError, Options};
-use usher_runtime::net::{TcpListener, UdpSocket};
+use usher_platform::net::{TcpListener, UdpSocket};
 
 /// Attempts to find a port that is free for both UDP and TCP.
 const ATTEMPTS: usize = 16;
@@ -71,7 +71,7 @@ async fn bind_both(bind: IpAddr, wanted: u16) -> Result<(PoolSockets, u16), Agen
 async fn bind_tcp(bind: IpAddr, port: u16) -> Result<(TcpListener, u16), AgentStartError> {
     let address = SocketAddr::new(bind, port);
     let failed = |source| cannot_listen("tcp", address, source);
-    let listener = usher_runtime::net::listen(address).await.map_err(failed)?;
+    let listener = usher_platform::net::listen(address).await.map_err(failed)?;
     let port = listener.local_addr().map_err(failed)?.port();
     Ok((listener, port))
 }

@@ -83,11 +83,11 @@ use usher_catalog::{
     model::HealthStatus as CheckStatus,
 };
 use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
-use usher_raft::{Consensus, Leadership, ProposeError, RaftStatus};
-use usher_runtime::{
+use usher_platform::{
     datadir::{DataDir, DataDirError},
     tasks::Tasks,
 };
+use usher_raft::{Consensus, Leadership, ProposeError, RaftStatus};
 
 /// How long a reload waits until the catalog has its changes.
 const RELOAD_TIME: Duration = Duration::from_secs(2);

@@ -14,7 +14,7 @@ use super::auto_join::AddressProvider;
 use crate::local::definition::{CheckSpec, ServiceDefinition};
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::{EncryptionPolicy, GossipTuning};
-use usher_tls::TlsConfigurator;
+use usher_net::tls::TlsConfigurator;
 
 /// Start options of an agent. The configuration builds them, already validated.
 #[derive(Clone)]

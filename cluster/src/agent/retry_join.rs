@@ -11,7 +11,7 @@ use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},
 };
-use usher_runtime::backoff::Backoff;
+use usher_platform::backoff::Backoff;
 
 /// Pauses after the first failed attempts, as long as they are shorter than the interval.
 const SOON: Backoff = Backoff::new(Duration::from_millis(250), Duration::MAX);

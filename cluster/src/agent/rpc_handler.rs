@@ -174,7 +174,7 @@ impl RpcHandler for ServerRpcHandler {
         tokens: Vec<Secret>,
     ) -> BoxStream<'static, SubscriptionUpdate> {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::OwnForOthers.is_reintroduced() {
+        if usher_platform::simulation::Bug::OwnForOthers.is_reintroduced() {
             return self.feed.subscribe(key, self.subscriber_acl(&tokens));
         }
         match self.router.catalog(datacenter) {

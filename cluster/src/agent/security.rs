@@ -15,8 +15,8 @@ use super::{Agent, Options};
 use crate::leader::server_member::ServerMember;
 use usher_catalog::authz::AclSettings;
 use usher_gossip::{Keyring, SecurityReporter, membership::MemberStatus};
-use usher_runtime::clock;
-use usher_transport::AgentTransport;
+use usher_net::transport::AgentTransport;
+use usher_platform::clock;
 
 /// Members asked at a time.
 const MAX_REQUESTS: usize = 16;

@@ -32,11 +32,11 @@ use usher_catalog::{
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_gossip::membership::{Member, MemberStatus};
-use usher_raft::{Consensus, ProposeError};
-use usher_runtime::{
+use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::{self, Tasks},
 };
+use usher_raft::{Consensus, ProposeError};
 
 /// Snapshots a server writes at the same time; more are refused.
 const AT_ONCE: usize = 4;
@@ -104,7 +104,7 @@ impl SnapshotService {
             return Err(SnapshotError::NoLeader(ProposeError::NoLeader));
         }
         let status = self.consensus.status();
-        let archive = Archive::new(&self.catalog.state(), status.peers, status.term, usher_runtime::clock::now());
+        let archive = Archive::new(&self.catalog.state(), status.peers, status.term, usher_platform::clock::now());
         let freshness = SnapshotFreshness {
             index: archive.index().max(1),
             known_leader: status.leader.is_some(),
@@ -118,7 +118,7 @@ impl SnapshotService {
 
 async fn write(archive: Archive, to: mpsc::Sender<io::Result<Bytes>>, _permit: OwnedSemaphorePermit) {
     let output = ChunkWriter { to: to.clone(), chunk: BytesMut::with_capacity(CHUNK) };
-    let result = usher_runtime::blocking::run(move || archive.write(output)?.flush()).await;
+    let result = usher_platform::blocking::run(move || archive.write(output)?.flush()).await;
     if let Err(error) = result.and_then(|result| result) {
         // Fails if the receiver is gone, which is then the cause of this error.
         let _ = to.send(Err(error)).await;
@@ -179,7 +179,7 @@ pub(super) async fn restore(
     let file = Arc::new(file);
     let checked = file.clone();
     let read = |error: io::Error| ArchiveError::File(error);
-    let (info, skipped) = usher_runtime::blocking::run(move || archive::check(&mut FileFromStart::of(&checked)))
+    let (info, skipped) = usher_platform::blocking::run(move || archive::check(&mut FileFromStart::of(&checked)))
         .await
         .map_err(read)??;
     let restore = Uuid::new_v4();
@@ -203,7 +203,7 @@ async fn replace(
 ) -> Result<(), SnapshotRestoreError> {
     commit(forwarder, RestoreStep::Begin { restore }).await.map_err(not_done)?;
     let (sender, mut pieces) = mpsc::channel::<Arc<SnapshotPiece>>(WAITING);
-    let reading = tasks::spawn(usher_runtime::blocking::run(move || {
+    let reading = tasks::spawn(usher_platform::blocking::run(move || {
         let closed = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         let adapt = |record: &mut SnapshotRecord| node_ids.remap_node_id(record);
         archive::read_pieces(&mut FileFromStart::of(&file), adapt, |piece| sender.blocking_send(piece).map_err(closed))

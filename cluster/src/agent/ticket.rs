@@ -10,14 +10,16 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use usher_catalog::acl::Secret;
-use usher_tls::{CertificateAuthorities, Options as TlsOptions, TlsConfig, TlsConfigurator};
+use usher_net::{
+    tls::{CertificateAuthorities, Options as TlsOptions, TlsConfig, TlsConfigurator},
+    transport::AgentTransport,
+};
 
 use super::Agent;
 use crate::{
     leader::server_member::ServerMember,
     rpc::{admission::JoinRequest, certificate_rpc},
 };
-use usher_transport::AgentTransport;
 
 pub use crate::rpc::admission::JoinReply;
 
@@ -42,7 +44,7 @@ pub struct JoinTicket {
 #[derive(Debug, thiserror::Error)]
 pub enum TicketError {
     #[error(transparent)]
-    Tls(#[from] usher_tls::TlsError),
+    Tls(#[from] usher_net::tls::TlsError),
     #[error("the cluster does not admit this host: {0}")]
     Refused(String),
     #[error("no server of the ticket can be reached: {0}")]

@@ -41,8 +41,8 @@ use usher_gossip::{
     Gossip, PoolCoordinates, ServerKey,
     membership::{Member, MemberList, MemberStatus},
 };
-use usher_runtime::tasks::Tasks;
-use usher_transport::AgentTransport;
+use usher_net::transport::AgentTransport;
+use usher_platform::tasks::Tasks;
 
 /// Interval at which distances are updated.
 const DISTANCE_INTERVAL: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ use crate::{
 };
 use usher_catalog::{Catalog, authz::AclResolver};
 use usher_gossip::ServerKey;
-use usher_runtime::{
+use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::Tasks,
 };

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{HealthShared, alias};
 use crate::local::{CheckSpecs, definition::CheckSpec, fold_id};
 use usher_catalog::{Catalog, SubscriptionKey, Topic, check::CheckKind};
-use usher_runtime::tasks::Tasks;
+use usher_platform::tasks::Tasks;
 
 /// Shortest interval between updates of local alias checks, since many checks change at a time.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -51,8 +51,8 @@ use crate::{
     local::{LocalRegistry, ResultTicket, fold_id, lease_check_id},
 };
 use usher_catalog::model::HealthStatus;
+use usher_platform::tasks::Tasks;
 use usher_probe::CheckOutcome;
-use usher_runtime::tasks::Tasks;
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -111,7 +111,7 @@ impl HealthChecks {
         let mut restored = HashSet::new();
         if let Some(data_dir) = data_dir {
             let path = data_dir.clone();
-            let saved = usher_runtime::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
+            let saved = usher_platform::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
             restored = shared.restore(saved).await;
             tasks.spawn(result_saver.run(shared.clone(), data_dir, stop.clone()));
         }
@@ -188,7 +188,7 @@ impl HealthShared {
     async fn restore(&self, saved: result_file::SavedResults) -> HashSet<String> {
         // Shortest possible downtime; zero if the clock was set back.
         let downtime = saved.heard.map_or(Duration::ZERO, |heard| {
-            usher_runtime::clock::now()
+            usher_platform::clock::now()
                 .duration_since(heard)
                 .unwrap_or_default()
                 .saturating_sub(result_file::MAX_HEARD_ERROR)

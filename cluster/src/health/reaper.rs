@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::{deadline_queue::DeadlineQueue, local::definition::CheckSpec};
+use crate::local::definition::CheckSpec;
 use usher_catalog::model::HealthStatus;
+use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Shortest time in critical status before a service is deregistered.
 const MIN_REAP_AFTER: Duration = Duration::from_secs(1);

@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::HealthShared;
 use usher_catalog::model::HealthStatus;
-use usher_runtime::datadir::StagedFile;
+use usher_platform::datadir::StagedFile;
 
 /// File name.
 const FILE: &str = "check-results";
@@ -298,7 +298,7 @@ impl ResultFile {
         }
         let length = open.length + bytes.len() as u64;
         let file = open.file.clone();
-        usher_runtime::blocking::run(move || (&*file).write_all(&bytes)).await??;
+        usher_platform::blocking::run(move || (&*file).write_all(&bytes)).await??;
         self.file = Some(OpenResultFile { length, ..open });
         Ok(())
     }
@@ -315,7 +315,7 @@ impl ResultFile {
         }
         encode_line(&heard_now(), &mut bytes);
         let (path, first) = (self.path.clone(), bytes.len() as u64);
-        let file = usher_runtime::blocking::run(move || {
+        let file = usher_platform::blocking::run(move || {
             StagedFile::write_unsynced(&path, &bytes)?.publish()?;
             File::options().append(true).open(&path)
         });
@@ -331,7 +331,7 @@ fn result(check: String, known: Option<(HealthStatus, String)>) -> ResultLine {
 }
 
 fn heard_now() -> ResultLine {
-    let since = usher_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = usher_platform::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     ResultLine::Heard(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 

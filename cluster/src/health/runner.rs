@@ -25,11 +25,9 @@ use super::{
     schedule::{CheckSchedule, LATE},
     status_thresholds::StatusThresholds,
 };
-use crate::{
-    deadline_queue::DeadlineQueue,
-    local::{CheckSpecs, definition::CheckSpec},
-};
+use crate::local::{CheckSpecs, definition::CheckSpec};
 use usher_catalog::model::HealthStatus;
+use usher_platform::deadline_queue::DeadlineQueue;
 use usher_probe::{CheckOutcome, Probe};
 
 /// Longest sleep of this task while runs or TTLs are pending.

@@ -8,8 +8,8 @@ use crate::local::{
     self, RegistrationSource, definition::ServiceDefinition, node::OwnNode, tests::FakeConsensus,
     validate::ScriptPolicy,
 };
+use usher_platform::tasks::Tasks;
 use usher_probe::ProbeOptions;
-use usher_runtime::tasks::Tasks;
 
 struct Host {
     local: Arc<LocalRegistry>,

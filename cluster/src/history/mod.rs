@@ -18,7 +18,7 @@ use usher_catalog::Catalog;
 
 use self::change_log::ChangeLog;
 pub use self::transition::InstanceTransition;
-use usher_runtime::clock;
+use usher_platform::clock;
 
 /// Interval at which changes are read. Shorter changes may be missed.
 const LOOK: Duration = Duration::from_millis(100);

@@ -15,7 +15,7 @@ use usher_catalog::{
     authz::{AclSettings, AgentTokens},
     command::{Command, split_into_batches},
 };
-use usher_runtime::clock;
+use usher_platform::clock;
 
 /// Maximum time that an expired token stays.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -137,7 +137,7 @@ fn initial_tokens(options: &AclOptions) -> impl Iterator<Item = &Secret> {
 fn missing_tokens(options: &AclOptions, state: &CatalogState, lost: &[Secret]) -> Vec<Secret> {
     let is_first = state.acl_bootstrap_index() == 0;
     #[cfg(feature = "simulation")]
-    let is_first = is_first || usher_runtime::simulation::Bug::DeletedTokensReturn.is_reintroduced();
+    let is_first = is_first || usher_platform::simulation::Bug::DeletedTokensReturn.is_reintroduced();
     let is_missing = |it: &&Secret| state.token_by_secret(it).is_none() && (is_first || lost.contains(it));
     initial_tokens(options).filter(is_missing).cloned().collect()
 }
@@ -228,7 +228,7 @@ async fn replicate_acl(context: &LeaderContext) {
 /// Always true, unless a simulation has reintroduced the bug.
 fn follows_restores() -> bool {
     #[cfg(feature = "simulation")]
-    if usher_runtime::simulation::Bug::RestoredTokensStay.is_reintroduced() {
+    if usher_platform::simulation::Bug::RestoredTokensStay.is_reintroduced() {
         return false;
     }
     true

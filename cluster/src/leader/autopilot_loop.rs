@@ -72,7 +72,7 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
         last_index: status.last_log_index,
         term: status.term,
         now: Instant::now(),
-        wall: usher_runtime::clock::now(),
+        wall: usher_platform::clock::now(),
     };
     let report = health.observe(&input);
     log_health_changes(context.health_report.0.load().as_deref(), &report);

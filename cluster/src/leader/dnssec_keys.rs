@@ -21,7 +21,7 @@ use usher_catalog::{
     command::{Command, CommandRefusal},
     signing_keys::{SigningChange, SigningKey, SigningKeys},
 };
-use usher_runtime::clock;
+use usher_platform::clock;
 
 /// Maximum time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);

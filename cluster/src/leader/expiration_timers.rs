@@ -14,7 +14,6 @@ use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::deadline_queue::DeadlineQueue;
 use usher_catalog::{
     CatalogState,
     command::Command,
@@ -23,6 +22,7 @@ use usher_catalog::{
     session::{LockDelay, Session, SessionChange},
     transaction::TxnOp,
 };
+use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Multiple of its TTL that a session lives without a renewal, as in Consul: clients renew at half the TTL or later.
 const TTL_MULTIPLIER: u32 = 2;
@@ -123,7 +123,7 @@ impl ExpirationTimers {
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
     pub(super) fn postpone(&mut self, time: Duration) {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::SuspendedTimers.is_reintroduced() {
+        if usher_platform::simulation::Bug::SuspendedTimers.is_reintroduced() {
             return;
         }
         self.session_ends.postpone(time);

@@ -17,7 +17,7 @@ pub(super) async fn remove_ended_rules(context: &LeaderContext) {
             rules.changed().await;
             continue;
         };
-        let now = usher_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = usher_platform::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let left = Duration::from_secs(end).saturating_sub(now);
         if left.is_zero()
             && let Err(error) = context.proposer.propose(Command::FailOpen(FailOpenChange::Expire(now.as_secs()))).await

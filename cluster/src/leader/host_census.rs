@@ -18,8 +18,8 @@ use usher_catalog::{
     NodeEntry,
     model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH},
 };
-use usher_files::duration;
 use usher_gossip::membership::{Member, MemberInfo, MemberList, MemberStatus};
+use usher_syntax::duration;
 
 /// Number of silent hosts that the leader leaves unmarked; at least 1 while it holds back.
 pub(super) const HELD_BACK_GAUGE: &str = "usher.members.held_back";

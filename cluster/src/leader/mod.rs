@@ -52,8 +52,8 @@ use crate::{
 };
 use usher_catalog::{Catalog, authz::AclResolver, autopilot::AutopilotConfig};
 use usher_gossip::{Gossip, membership::MemberList};
+use usher_platform::backoff::Backoff;
 use usher_raft::Consensus;
-use usher_runtime::backoff::Backoff;
 
 /// Pauses of a duty between failed attempts.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));

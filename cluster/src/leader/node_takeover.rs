@@ -29,7 +29,7 @@ const TAKEOVER_DEADLINE: Duration = Duration::from_secs(5);
 /// Whether the node belongs to an agent, and to another one than that with node id `id`.
 pub(super) fn is_other_agents_node(entry: &NodeEntry, id: &str) -> bool {
     #[cfg(feature = "simulation")]
-    if usher_runtime::simulation::Bug::NamesAreKept.is_reintroduced() {
+    if usher_platform::simulation::Bug::NamesAreKept.is_reintroduced() {
         return false;
     }
     let known = entry.node.id.as_str();

@@ -7,8 +7,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{LocalRegistry, catalog_sync::comparison::next_full_sync_delay};
 use usher_catalog::TopicWatch;
+use usher_platform::backoff::Backoff;
 use usher_raft::ProposeError;
-use usher_runtime::backoff::Backoff;
 
 /// Delay of a server's first full sync.
 const FIRST_SYNC_DELAY: Duration = Duration::from_secs(1);

@@ -61,8 +61,8 @@ use usher_catalog::{
     command::Command,
     model::{Check, HealthStatus, Service},
 };
+use usher_platform::datadir::{DataDirError, data_dir_error};
 use usher_raft::{AppliedCommand, ProposeError};
-use usher_runtime::datadir::{DataDirError, data_dir_error};
 
 pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};
 pub(crate) use self::{
@@ -213,7 +213,7 @@ impl LocalRegistry {
         options: Options,
         catalog: Arc<Catalog>,
         proposer: Arc<dyn Proposer>,
-        tasks: &usher_runtime::tasks::Tasks,
+        tasks: &usher_platform::tasks::Tasks,
         stop: CancellationToken,
     ) -> Result<Arc<Self>, DataDirError> {
         let node_name = options.node.name.clone();
@@ -222,7 +222,7 @@ impl LocalRegistry {
             None => (None, RegistrationTable::new(&node_name)),
             Some(path) => {
                 let directory = path.clone();
-                let loaded = usher_runtime::blocking::run(move || load(&path, &node_name, options.scripts)).await;
+                let loaded = usher_platform::blocking::run(move || load(&path, &node_name, options.scripts)).await;
                 let (store, records) = loaded.map_err(|error| data_dir_error(&directory, error.to_string()))??;
                 (Some(store), records)
             }

@@ -23,7 +23,7 @@ use super::{
     registrations::{FileChange, StoredCheck, StoredService},
     store_journal::{FileBatch, FileContents, Journal},
 };
-use usher_runtime::datadir::{
+use usher_platform::datadir::{
     DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory,
 };
 
@@ -111,7 +111,7 @@ impl RegistrationStore {
     /// the operation adds a new service, whose checks count only with it, or only removes one.
     fn needs_journal(&self, changes: &[FileChange]) -> bool {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::TornReplacement.is_reintroduced() {
+        if usher_platform::simulation::Bug::TornReplacement.is_reintroduced() {
             return false;
         }
         let is_new = |change: &FileChange| match change {
@@ -254,7 +254,7 @@ mod tests {
 
     use super::*;
     use crate::local::definition::{CheckSpec, ServiceDefinition};
-    use usher_runtime::simulation::synced_files;
+    use usher_platform::simulation::synced_files;
 
     fn service(id: &str) -> FileChange {
         let definition =

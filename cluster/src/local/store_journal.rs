@@ -12,7 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use usher_runtime::datadir::{sync_directory, write_atomically};
+use usher_platform::datadir::{sync_directory, write_atomically};
 
 /// Name of the file in the data directory.
 const FILE: &str = "registrations.journal";

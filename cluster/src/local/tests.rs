@@ -12,7 +12,7 @@ use usher_catalog::{
     command::{CommandRefusal, Deregistration},
     model::HealthStatus,
 };
-use usher_runtime::tasks::Tasks;
+use usher_platform::tasks::Tasks;
 
 /// Applies every command at once, or fails as without a leader.
 #[derive(Default)]

@@ -140,6 +140,6 @@ impl RegistrationWriter {
             return Ok(());
         };
         let store = store.clone();
-        usher_runtime::blocking::run(move || store.commit(files)).await?
+        usher_platform::blocking::run(move || store.commit(files)).await?
     }
 }

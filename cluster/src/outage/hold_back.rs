@@ -134,7 +134,7 @@ impl HoldBack {
     /// Whether the node of a failed member is marked, after this result of its probe.
     pub(crate) fn may_mark(&self, name: &str, probe: Option<ProbeResult>) -> bool {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
+        if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
             return true;
         }
         match probe {
@@ -151,7 +151,7 @@ impl HoldBack {
 
     fn is_mass_silence(&self, hosts: HostCount, roll_call: &RollCall) -> bool {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::SilentHostsAreMarked.is_reintroduced() {
+        if usher_platform::simulation::Bug::SilentHostsAreMarked.is_reintroduced() {
             return false;
         }
         self.options.is_nearly_all(hosts.silent(roll_call), hosts.total())

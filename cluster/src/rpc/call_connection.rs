@@ -26,7 +26,7 @@ use super::{
     subscribers::{SubscriberGuard, SubscriberRegistry},
     wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE, failure_frame},
 };
-use usher_transport::{
+use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
     link::{CANCEL, PING, PONG, into_fragments},
@@ -79,7 +79,7 @@ impl Default for SharedLimits {
 
 /// The caller on a connection, from its handshake.
 pub(super) struct RpcCaller {
-    /// Id of its node, as in the handshake ([`caller_id`](usher_transport::handshake::caller_id)).
+    /// Id of its node, as in the handshake ([`caller_id`](usher_net::transport::handshake::caller_id)).
     pub(super) id: u64,
     pub(super) privilege: CallerPrivilege,
     /// Whether it accepts a large response in several frames.

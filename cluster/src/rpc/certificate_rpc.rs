@@ -20,7 +20,7 @@ use super::{
     admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
     wire,
 };
-use usher_transport::{
+use usher_net::transport::{
     AgentTransport, CertificateHolder,
     frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
     handshake::{self, Handshake, RpcType},

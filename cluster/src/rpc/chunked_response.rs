@@ -5,7 +5,7 @@
 //!   caller:  CREDIT for each frame it has taken
 //! ```
 //!
-//! Only for callers whose handshake has [`usher_transport::handshake::ACCEPTS_CHUNKS`]. Others get the whole
+//! Only for callers whose handshake has [`usher_net::transport::handshake::ACCEPTS_CHUNKS`]. Others get the whole
 //! response in one frame, if it fits.
 
 use std::{io, net::SocketAddr};
@@ -18,8 +18,8 @@ use super::{
     message::{ApiResponse, RpcFailure, RpcResponse},
     wire::{self, ANSWER, ANSWER_LIMIT, CHUNK, CREDIT, END, FAILURE},
 };
-use usher_runtime::tasks;
-use usher_transport::{frame::RpcFrame, link::ReplyStream};
+use usher_net::transport::{frame::RpcFrame, link::ReplyStream};
+use usher_platform::tasks;
 
 /// Frames of a response, the head included, that may be in flight to one caller. The caller buffers that many.
 pub(super) const CHUNK_WINDOW: usize = 16;

@@ -20,14 +20,14 @@ use super::{
     message::{ApiResponse, RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
     wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
-use usher_raft::ProposeError;
-use usher_transport::{
+use usher_net::transport::{
     AgentTransport,
     frame::RpcFrame,
     handshake::Handshake,
     link::{LinkConfig, LinkError, PendingReply, ReplyStream, RpcLink},
     pool::LinkPool,
 };
+use usher_raft::ProposeError;
 
 /// Timeouts of connections for calls.
 const LINK_CONFIG: LinkConfig = LinkConfig {

@@ -48,7 +48,7 @@ pub(crate) use self::{
     server::serve,
     subscribers::SubscriberRegistry,
 };
-pub(crate) use usher_transport::handshake::caller_id;
+pub(crate) use usher_net::transport::handshake::caller_id;
 
 /// Handles calls on a server.
 pub(crate) trait RpcHandler: Send + Sync + 'static {

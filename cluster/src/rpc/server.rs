@@ -25,13 +25,13 @@ use super::{
     certificate_rpc, snapshot_rpc,
     subscribers::SubscriberRegistry,
 };
-use usher_runtime::{
-    net::{TcpListener, TcpStream},
-    tasks::Tasks,
-};
-use usher_transport::{
+use usher_net::transport::{
     AcceptedConnection, AgentStream, AgentTransport, CallerPrivilege,
     handshake::{self, Handshake, RpcType},
+};
+use usher_platform::{
+    net::{TcpListener, TcpStream},
+    tasks::Tasks,
 };
 
 /// Open connections in all: one server may have those of all members of the largest pool.
@@ -114,7 +114,7 @@ impl ServerPort {
                 Ok(Err(HandshakeError::Refused)) | Err(_) => return,
                 Ok(Err(HandshakeError::Io(error))) => {
                     tracing::debug!(target: "agent.rpc", "connection from {address} failed at its beginning: {error}");
-                    if let Some(reason) = usher_transport::unacceptable_certificate(&error) {
+                    if let Some(reason) = usher_net::transport::unacceptable_certificate(&error) {
                         self.transport.warn_refused(address.ip(), &reason);
                     }
                     return;

@@ -16,12 +16,12 @@ use tokio::{
 };
 
 use super::{CallError, RpcHandler, wire};
-use usher_runtime::tasks;
-use usher_transport::{
+use usher_net::transport::{
     AgentTransport,
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
 };
+use usher_platform::tasks;
 
 /// A snapshot in transfer to the agent that requested it.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::{
     message::{RpcFailure, RpcResponse},
 };
 use usher_catalog::msgpack;
-use usher_transport::frame::RpcFrame;
+use usher_net::transport::frame::RpcFrame;
 
 /// Frame kind: a request.
 pub(super) const CALL: u8 = 16;
@@ -81,7 +81,7 @@ pub(super) async fn decode_offloaded<T: DeserializeOwned + Send + 'static>(bytes
     if bytes.len() <= MAX_INLINE_BYTES {
         return decode(&bytes);
     }
-    usher_runtime::blocking::run(move || decode(&bytes)).await.map_err(|error| error.to_string())?
+    usher_platform::blocking::run(move || decode(&bytes)).await.map_err(|error| error.to_string())?
 }
 
 /// Encodes a value, on a blocking thread if it is `large`.
@@ -92,7 +92,7 @@ where
     if !large {
         return encode(&value, limit);
     }
-    usher_runtime::blocking::run(move || encode(&value, limit)).await.map_err(|error| error.to_string())?
+    usher_platform::blocking::run(move || encode(&value, limit)).await.map_err(|error| error.to_string())?
 }
 
 /// Encodes a subscription: its window, then its key or request.

@@ -24,7 +24,7 @@ use usher_catalog::{
     authz::AclResolver,
     msgpack,
 };
-use usher_runtime::{blocking, clock, datadir::write_atomically};
+use usher_platform::{blocking, clock, datadir::write_atomically};
 
 /// File name.
 const FILE: &str = "catalog-copy";
@@ -104,7 +104,7 @@ impl CopyFile {
             }
         };
         #[cfg(feature = "simulation")]
-        let parts = if usher_runtime::simulation::Bug::CopyIsForgotten.is_reintroduced() { Vec::new() } else { parts };
+        let parts = if usher_platform::simulation::Bug::CopyIsForgotten.is_reintroduced() { Vec::new() } else { parts };
         let parts: Vec<SavedPart> = parts.into_iter().filter_map(|part| file.with_secret(part)).collect();
         parts.iter().for_each(|part| drop(file.cache.start_subscription(&part.key)));
         file.reserve = Some(parts);

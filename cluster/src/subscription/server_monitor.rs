@@ -49,7 +49,7 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
             Err(error) => {
                 tracing::debug!(target: "agent.client", %server, %error, "cannot request its applied index");
                 #[cfg(feature = "simulation")]
-                if usher_runtime::simulation::Bug::SilentRelays.is_reintroduced() {
+                if usher_platform::simulation::Bug::SilentRelays.is_reintroduced() {
                     continue;
                 }
                 if monitor.context.servers.timeouts.abandons_silent {

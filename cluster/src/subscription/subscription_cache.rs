@@ -29,7 +29,7 @@ use super::{
 };
 use crate::rpc::ServerConnections;
 use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver};
-use usher_runtime::tasks::Tasks;
+use usher_platform::tasks::Tasks;
 
 /// Interval at which reads are checked.
 const SWEEP: Duration = Duration::from_secs(60);

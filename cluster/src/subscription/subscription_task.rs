@@ -10,7 +10,7 @@ use super::{
     partial_catalog::{ApplyResult, NewSubscription, SubscriptionProgress},
 };
 use crate::rpc::{CallError, message::LeaderPresence};
-use usher_runtime::backoff::Backoff;
+use usher_platform::backoff::Backoff;
 
 /// A subscription is renewed after this time, and up to as long again, so that load moves to servers that joined later.
 const RENEW: Duration = Duration::from_secs(300);

@@ -34,8 +34,8 @@ use usher_catalog::{
     command::{Command, Registration},
     model::Service,
 };
+use usher_platform::tasks::Tasks;
 use usher_raft::Leadership;
-use usher_runtime::tasks::Tasks;
 
 /// A server: its catalog, and counts of its requests.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use rustls::{
     pki_types::{CertificateDer, UnixTime},
     server::danger::ClientCertVerifier,
 };
-use usher_tls::certificate::{ReloadableCertificate, dns_names};
+use usher_net::tls::certificate::{ReloadableCertificate, dns_names};
 
 use crate::client::{ClientCredentials, DnsClient};
 

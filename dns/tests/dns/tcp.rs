@@ -27,8 +27,8 @@ use usher_dns::{
     policy::DnsPolicy,
     serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, TlsIdentity},
 };
+use usher_net::tls::certificate::{CertificateFiles, ReloadableCertificate};
 use usher_tests::backends::tls::TestCa;
-use usher_tls::certificate::{CertificateFiles, ReloadableCertificate};
 
 /// Maximum time to wait for anything before the test fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

@@ -81,28 +81,11 @@ fn no_file_is_too_long() {
 
 #[test]
 fn every_dependency_is_used() {
-    let manifests = [
-        "cli",
-        "cli/api",
-        "cli/forward",
-        "cluster",
-        "cluster/catalog",
-        "cluster/files",
-        "cluster/gossip",
-        "cluster/probe",
-        "cluster/raft",
-        "cluster/runtime",
-        "cluster/simulation",
-        "cluster/tls",
-        "cluster/transport",
-        "dns",
-        "tests",
-    ];
     // Crates that the code need not name: they are needed for their features, or linked by a test binary.
     let unnamed = Regex::new(r"^usher-").unwrap();
     let mut unused = Vec::new();
-    for manifest in manifests {
-        let folder = workspace().join(manifest);
+    for manifest in super::default_members() {
+        let folder = workspace().join(&manifest);
         let mut found = Vec::new();
         for part in ["src", "tests", "benches", "examples", "suites"] {
             if folder.join(part).is_dir() {

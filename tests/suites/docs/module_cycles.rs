@@ -13,22 +13,6 @@ use std::{
 use regex::Regex;
 use usher_tests::workspace;
 
-const CRATES: &[&str] = &[
-    "cli/src",
-    "cli/api/src",
-    "cli/forward/src",
-    "cluster/src",
-    "cluster/catalog/src",
-    "cluster/files/src",
-    "cluster/gossip/src",
-    "cluster/probe/src",
-    "cluster/raft/src",
-    "cluster/runtime/src",
-    "cluster/tls/src",
-    "cluster/transport/src",
-    "dns/src",
-];
-
 /// The path of a module from the crate root, which is empty for the root itself.
 type ModulePath = Vec<String>;
 /// The children of one module, each with the siblings it depends on.
@@ -225,8 +209,10 @@ fn find_cycle(uses: &Uses) -> Option<Vec<String>> {
 #[test]
 fn no_two_modules_beside_each_other_need_each_other() {
     let mut cycles = Vec::new();
-    for &name in CRATES {
-        let modules = Modules::read(&workspace().join(name));
+    // The simulation and the tests are no part of the program.
+    let is_product = |name: &String| !matches!(name.as_str(), "cluster/simulation" | "tests");
+    for name in super::default_members().into_iter().filter(is_product) {
+        let modules = Modules::read(&workspace().join(&name).join("src"));
         assert!(modules.sources.len() > 2, "{name} has modules");
         for (module, uses) in modules.uses() {
             let cycle = find_cycle(&uses).map(|cycle| cycle.join(" needs "));

@@ -14,8 +14,7 @@ use crate::{
     commands::{CommandError, block_on, data_arg},
     output::Output,
 };
-use usher_api::values::go_duration;
-use usher_files::duration;
+use usher_syntax::{duration, values::go_duration};
 
 /// Manage the auth methods of 'usher login'
 ///

@@ -15,8 +15,7 @@ use crate::{
     commands::{CommandError, block_on, error::ErrorContext},
     output::Output,
 };
-use usher_api::values::go_duration;
-use usher_files::duration;
+use usher_syntax::{duration, values::go_duration};
 
 /// Manage tokens
 ///

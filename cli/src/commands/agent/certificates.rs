@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use usher_dns::serve::TlsIdentity;
-use usher_runtime::tasks;
-use usher_tls::{
+use usher_net::tls::{
     CertificateAuthorities, ClientVerifier, TlsConfig, TlsConfigurator,
     certificate::{CertificateFiles, ReloadableCertificate},
 };
+use usher_platform::tasks;
 
 use super::{AgentError, file_stamps::FileStamps};
 use crate::config::Config;
@@ -54,7 +54,7 @@ struct CertificateUse {
 enum CertificateSource {
     Dns(CertificateFiles, Arc<ReloadableCertificate>),
     DnsClients(CertificateAuthorities, Arc<ClientVerifier>),
-    Tls(usher_tls::Options, TlsConfigurator),
+    Tls(usher_net::tls::Options, TlsConfigurator),
 }
 
 #[derive(Default)]

@@ -8,7 +8,7 @@ use usher_dns::{
     serve::DnsHandle,
 };
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
-use usher_runtime::tasks;
+use usher_platform::tasks;
 
 use super::{
     forward_sockets::{ForwardSockets, InheritedForwardSockets},

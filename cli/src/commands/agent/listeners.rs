@@ -14,7 +14,7 @@ use std::{
 
 use socket2::{Domain, Socket, Type};
 use usher_dns::serve::{InheritedSockets, expand_wildcard};
-use usher_tls::TlsConfigurator;
+use usher_net::tls::TlsConfigurator;
 
 use crate::config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
 use usher_api::http::{HttpListener, ListenSocket};

@@ -31,7 +31,7 @@ mod startup_hints;
 use std::{error::Error as _, io::Write as _, process::ExitCode};
 
 use usher_dns::{answer_config::AnswerConfig, policy::ZoneFile};
-use usher_tls::TlsError;
+use usher_net::tls::TlsError;
 
 use self::{listeners::BindError, running_agent::RunningAgent};
 use crate::config::{self, AgentFlags, Config, ConfigError, ConfigFiles};

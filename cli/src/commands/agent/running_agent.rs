@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig};
 use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
-use usher_runtime::tasks;
+use usher_platform::tasks;
 
 use super::{
     AgentError, auto_reload, banner,

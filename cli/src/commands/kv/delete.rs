@@ -8,7 +8,7 @@ use crate::{
     commands::error::{CommandError, ErrorContext},
     output::Output,
 };
-use usher_api::values::go_uint;
+use usher_syntax::values::go_uint;
 
 /// Delete a key, or all keys with a prefix
 ///

@@ -139,7 +139,7 @@ async fn import_one(entry: &ExportedPair, args: &Args, client: &ApiClient) -> Re
 
 /// Parses all entries. The first invalid one is an error.
 fn parse_entries(data: &[u8]) -> Result<Vec<ExportedPair>, String> {
-    let text = usher_files::decode_text(data).map_err(|problem| format!("Cannot unmarshal data: {problem}"))?;
+    let text = usher_syntax::decode_text(data).map_err(|problem| format!("Cannot unmarshal data: {problem}"))?;
     let entries: Option<Vec<ExportedPair>> =
         serde_json::from_str(&text).map_err(|error| format!("Cannot unmarshal data: {error}"))?;
     let checked = entries.unwrap_or_default().into_iter().map(|mut entry| {

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use usher_files::TextEncoding;
+use usher_syntax::{TextEncoding, values::go_uint};
 
 use super::{KvFlags, cas_index, check_key, too_many_arguments};
 use crate::{
@@ -16,7 +16,6 @@ use crate::{
     },
     output::Output,
 };
-use usher_api::values::go_uint;
 
 /// Write a key
 ///
@@ -126,6 +125,6 @@ fn value(args: &Args, word: &str) -> Result<Vec<u8>, CommandError> {
         return Ok(value);
     }
     let failed = |problem: String| CommandError::Usage(format!("Error! Cannot base 64 decode data: {problem}"));
-    let text = usher_files::decode_text(&value).map_err(|problem| failed(problem.to_string()))?;
+    let text = usher_syntax::decode_text(&value).map_err(|problem| failed(problem.to_string()))?;
     BASE64_STANDARD.decode(base64_text::without_line_ends(&text)).map_err(|error| failed(error.to_string()))
 }

@@ -32,8 +32,7 @@ use crate::{
     output::Output,
     subprocess::{ChildCommand, CommandSignals, describe_exit},
 };
-use usher_api::values::go_int;
-use usher_files::duration;
+use usher_syntax::{duration, values::go_int};
 
 /// TTL of the session.
 const SESSION_TTL: Duration = Duration::from_secs(15);

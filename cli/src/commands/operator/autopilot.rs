@@ -9,7 +9,7 @@ use crate::{
     commands::{CommandError, IgnoredArgs, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::Output,
 };
-use usher_files::duration;
+use usher_syntax::duration;
 
 const PATH: &str = "/v1/operator/autopilot/configuration";
 

@@ -3,8 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
-use usher_api::values::go_duration;
-use usher_files::duration;
+use usher_syntax::{duration, values::go_duration};
 
 use crate::{
     client::{ApiClient, flags::HttpFlags},

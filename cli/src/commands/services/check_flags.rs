@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde_json::{Value, json};
-use usher_api::values::go_duration;
 use usher_catalog::check::{AppliesTo, CHECK_SETTINGS, CheckSetting, CheckSpec, HealthStatus, SettingType};
+use usher_syntax::values::go_duration;
 
 use crate::commands::CommandError;
 

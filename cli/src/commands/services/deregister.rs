@@ -11,8 +11,7 @@ use crate::{
     commands::error::{CommandError, ErrorContext},
     output::Output,
 };
-use usher_api::values::go_duration;
-use usher_files::duration;
+use usher_syntax::{duration, values::go_duration};
 
 /// Fields of the agent's response that a registration copies. The name has another key there.
 const COPIED_FIELDS: [&str; 10] =

@@ -9,8 +9,8 @@ use crate::{
     commands::error::CommandError,
     output::{Output, columns::columns, one_line},
 };
-use usher_api::{http::FailOpenView, values::go_duration};
-use usher_files::duration;
+use usher_api::http::FailOpenView;
+use usher_syntax::{duration, values::go_duration};
 
 /// Path of the rules in the API.
 const PATH: &str = "/v1/catalog/fail-open";

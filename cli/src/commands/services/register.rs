@@ -14,7 +14,7 @@ use crate::{
     },
     output::Output,
 };
-use usher_api::values::go_int;
+use usher_syntax::values::go_int;
 
 /// Register services with the agent
 ///

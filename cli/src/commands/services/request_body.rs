@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use usher_api::schema::definition::check_to_json;
 use usher_catalog::model::NamedPort;
 use usher_cluster::local::definition::ServiceDefinition;
-use usher_files::duration;
+use usher_syntax::duration;
 
 /// Body of a request to `/v1/agent/service/register`.
 pub fn registration_body(service: &ServiceDefinition) -> Value {

@@ -9,7 +9,7 @@ use std::{
 use rcgen::{
     Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
-use usher_tls::{certificate, pem};
+use usher_net::tls::{certificate, pem};
 
 use super::certificate_files::{DAYS, save, set_validity, unusable};
 use crate::{commands::CommandError, output::Output};

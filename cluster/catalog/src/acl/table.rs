@@ -121,7 +121,7 @@ impl AclTables {
         let entry = self.tokens.remove(accessor)?;
         self.by_secret.remove(&(entry.token.secret.digest(), *accessor));
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::SecretOfOneToken.is_reintroduced() {
+        if usher_platform::simulation::Bug::SecretOfOneToken.is_reintroduced() {
             self.by_secret = self.by_secret.iter().filter(|it| it.0 != entry.token.secret.digest()).copied().collect();
         }
         Some(entry)

@@ -144,7 +144,7 @@ impl GossipCore {
     /// Begins the check of a verdict. Returns `false` if it needs none: it changes nothing here, or the member leaves.
     fn accuse(&mut self, now: Instant, identity: MemberIdentity) -> bool {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
+        if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
             return false;
         }
         let address = identity.address();

@@ -15,7 +15,7 @@ use crate::{
     envelope::Envelope,
     membership::{Member, MemberList, MemberStatus},
 };
-use usher_runtime::{
+use usher_platform::{
     net::{TcpListener, TcpStream, UdpSocket},
     tasks::Tasks,
 };

@@ -24,7 +24,7 @@ use rustls::{
 use tokio::{net::TcpStream, task::spawn_blocking, time::timeout_at};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use usher_catalog::check::CheckSpec;
-use usher_tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles};
+use usher_net::tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles};
 
 use super::{ProbeError, TimeLimit, text};
 
@@ -244,7 +244,7 @@ fn make(key: &TlsConfigKey) -> Result<ClientConfig, TlsError> {
         (false, "") => ServerVerifier::new(key.files.authorities.read_or_system()?, true)?,
         (false, text) => ServerVerifier::new(Arc::new(TrustedRoots::parse(text)?.roots), true)?,
     };
-    let mut config = usher_tls::client_config(verifier, key.files.identity.as_ref())?;
+    let mut config = usher_net::tls::client_config(verifier, key.files.identity.as_ref())?;
     config.alpn_protocols = Some(key.alpn.id().to_vec()).filter(|id| !id.is_empty()).into_iter().collect();
     Ok(config)
 }

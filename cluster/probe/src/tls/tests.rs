@@ -10,7 +10,7 @@ use crate::{
     testing::{Authority, SHORT, authority_file, probe, run_with, server},
 };
 use usher_catalog::check::HealthStatus;
-use usher_tls::{CertificateAuthorities, certificate::CertificateFiles};
+use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 
 /// An HTTPS server.
 async fn https(authority: &Authority, clients: bool) -> SocketAddr {

@@ -27,7 +27,7 @@ use super::super::{
     wire,
 };
 use crate::ServerIdentity;
-use usher_transport::{
+use usher_net::transport::{
     AgentTransport,
     handshake::{self, Handshake, RpcType},
     link::{LinkConfig, RpcLink},
@@ -68,7 +68,7 @@ impl PeerMatch {
 
     fn compare(node_id: &str, address: &str, listed_id: &str, listed_address: &str) -> Self {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::CopiesAreTaken.is_reintroduced() {
+        if usher_platform::simulation::Bug::CopiesAreTaken.is_reintroduced() {
             return Self::Same;
         }
         match (address == listed_address, node_id.eq_ignore_ascii_case(listed_id)) {
@@ -101,7 +101,7 @@ pub(in super::super) async fn copy_refusal(
     configuration: &Membership,
 ) -> Option<String> {
     #[cfg(feature = "simulation")]
-    if usher_runtime::simulation::Bug::CopiesAreTaken.is_reintroduced() {
+    if usher_platform::simulation::Bug::CopiesAreTaken.is_reintroduced() {
         return None;
     }
     let listed @ RaftNode { name, address, node_id } = configuration.get_node(&raft_id)?;

@@ -21,7 +21,7 @@ use super::{
     types::{Membership, RaftNode, TypeConfig},
 };
 use crate::ServerIdentity;
-use usher_runtime::backoff::{Backoff, Retries};
+use usher_platform::backoff::{Backoff, Retries};
 
 /// Maximum wait for an earlier change, or for a new leader to commit its first entry.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -7,13 +7,13 @@ use futures_util::future::BoxFuture;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio_util::sync::CancellationToken;
-use usher_runtime::{
-    net::{TcpListener, TcpStream},
-    tasks::Tasks,
-};
-use usher_transport::{
+use usher_net::transport::{
     AcceptedConnection,
     handshake::{self, RpcType},
+};
+use usher_platform::{
+    net::{TcpListener, TcpStream},
+    tasks::Tasks,
 };
 
 use super::*;

@@ -32,7 +32,7 @@ use super::{
     segment::{self, BatchBuffer, Segment, UnsyncedBatches},
     types::{LogId, Vote},
 };
-use usher_runtime::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
+use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
 
 /// Space for the records of a commit other than entries.
 const BATCH_OVERHEAD_BYTES: usize = 1024;

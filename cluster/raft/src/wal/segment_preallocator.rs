@@ -14,7 +14,7 @@ use crate::{
     disk_space::{DiskSpace, RETRY},
     segment,
 };
-use usher_runtime::datadir::is_disk_full;
+use usher_platform::datadir::is_disk_full;
 
 /// Handle to the thread. Dropping it stops the thread.
 #[derive(Debug)]

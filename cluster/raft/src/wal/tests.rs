@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 use crate::types::{LogEntry, log_id};
-use usher_runtime::simulation::synced_files;
+use usher_platform::simulation::synced_files;
 
 fn entry(index: u64) -> LogChange {
     let entry = LogEntry { log_id: log_id(1, index), payload: openraft::EntryPayload::Blank };

@@ -15,7 +15,7 @@ use usher_catalog::{
     knowledge::CatalogDoubt,
     model::{Check, HealthStatus, UNREPORTED_PREFIX},
 };
-use usher_runtime::backoff::Backoff;
+use usher_platform::backoff::Backoff;
 
 /// Time after the start in which queries wait for a server, before the copy on disk answers them.
 const START_GRACE: Duration = Duration::from_secs(1);

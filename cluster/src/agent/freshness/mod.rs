@@ -154,7 +154,7 @@ impl FreshnessTracker<'_> {
             knowledge.own_node = Some(self.own_node(local));
         }
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::OldCopyIsTrusted.is_reintroduced() {
+        if usher_platform::simulation::Bug::OldCopyIsTrusted.is_reintroduced() {
             (knowledge.dead_nodes, knowledge.own_node) = (BTreeSet::new(), None);
         }
         Some(CatalogDoubt { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::LeaderContact;
 use crate::agent::Inner;
+use usher_platform::{blocking, clock, datadir::StagedFile};
 use usher_raft::Consensus;
-use usher_runtime::{blocking, clock, datadir::StagedFile};
 
 /// File with the time of the last contact, in seconds since 1970.
 const FILE: &str = "last-contact";

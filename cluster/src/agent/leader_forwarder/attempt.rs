@@ -9,8 +9,8 @@ use crate::rpc::{
     message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
 };
 use usher_catalog::authz::PermissionDenied;
+use usher_platform::backoff::{Backoff, Retries};
 use usher_raft::{AppliedCommand, ProposeError};
-use usher_runtime::backoff::{Backoff, Retries};
 
 /// Time limit for the commit of a write that reached the leader (Consul's enqueue limit).
 pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);

@@ -48,7 +48,7 @@ impl AclAgreement {
     /// Whether the cluster has access control and this server has not.
     pub(super) fn is_in_question(&self) -> bool {
         #[cfg(feature = "simulation")]
-        if usher_runtime::simulation::Bug::OpenServers.is_reintroduced() {
+        if usher_platform::simulation::Bug::OpenServers.is_reintroduced() {
             return false;
         }
         !self.is_enabled && *self.consensus.watch_access_control().borrow()

@@ -13,8 +13,8 @@ use crate::{
 };
 use usher_catalog::{Catalog, authz::AclResolver};
 use usher_gossip::membership::MemberList;
-use usher_runtime::tasks::Tasks;
-use usher_transport::AgentTransport;
+use usher_net::transport::AgentTransport;
+use usher_platform::tasks::Tasks;
 
 /// The parts that exist before an agent has its role.
 pub(super) struct AgentBase {

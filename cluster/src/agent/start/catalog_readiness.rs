@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::acl_agreement::{AclAgreement, ServingDecision};
 use usher_catalog::Catalog;
+use usher_platform::tasks::Tasks;
 use usher_raft::{Consensus, RaftStatus};
-use usher_runtime::tasks::Tasks;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);

@@ -39,7 +39,7 @@ use crate::{
     },
     rpc::SubscriberRegistry,
 };
-use usher_runtime::datadir::{DataDir, DataDirError};
+use usher_platform::datadir::{DataDir, DataDirError};
 
 pub(super) async fn start(mut options: Options) -> Result<Agent, AgentStartError> {
     take_over_consul_dir(&mut options)?;

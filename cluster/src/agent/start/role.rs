@@ -18,8 +18,8 @@ use crate::{
     subscription::{SubscriptionCache, UpdateFeed},
 };
 use usher_gossip::Keyring;
+use usher_platform::net::TcpListener;
 use usher_raft::Consensus;
-use usher_runtime::net::TcpListener;
 
 impl AgentRole {
     /// Starts Raft on a server, and the subscriptions of a client agent.

@@ -12,7 +12,7 @@ use usher_catalog::{
     prepared_query::{PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery},
     session::{Session, SessionBehavior},
 };
-use usher_files::duration;
+use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::{fields::RecordFields, json};

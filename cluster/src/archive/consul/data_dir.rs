@@ -23,7 +23,7 @@ use crate::{
     definition::{CheckSpec, ServiceDefinition},
     local::{self, InitialRegistrations},
 };
-use usher_runtime::datadir::{
+use usher_platform::datadir::{
     DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically,
 };
 
@@ -95,7 +95,7 @@ fn take_over(from: &Path, own: &Path) -> io::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    let (registered, skipped) = read(from, usher_runtime::clock::now())?;
+    let (registered, skipped) = read(from, usher_platform::clock::now())?;
     let (services, checks) = (registered.services.len(), registered.checks.len());
     local::write_initial_registrations(&unfinished, registered).map_err(io::Error::other)?;
     fs::rename(&unfinished, own)?;

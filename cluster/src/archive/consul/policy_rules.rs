@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value};
 use usher_catalog::authz::{AccessLevel, AclRule, Resource};
-use usher_files::hcl;
+use usher_syntax::hcl;
 
 use crate::acl_rules;
 

@@ -13,7 +13,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
-use crate::{deadline_queue::DeadlineQueue, local::registrations::ResultChange};
+use crate::local::registrations::ResultChange;
+use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Status changes of a check that are sent without delay.
 const CHANGES_AT_ONCE: u32 = 10;

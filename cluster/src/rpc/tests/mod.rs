@@ -29,17 +29,16 @@ use crate::{
     subscription::SubscriptionSnapshot,
 };
 use usher_catalog::{Catalog, acl::Secret};
-use usher_raft::Consensus;
-use usher_runtime::{
+use usher_net::transport::{
+    AgentStream, AgentTransport,
+    frame::{self, RpcFrame, write_frame},
+    handshake::{self, Handshake, RpcType},
+};
+use usher_platform::{
     net::{TcpListener, TcpStream},
     tasks::Tasks,
 };
-use usher_transport::frame;
-use usher_transport::{
-    AgentStream, AgentTransport,
-    frame::{RpcFrame, write_frame},
-    handshake::{self, Handshake, RpcType},
-};
+use usher_raft::Consensus;
 
 /// Deadline that a starved machine meets, too; no test should need it.
 const DEADLINE: Duration = Duration::from_secs(30);

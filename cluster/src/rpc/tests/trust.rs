@@ -4,13 +4,15 @@ use std::{path::Path, time::Duration};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
-use usher_tls::{CertificateAuthorities, Options, TlsConfig, TlsConfigurator, certificate::CertificateFiles};
+use usher_net::{
+    tls::{CertificateAuthorities, Options, TlsConfig, TlsConfigurator, certificate::CertificateFiles},
+    transport::{
+        AgentTransport,
+        handshake::{self, Handshake, RpcType},
+    },
+};
 
 use crate::rpc::{message::RpcRequest, tests::Served, *};
-use usher_transport::{
-    AgentTransport,
-    handshake::{self, Handshake, RpcType},
-};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 

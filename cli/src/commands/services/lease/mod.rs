@@ -28,8 +28,7 @@ use crate::{
     output::Output,
     subprocess::{CommandSignals, signal_exit_code},
 };
-use usher_api::values::go_duration;
-use usher_files::duration;
+use usher_syntax::{duration, values::go_duration};
 
 /// Maximum time for the deregistration at the end. After that, the lease expires.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);

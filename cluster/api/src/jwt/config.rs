@@ -1,0 +1,219 @@
+//! Parses and validates the configuration of an auth method of type `jwt`. Its fields and most error texts are
+//! Consul's.
+
+use std::{str::FromStr, time::Duration};
+
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
+use serde_json::{Map, Value};
+
+use super::KeyServer;
+use usher_net::tls::pem;
+use usher_syntax::duration;
+
+const KEYS: &str = "JWTValidationPubKeys";
+const KEY_SERVER: &str = "JWKSURL";
+const DISCOVERY: &str = "OIDCDiscoveryURL";
+/// Fields with a CA certificate, each with the field of the server that it is for.
+const AUTHORITIES: [(&str, &str); 2] = [("JWKSCACert", KEY_SERVER), ("OIDCDiscoveryCACert", DISCOVERY)];
+/// Longest address of a key server, in bytes.
+const MAX_URL_SIZE: usize = 2048;
+/// All known fields.
+const FIELDS: [&str; 13] = [
+    KEYS,
+    KEY_SERVER,
+    DISCOVERY,
+    "JWKSCACert",
+    "OIDCDiscoveryCACert",
+    "JWTSupportedAlgs",
+    "BoundIssuer",
+    "BoundAudiences",
+    "ClaimMappings",
+    "ListClaimMappings",
+    "ExpirationLeeway",
+    "NotBeforeLeeway",
+    "ClockSkewLeeway",
+];
+/// Default of `ExpirationLeeway` and `NotBeforeLeeway`.
+const DEFAULT_LEEWAY: Duration = Duration::from_secs(150);
+/// Default of `ClockSkewLeeway`.
+const DEFAULT_SKEW: Duration = Duration::from_secs(60);
+/// Length in bytes of the shortest RSA key that is accepted (2048 bits).
+const MIN_RSA_KEY_SIZE: usize = 256;
+/// Length in bytes of a point on P-256 and on P-384.
+const EC_POINT_SIZES: [usize; 2] = [65, 97];
+
+/// The configuration of an auth method: the requirements for tokens, and the claims to read.
+#[derive(Debug)]
+pub struct JwtConfig {
+    /// Public keys, one of which must have signed the token; none if the issuer publishes them.
+    pub(super) keys: Vec<DecodingKey>,
+    /// The place where the issuer publishes its keys.
+    pub(super) key_server: Option<KeyServer>,
+    pub(super) algorithms: Vec<Algorithm>,
+    /// The required issuer; empty for any.
+    pub(super) issuer: String,
+    /// Accepted audiences; the token must name one of them.
+    pub(super) audiences: Vec<String>,
+    /// Single-valued claims, each with its name in binding rules.
+    pub(super) claim_mappings: Vec<(String, String)>,
+    /// List claims, each with its name in binding rules.
+    pub(super) list_claim_mappings: Vec<(String, String)>,
+    /// Without `exp`, a token is valid for this long after `iat` or `nbf`, whichever is later.
+    pub(super) expiration_leeway: Duration,
+    /// Without `nbf` and `iat`, a token is valid from this long before its end.
+    pub(super) not_before_leeway: Duration,
+    /// Tolerated difference between clocks.
+    pub(super) clock_skew_leeway: Duration,
+}
+
+impl JwtConfig {
+    /// Reads and validates a configuration. The case of field names is ignored.
+    pub fn read(config: &Map<String, Value>) -> Result<Self, String> {
+        let fields = ConfigFields::of(config)?;
+        let keys = fields.strings(KEYS)?;
+        let (key_server, discovery) = (fields.string(KEY_SERVER)?, fields.string(DISCOVERY)?);
+        let sources = [!keys.is_empty(), !key_server.is_empty(), !discovery.is_empty()];
+        if sources.into_iter().filter(|given| *given).count() != 1 {
+            return Err(format!(
+                "exactly one of '{KEYS}', '{KEY_SERVER}', or '{DISCOVERY}' must be set for type \"jwt\""
+            ));
+        }
+        let mut authorities = String::new();
+        for (authority, server) in AUTHORITIES {
+            let given = fields.string(authority)?;
+            if given.is_empty() {
+                continue;
+            }
+            if fields.string(server)?.is_empty() {
+                return Err(format!("'{authority}' should not be set unless '{server}' is set"));
+            }
+            pem::certificates_in(&given).map_err(|error| format!("error checking {authority}: {error}"))?;
+            authorities = given;
+        }
+        let is_issuer = key_server.is_empty();
+        let url = if is_issuer { discovery } else { key_server };
+        if url.len() > MAX_URL_SIZE {
+            return Err(format!("the address of the keys is longer than {MAX_URL_SIZE} bytes"));
+        }
+        Ok(Self {
+            key_server: (!url.is_empty()).then_some(KeyServer { url, authorities, is_issuer }),
+            keys: keys.iter().enumerate().map(|(index, pem)| key(index, pem)).collect::<Result<_, _>>()?,
+            algorithms: algorithms(&fields.strings("JWTSupportedAlgs")?)?,
+            issuer: fields.string("BoundIssuer")?,
+            audiences: fields.strings("BoundAudiences")?,
+            claim_mappings: fields.mappings("ClaimMappings")?,
+            list_claim_mappings: fields.mappings("ListClaimMappings")?,
+            expiration_leeway: fields.leeway("ExpirationLeeway", DEFAULT_LEEWAY)?,
+            not_before_leeway: fields.leeway("NotBeforeLeeway", DEFAULT_LEEWAY)?,
+            clock_skew_leeway: fields.leeway("ClockSkewLeeway", DEFAULT_SKEW)?,
+        })
+    }
+}
+
+fn key(index: usize, pem: &str) -> Result<DecodingKey, String> {
+    let wrong = |problem: &str| format!("error parsing public key {KEYS}[{index}]: {problem}");
+    if pem.contains("PRIVATE KEY") {
+        return Err(wrong("it is a private key, which stays with whoever signs; give the public one"));
+    }
+    let pem = pem.as_bytes();
+    let key = DecodingKey::from_rsa_pem(pem)
+        .or_else(|_| DecodingKey::from_ec_pem(pem))
+        .or_else(|_| DecodingKey::from_ed_pem(pem))
+        .map_err(|_| wrong("data does not contain any valid RSA, ECDSA, or ED25519 public keys"))?;
+    match (key.family(), key.as_bytes().len()) {
+        (AlgorithmFamily::Rsa, length) if length < MIN_RSA_KEY_SIZE => {
+            Err(wrong("an RSA key needs at least 2048 bits"))
+        }
+        (AlgorithmFamily::Ec, length) if !EC_POINT_SIZES.contains(&length) => {
+            Err(wrong("its curve is neither P-256 nor P-384"))
+        }
+        _ => Ok(key),
+    }
+}
+
+/// Parses the algorithms. Those with a shared secret (HMAC) are refused: the key is public here.
+fn algorithms(names: &[String]) -> Result<Vec<Algorithm>, String> {
+    if names.is_empty() {
+        return Ok(vec![Algorithm::RS256]);
+    }
+    let read = |name: &String| match Algorithm::from_str(name) {
+        Ok(algorithm) if algorithm.family() != AlgorithmFamily::Hmac => Ok(algorithm),
+        _ => Err(format!(
+            "Invalid supported algorithm: {name} (there are RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA)"
+        )),
+    };
+    names.iter().map(read).collect()
+}
+
+/// The given fields with their canonical names.
+struct ConfigFields<'a>(Vec<(&'static str, &'a Value)>);
+
+impl<'a> ConfigFields<'a> {
+    fn of(config: &'a Map<String, Value>) -> Result<Self, String> {
+        let mut known: Vec<(&'static str, &'a Value)> = Vec::new();
+        let mut unknown = Vec::new();
+        for (given, value) in config {
+            let field = FIELDS.into_iter().find(|field| field.eq_ignore_ascii_case(given));
+            match field.filter(|field| known.iter().all(|(taken, _)| taken != field)) {
+                Some(field) => known.push((field, value)),
+                None => unknown.push(given.as_str()),
+            }
+        }
+        if unknown.is_empty() {
+            return Ok(Self(known));
+        }
+        let known = FIELDS.join(", ");
+        Err(format!("error decoding config: invalid keys: {} (there are {known}, each once)", unknown.join(", ")))
+    }
+
+    /// The value of a field; `null` counts as absent.
+    fn get(&self, name: &str) -> Option<&'a Value> {
+        self.0.iter().find(|(field, value)| *field == name && !value.is_null()).map(|(_, value)| *value)
+    }
+
+    fn string(&self, name: &str) -> Result<String, String> {
+        match self.get(name) {
+            None => Ok(String::new()),
+            Some(Value::String(text)) => Ok(text.clone()),
+            Some(_) => Err(format!("{name} must be a text")),
+        }
+    }
+
+    /// A list of strings, or a single one.
+    fn strings(&self, name: &str) -> Result<Vec<String>, String> {
+        let wrong = || format!("{name} must be a list of texts");
+        match self.get(name) {
+            None => Ok(Vec::new()),
+            Some(Value::String(text)) => Ok(vec![text.clone()]),
+            Some(Value::Array(items)) => {
+                items.iter().map(|item| item.as_str().map(str::to_owned).ok_or_else(wrong)).collect()
+            }
+            Some(_) => Err(wrong()),
+        }
+    }
+
+    fn mappings(&self, name: &str) -> Result<Vec<(String, String)>, String> {
+        let wrong = || format!("{name} must map claims to names");
+        let Some(value) = self.get(name) else { return Ok(Vec::new()) };
+        let mut mappings: Vec<(String, String)> = Vec::new();
+        for (claim, name_of_claim) in value.as_object().ok_or_else(wrong)? {
+            let known = name_of_claim.as_str().ok_or_else(wrong)?;
+            if mappings.iter().any(|(_, taken)| taken == known) {
+                return Err(format!("{name} contains multiple mappings for key \"{known}\""));
+            }
+            mappings.push((claim.clone(), known.to_owned()));
+        }
+        Ok(mappings)
+    }
+
+    /// A duration, or a number of nanoseconds. 0 means the default, and a negative value no leeway.
+    fn leeway(&self, name: &str, default: Duration) -> Result<Duration, String> {
+        let nanoseconds = match self.get(name) {
+            None => 0,
+            Some(Value::String(text)) if text.is_empty() => 0,
+            Some(Value::String(text)) => duration::parse(text).map_err(|error| format!("{name}: {error}"))?,
+            Some(value) => value.as_i64().ok_or_else(|| format!("{name} must be a duration, such as \"30s\""))?,
+        };
+        Ok(if nanoseconds == 0 { default } else { duration::from_nanos(nanoseconds) })
+    }
+}

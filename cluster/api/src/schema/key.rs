@@ -1,0 +1,354 @@
+//! Declares each setting once: its name, type, default, effect of a reload, and a line of documentation. Everything
+//! else is derived from that:
+//!
+//! ```text
+//!   settings! ─┬─► a type that its values are parsed into
+//!              └─► a KeyTable ─► parsing, ranges (schema) · defaults (sources) · flags, help · reload · DebugConfig
+//!                             docs/configuration.md (a test compares them)
+//! ```
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::Deserialize;
+use serde_json::Value;
+use usher_catalog::model::ServiceAddress;
+
+use usher_syntax::duration;
+
+/// The known keys of an object.
+#[derive(Debug)]
+pub struct KeyTable {
+    /// Name of the type that the object is parsed into.
+    pub name: &'static str,
+    /// Whether names are compared without underscores (`ServiceID` is `service_id`).
+    pub any_style: bool,
+    pub effective: &'static [SettingKey],
+    /// Keys that are accepted without effect.
+    pub ineffective: &'static [SettingKey],
+}
+
+/// A known key.
+#[derive(Clone, Copy, Debug)]
+pub struct SettingKey {
+    pub name: &'static str,
+    /// Alternative names.
+    pub aliases: &'static [&'static str],
+    pub value_type: ValueType,
+    pub effect: KeyEffect,
+    /// The range of integers that its type can hold.
+    pub type_range: [i64; 2],
+    /// The smallest valid number, if that is above the type's.
+    pub min: Option<i64>,
+    /// The largest valid number, if that is below the type's.
+    pub max: Option<i64>,
+    /// The default, written as in a file; empty for an empty value, `false` and zero.
+    pub default: &'static str,
+    /// The default with `-dev`, if it differs.
+    pub dev: &'static str,
+    /// Description of a default that depends on other settings.
+    pub default_text: &'static str,
+    /// The effect of a reload after a change.
+    pub reload: Reload,
+    /// The flags of `usher agent` that set it.
+    pub flags: &'static [&'static str],
+    /// Its name in `DebugConfig`, if the value is shown there unchanged.
+    pub debug: &'static str,
+    pub secret: bool,
+    /// Documentation in one line of Markdown.
+    pub help: &'static str,
+}
+
+/// The type of a key's value.
+#[derive(Clone, Copy, Debug)]
+pub enum ValueType {
+    /// `true` or `false`.
+    Bool,
+    Int,
+    Float,
+    String,
+    Duration,
+    StringList,
+    /// A list of strings, or a single string in place of a list with one element.
+    StringOrList,
+    StringMap,
+    StringListMap,
+    DurationMap,
+    Object(&'static KeyTable),
+    ObjectList(&'static KeyTable),
+    ObjectMap(&'static KeyTable),
+    /// Any value; ignored.
+    Any,
+}
+
+/// The effect of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyEffect {
+    Used,
+    /// No effect, since there is nothing to change here (`disable_update_check`). No warning.
+    Ignored,
+    /// Not implemented yet. Causes a warning.
+    NotBuilt,
+    /// Part of the service mesh, which Usher does not have. Causes a warning.
+    Mesh,
+    /// Part of Consul Enterprise or HashiCorp's cloud. Causes a warning.
+    Enterprise,
+    /// Without effect in Consul for years, but still found in files. Causes a warning.
+    Outdated,
+}
+
+/// The effect of a reload on a changed setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reload {
+    /// The change takes effect at the next start.
+    Waits,
+    /// The change takes effect at once.
+    Now,
+    /// A new value takes effect at once; a removed one stays in effect until the next start.
+    Replaced,
+    /// Like [`Self::Now`], except for checks, where the change takes effect at the next start.
+    NotForChecks,
+}
+
+impl SettingKey {
+    /// All attributes empty.
+    pub const NONE: Self = Self {
+        name: "",
+        aliases: &[],
+        value_type: ValueType::Any,
+        effect: KeyEffect::Used,
+        type_range: [i64::MIN, i64::MAX],
+        min: None,
+        max: None,
+        default: "",
+        dev: "",
+        default_text: "",
+        reload: Reload::Waits,
+        flags: &[],
+        debug: "",
+        secret: false,
+        help: "",
+    };
+
+    const fn of(name: &'static str, value_type: ValueType, effect: KeyEffect) -> Self {
+        Self { name, value_type, effect, ..Self::NONE }
+    }
+
+    /// Adds the flags that set it.
+    pub const fn flags(mut self, flags: &'static [&'static str]) -> Self {
+        self.flags = flags;
+        self
+    }
+}
+
+impl KeyEffect {
+    /// The reason why a key has no effect.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Mesh => "belongs to the service mesh, which is not part of this product",
+            Self::Enterprise => "belongs to Consul Enterprise or its cloud",
+            Self::Outdated => "is outdated and can be removed",
+            Self::Used | Self::Ignored => "is not needed here",
+            Self::NotBuilt => "is not built yet",
+        }
+    }
+}
+
+impl ValueType {
+    /// Formats a value of this type for people.
+    pub fn format_value(self, value: &Value) -> String {
+        match (self, value) {
+            (Self::Duration, value) => duration::format(duration::from_nanos(value.as_i64().unwrap_or_default())),
+            (Self::ObjectList(_), Value::Array(items)) => format!("{} in all", items.len()),
+            (_, Value::String(text)) => text.clone(),
+            (_, value) => value.to_string(),
+        }
+    }
+
+    /// The table of the objects within it.
+    pub fn inner(self) -> Option<&'static KeyTable> {
+        match self {
+            Self::Object(table) | Self::ObjectList(table) | Self::ObjectMap(table) => Some(table),
+            _ => None,
+        }
+    }
+}
+
+impl KeyTable {
+    /// A table without keys.
+    pub const NONE: Self = Self { name: "", any_style: false, effective: &[], ineffective: &[] };
+
+    /// All known keys.
+    pub fn keys(&self) -> impl Iterator<Item = &'static SettingKey> + Clone + use<> {
+        self.effective.iter().chain(self.ineffective)
+    }
+
+    /// Finds a key by its name or an alias.
+    pub fn find(&self, name: &str) -> Option<&'static SettingKey> {
+        self.keys().find(|key| self.same(key.name, name) || key.aliases.iter().any(|alias| self.same(alias, name)))
+    }
+
+    fn same(&self, known: &str, given: &str) -> bool {
+        if known.eq_ignore_ascii_case(given) {
+            return true;
+        }
+        if !self.any_style {
+            return false;
+        }
+        let fold = |text: &str| -> Vec<u8> {
+            text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()).collect()
+        };
+        fold(known) == fold(given)
+    }
+}
+
+/// A key that takes effect.
+pub const fn used(name: &'static str, kind: ValueType, help: &'static str) -> SettingKey {
+    SettingKey { help, ..SettingKey::of(name, kind, KeyEffect::Used) }
+}
+
+/// A key without effect, since there is nothing to change here.
+pub const fn ignored(name: &'static str, kind: ValueType) -> SettingKey {
+    SettingKey::of(name, kind, KeyEffect::Ignored)
+}
+
+/// A key of a feature that is not implemented yet.
+pub const fn not_built(name: &'static str, kind: ValueType) -> SettingKey {
+    SettingKey::of(name, kind, KeyEffect::NotBuilt)
+}
+
+/// A key of the service mesh.
+pub const fn mesh(name: &'static str, kind: ValueType) -> SettingKey {
+    SettingKey::of(name, kind, KeyEffect::Mesh)
+}
+
+/// A key of Consul Enterprise.
+pub const fn enterprise(name: &'static str, kind: ValueType) -> SettingKey {
+    SettingKey::of(name, kind, KeyEffect::Enterprise)
+}
+
+/// A type that a setting's value is parsed into.
+pub trait Setting {
+    /// The type of the value in files.
+    const VALUE_TYPE: ValueType;
+    /// The range of integers it can hold.
+    const RANGE: [i64; 2] = [i64::MIN, i64::MAX];
+}
+
+/// A type whose fields are settings.
+pub trait SettingGroup {
+    /// The keys of the fields.
+    const TABLE: &'static KeyTable;
+}
+
+/// Declares a type whose fields are settings: `name: type { attributes that differ from SettingKey::NONE }`.
+#[macro_export]
+macro_rules! settings {
+    (
+        $(#[$about:meta])*
+        $visible:vis struct $name:ident { $($option:ident: $given:expr),* $(,)? }
+        $($key:ident: $type:ty { $($field:ident: $value:expr),* $(,)? })*
+    ) => {
+        $(#[$about])*
+        #[derive(Clone, Debug, Default, serde::Deserialize)]
+        #[serde(default)]
+        $visible struct $name { $($visible $key: $type,)* }
+
+        #[allow(clippy::needless_update, reason = "some say everything")]
+        impl $crate::schema::key::SettingGroup for $name {
+            const TABLE: &'static $crate::schema::key::KeyTable = &$crate::schema::key::KeyTable {
+                name: stringify!($name),
+                effective: &[$($crate::schema::key::SettingKey {
+                    name: stringify!($key),
+                    value_type: <$type as $crate::schema::key::Setting>::VALUE_TYPE,
+                    type_range: <$type as $crate::schema::key::Setting>::RANGE,
+                    $($field: $value,)*
+                    ..$crate::schema::key::SettingKey::NONE
+                }),*],
+                $($option: $given,)*
+                ..$crate::schema::key::KeyTable::NONE
+            };
+        }
+    };
+}
+pub use settings;
+
+macro_rules! kinds {
+    ($($type:ty: $kind:ident,)*) => { $(impl Setting for $type { const VALUE_TYPE: ValueType = ValueType::$kind; })* };
+}
+kinds! {
+    bool: Bool,
+    i64: Int,
+    f64: Float,
+    String: String,
+    DurationNs: Duration,
+    Vec<String>: StringList,
+    BTreeMap<String, String>: StringMap,
+    BTreeMap<String, Vec<String>>: StringListMap,
+    BTreeMap<String, DurationNs>: DurationMap,
+}
+
+macro_rules! numbers {
+    ($($type:ty: $max:expr,)*) => {
+        $(impl Setting for $type {
+            const VALUE_TYPE: ValueType = ValueType::Int;
+            const RANGE: [i64; 2] = [0, $max];
+        })*
+    };
+}
+numbers! {
+    u16: u16::MAX as i64,
+    u32: u32::MAX as i64,
+    u64: i64::MAX,
+    usize: i64::MAX,
+}
+
+impl<T: Setting> Setting for Option<T> {
+    const VALUE_TYPE: ValueType = T::VALUE_TYPE;
+    const RANGE: [i64; 2] = T::RANGE;
+}
+
+impl<T: SettingGroup> Setting for T {
+    const VALUE_TYPE: ValueType = ValueType::Object(T::TABLE);
+}
+
+impl<T: SettingGroup> Setting for Vec<T> {
+    const VALUE_TYPE: ValueType = ValueType::ObjectList(T::TABLE);
+}
+
+impl<T: SettingGroup> Setting for BTreeMap<String, T> {
+    const VALUE_TYPE: ValueType = ValueType::ObjectMap(T::TABLE);
+}
+
+impl SettingGroup for ServiceAddress {
+    const TABLE: &'static KeyTable = &KeyTable {
+        name: "ServiceAddress",
+        any_style: true,
+        effective: &[
+            used("address", ValueType::String, "Address for this purpose."),
+            used("port", ValueType::Int, "Port for this purpose."),
+        ],
+        ineffective: &[],
+    };
+}
+
+/// A duration in nanoseconds, as in Go. May be negative; each setting decides which values are valid.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
+pub struct DurationNs(pub i64);
+
+impl DurationNs {
+    /// Converts it; negative values become zero.
+    pub fn to_duration(self) -> Duration {
+        duration::from_nanos(self.0)
+    }
+
+    /// Converts it; `None` for zero.
+    pub fn non_zero(self) -> Option<Duration> {
+        (self.0 != 0).then(|| self.to_duration())
+    }
+
+    /// Converts it; `None` for zero and negative values.
+    pub fn positive(self) -> Option<Duration> {
+        (self.0 > 0).then(|| self.to_duration())
+    }
+}

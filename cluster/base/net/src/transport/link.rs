@@ -1,0 +1,436 @@
+//! Client side of one connection to a server: requests with ids, and replies in any order.
+//!
+//! ```text
+//!   request ─► waiting[id] ─► writer ─► socket          socket ─► reader ─► waiting[id] ─► reply
+//!                  ▲ removed, and cancelled on the server, when the caller drops the request
+//! ```
+//!
+//! A link exists at once and dials in the background; requests wait until it is connected. It ends when the server
+//! closes it or is silent, after some time without requests, or with its last handle. It records which requests it has
+//! begun to send: if the link ends, those may or may not have been processed, while the others certainly were not. Does
+//! not interpret requests.
+
+use std::{
+    collections::HashMap,
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
+
+use super::{
+    connection::{AgentStream, AgentTransport},
+    frame::{FrameReader, MemoryBudget, RpcFrame, with_write_deadline, write_frame},
+    handshake::{self, Handshake},
+};
+use usher_platform::tasks;
+
+/// Asks the server for a sign of life. Sent by the side that opened the connection.
+pub const PING: u8 = 1;
+/// Reply to a ping.
+pub const PONG: u8 = 2;
+/// Cancels a request.
+pub const CANCEL: u8 = 3;
+/// Part of a reply that is too large for one frame. A frame of another kind is the last part.
+pub(crate) const FRAGMENT: u8 = 4;
+
+/// The largest part, in bytes. Frames of other requests may come between two parts.
+const MAX_FRAGMENT_BYTES: usize = 1024 * 1024;
+/// The largest reply assembled from parts, in bytes.
+const MAX_REPLY_BYTES: usize = 1024 * 1024 * 1024;
+
+/// Splits a large frame into parts, for peers that accept them.
+pub fn into_fragments(mut frame: RpcFrame) -> impl Iterator<Item = RpcFrame> {
+    let id = frame.id;
+    let mut body = std::mem::take(&mut frame.body);
+    let mut last = Some(frame);
+    std::iter::from_fn(move || {
+        if body.len() > MAX_FRAGMENT_BYTES {
+            return Some(RpcFrame::new(FRAGMENT, id, body.split_to(MAX_FRAGMENT_BYTES)));
+        }
+        let frame = last.take()?;
+        Some(RpcFrame { body: std::mem::take(&mut body), ..frame })
+    })
+}
+
+/// Timeouts and limits of a link.
+#[derive(Clone, Copy, Debug)]
+pub struct LinkConfig {
+    /// Deadline for the connection and its handshake.
+    pub dial: Duration,
+    /// Time without a frame from the server after which it is pinged.
+    pub ping_after: Duration,
+    /// Time without a frame from the server after which the link ends.
+    pub silence_max: Duration,
+    /// Time without a request after which the link ends.
+    pub idle: Duration,
+    /// The largest reply frame, in bytes.
+    pub answer_limit: usize,
+}
+
+/// Reason a request has no reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkError {
+    /// Whether sending had begun.
+    pub sent: bool,
+    pub reason: String,
+}
+
+/// A link to a server. Clones share it; it ends with the last clone.
+#[derive(Clone)]
+pub struct RpcLink {
+    shared: Arc<LinkInner>,
+    /// Unbounded: every waiting request has one frame in it, and at most one more to cancel it. The callers limit the
+    /// number of requests.
+    frames: mpsc::UnboundedSender<OutgoingFrame>,
+}
+
+struct LinkInner {
+    next_id: AtomicU64,
+    state: Mutex<LinkState>,
+}
+
+struct LinkState {
+    /// Reason the link has ended, if it has.
+    ended: Option<String>,
+    waiting: HashMap<u64, PendingRequest>,
+    last_heard: Instant,
+    last_used: Instant,
+}
+
+struct PendingRequest {
+    sent: bool,
+    sink: ReplySink,
+    /// Parts received so far of a large reply.
+    fragments: BytesMut,
+}
+
+/// Receiver of a request's replies.
+enum ReplySink {
+    /// Takes one reply.
+    Once(oneshot::Sender<Result<RpcFrame, LinkError>>),
+    /// Takes as many replies as the channel holds. A server that sends more violates the protocol.
+    Many(mpsc::Sender<Result<RpcFrame, LinkError>>),
+}
+
+struct OutgoingFrame {
+    frame: RpcFrame,
+    /// Whether it opens a request, which is skipped if the caller has dropped it.
+    is_request: bool,
+}
+
+impl RpcLink {
+    /// Creates a link, which dials in the background.
+    pub fn open(
+        transport: &AgentTransport,
+        address: SocketAddr,
+        handshake: Handshake,
+        link_config: LinkConfig,
+    ) -> Self {
+        let now = Instant::now();
+        let state = LinkState { ended: None, waiting: HashMap::new(), last_heard: now, last_used: now };
+        let shared = Arc::new(LinkInner { next_id: AtomicU64::new(1), state: Mutex::new(state) });
+        let (frames, outgoing) = mpsc::unbounded_channel();
+        let (of_task, transport) = (shared.clone(), transport.clone());
+        tasks::spawn(async move {
+            let dialled = handshake::dial(&transport, address, handshake, link_config.dial).await;
+            let ended = match dialled {
+                Ok(stream) => run(&of_task, outgoing, stream, link_config).await,
+                Err(error) => Err(error),
+            };
+            let reason = match ended {
+                Ok(reason) => reason.to_owned(),
+                Err(error) => error.to_string(),
+            };
+            of_task.end(&reason);
+        });
+        Self { shared, frames }
+    }
+
+    /// Whether the link has ended.
+    pub fn is_closed(&self) -> bool {
+        self.shared.state.lock().ended.is_some()
+    }
+
+    /// Sends a request with one reply. It is queued when this returns, in the order of the calls.
+    pub fn request(&self, kind: u8, body: impl Into<Bytes>) -> PendingReply {
+        let (sender, answer) = oneshot::channel();
+        let open = self.send_request(kind, body.into(), ReplySink::Once(sender));
+        PendingReply { open, answer }
+    }
+
+    /// Sends a request with any number of replies, of which at most `window` are buffered.
+    pub fn subscribe(&self, kind: u8, body: impl Into<Bytes>, window: usize) -> ReplyStream {
+        // One more for the error at the end.
+        let (sender, answers) = mpsc::channel(window + 1);
+        let open = self.send_request(kind, body.into(), ReplySink::Many(sender));
+        ReplyStream { open, answers }
+    }
+
+    fn send_request(&self, kind: u8, body: Bytes, sink: ReplySink) -> RequestGuard {
+        let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
+        let mut state = self.shared.state.lock();
+        state.last_used = Instant::now();
+        match &state.ended {
+            Some(reason) => sink.end(LinkError { sent: false, reason: reason.clone() }),
+            None => {
+                state.waiting.insert(id, PendingRequest { sent: false, sink, fragments: BytesMut::new() });
+                // Queued under the lock, so that requests are sent in the order of their ids. Without a receiver the
+                // link is about to end.
+                let _ = self.frames.send(OutgoingFrame { frame: RpcFrame::new(kind, id, body), is_request: true });
+            }
+        }
+        drop(state);
+        RequestGuard { link: self.clone(), id }
+    }
+}
+
+/// An open request. Dropping it cancels the request.
+struct RequestGuard {
+    link: RpcLink,
+    id: u64,
+}
+
+impl RequestGuard {
+    fn is_sent(&self) -> bool {
+        self.link.shared.state.lock().waiting.get(&self.id).is_none_or(|waiting| waiting.sent)
+    }
+}
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        let removed = {
+            let mut state = self.link.shared.state.lock();
+            state.last_used = Instant::now();
+            state.waiting.remove(&self.id)
+        };
+        if removed.is_some_and(|waiting| waiting.sent) {
+            let _ = self.link.frames.send(OutgoingFrame { frame: RpcFrame::empty(CANCEL, self.id), is_request: false });
+        }
+    }
+}
+
+/// A request with one reply.
+pub struct PendingReply {
+    open: RequestGuard,
+    answer: oneshot::Receiver<Result<RpcFrame, LinkError>>,
+}
+
+impl PendingReply {
+    /// Waits for the reply. Cancel safe.
+    pub async fn answer(&mut self) -> Result<RpcFrame, LinkError> {
+        match (&mut self.answer).await {
+            Ok(answer) => answer,
+            Err(_) => Err(LinkError { sent: true, reason: "already answered".to_owned() }),
+        }
+    }
+
+    /// Whether sending has begun.
+    pub fn is_sent(&self) -> bool {
+        self.open.is_sent()
+    }
+}
+
+/// A request with a stream of replies.
+pub struct ReplyStream {
+    open: RequestGuard,
+    answers: mpsc::Receiver<Result<RpcFrame, LinkError>>,
+}
+
+impl ReplyStream {
+    /// Waits for the next reply. Cancel safe.
+    pub async fn next(&mut self) -> Result<RpcFrame, LinkError> {
+        match self.answers.recv().await {
+            Some(answer) => answer,
+            None => Err(LinkError { sent: true, reason: "the subscription has ended".to_owned() }),
+        }
+    }
+
+    /// A reply that is already there.
+    pub fn try_next(&mut self) -> Option<Result<RpcFrame, LinkError>> {
+        self.answers.try_recv().ok()
+    }
+
+    /// Closes the request without cancelling it, after the server's last reply.
+    pub fn finish(self) {
+        self.open.link.shared.state.lock().waiting.remove(&self.open.id);
+    }
+
+    /// Whether sending has begun.
+    pub fn is_sent(&self) -> bool {
+        self.open.is_sent()
+    }
+
+    /// Sends another frame with the request's id.
+    pub fn send(&self, kind: u8, body: impl Into<Bytes>) {
+        let frame = RpcFrame::new(kind, self.open.id, body);
+        // If the link has ended, the next read of a reply returns the error.
+        let _ = self.open.link.frames.send(OutgoingFrame { frame, is_request: false });
+    }
+}
+
+impl ReplySink {
+    fn end(self, error: LinkError) {
+        match self {
+            Self::Once(sender) => {
+                let _ = sender.send(Err(error));
+            }
+            // If the channel is full, its end tells the reader.
+            Self::Many(sender) => {
+                let _ = sender.try_send(Err(error));
+            }
+        }
+    }
+}
+
+impl LinkInner {
+    /// Marks a request as being sent; `false` if the caller has dropped it.
+    fn mark_sent(&self, id: u64) -> bool {
+        let mut state = self.state.lock();
+        state.waiting.get_mut(&id).is_some_and(|waiting| {
+            waiting.sent = true;
+            true
+        })
+    }
+
+    /// Passes a reply to the request that waits for it.
+    fn deliver_reply(&self, mut frame: RpcFrame) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.last_heard = Instant::now();
+        if frame.kind == PONG {
+            return Ok(());
+        }
+        let id = frame.id;
+        if let Some(waiting) = state.waiting.get_mut(&id)
+            && (frame.kind == FRAGMENT || !waiting.fragments.is_empty())
+        {
+            waiting.fragments.extend_from_slice(&frame.body);
+            if waiting.fragments.len() > MAX_REPLY_BYTES {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "a response in parts is too long"));
+            }
+            if frame.kind != FRAGMENT {
+                frame.body = std::mem::take(&mut waiting.fragments).freeze();
+            }
+        }
+        if frame.kind == FRAGMENT {
+            return Ok(());
+        }
+        match state.waiting.get(&id) {
+            // Cancelled in the meantime.
+            None => Ok(()),
+            Some(PendingRequest { sink: ReplySink::Many(sender), .. }) => match sender.try_send(Ok(frame)) {
+                Err(mpsc::error::TrySendError::Full(_)) => {
+                    Err(io::Error::new(io::ErrorKind::InvalidData, "the server sends more than was requested"))
+                }
+                _ => Ok(()),
+            },
+            Some(PendingRequest { sink: ReplySink::Once(_), .. }) => {
+                if let Some(PendingRequest { sink: ReplySink::Once(sender), .. }) = state.waiting.remove(&id) {
+                    let _ = sender.send(Ok(frame));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn end(&self, reason: &str) {
+        let waiting = {
+            let mut state = self.state.lock();
+            state.ended = Some(reason.to_owned());
+            std::mem::take(&mut state.waiting)
+        };
+        for PendingRequest { sent, sink, .. } in waiting.into_values() {
+            sink.end(LinkError { sent, reason: reason.to_owned() });
+        }
+    }
+}
+
+/// Runs reader, writer and liveness checks. Returns the reason the link ended.
+async fn run(
+    shared: &LinkInner,
+    outgoing: mpsc::UnboundedReceiver<OutgoingFrame>,
+    stream: AgentStream,
+    link_config: LinkConfig,
+) -> io::Result<&'static str> {
+    let (input, output) = tokio::io::split(stream);
+    let (pings, pinged) = mpsc::channel(1);
+    shared.state.lock().last_heard = Instant::now();
+    tokio::select! {
+        ended = read(shared, input, link_config) => ended,
+        ended = write(shared, output, outgoing, pinged) => ended,
+        reason = monitor_liveness(shared, pings, link_config) => Ok(reason),
+    }
+}
+
+async fn read<R: AsyncRead + Unpin>(shared: &LinkInner, input: R, link_config: LinkConfig) -> io::Result<&'static str> {
+    // No budget: replies may take the memory that the requests allow.
+    let budget = MemoryBudget::of_kib(usize::MAX >> 4);
+    let input = BufReader::with_capacity(32 * 1024, input);
+    // `monitor_liveness` limits the silence; this timeout is only longer.
+    let mut frames =
+        FrameReader::new(input, link_config.answer_limit, budget, link_config.idle.max(link_config.silence_max) * 2);
+    while let Some(incoming) = frames.next().await? {
+        shared.deliver_reply(incoming.frame)?;
+    }
+    Ok("connection closed")
+}
+
+async fn write<W: AsyncWrite + Unpin>(
+    shared: &LinkInner,
+    output: W,
+    mut outgoing: mpsc::UnboundedReceiver<OutgoingFrame>,
+    mut pings: mpsc::Receiver<()>,
+) -> io::Result<&'static str> {
+    let mut output = BufWriter::with_capacity(32 * 1024, output);
+    loop {
+        let mut next = tokio::select! {
+            Some(()) = pings.recv() => Some(OutgoingFrame { frame: RpcFrame::empty(PING, 0), is_request: false }),
+            next = outgoing.recv() => match next {
+                Some(next) => Some(next),
+                None => return with_write_deadline(output.shutdown()).await.map(|()| "not needed any more"),
+            },
+        };
+        while let Some(OutgoingFrame { frame, is_request }) = next {
+            if !is_request || shared.mark_sent(frame.id) {
+                with_write_deadline(write_frame(&mut output, &frame)).await?;
+            }
+            next = outgoing.try_recv().ok();
+        }
+        with_write_deadline(output.flush()).await?;
+    }
+}
+
+/// Pings a silent server. Returns when it stays silent or the link is idle.
+async fn monitor_liveness(shared: &LinkInner, pings: mpsc::Sender<()>, link_config: LinkConfig) -> &'static str {
+    let mut tick = tokio::time::interval(link_config.ping_after / 2);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tick.tick().await;
+        let (silent, unused) = {
+            let state = shared.state.lock();
+            let unused = state.waiting.is_empty().then(|| state.last_used.elapsed());
+            (state.last_heard.elapsed(), unused)
+        };
+        if unused.is_some_and(|unused| unused >= link_config.idle) {
+            return "idle";
+        }
+        if silent >= link_config.silence_max {
+            return "no response";
+        }
+        if silent >= link_config.ping_after {
+            // If a ping is queued already, it is enough.
+            let _ = pings.try_send(());
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Reads what users write: text in common encodings, HCL, durations, values as in Go, filter expressions, and objects with
+//! tables of known keys. Pure.
+
+pub mod duration;
+pub mod filter;
+pub mod hcl;
+mod text;
+pub mod values;
+
+pub use self::text::{TextDecodeError, TextEncoding, decode_text};
