@@ -5,7 +5,7 @@
 //! ```
 
 use serde_json::{Map, Value};
-use usher_catalog::authz::{AccessLevel, AclRule, Resource};
+use usher_model::permission::{AccessLevel, AclRule, Resource};
 use usher_syntax::hcl;
 
 /// Resources of the service mesh and of cluster peering. Usher has neither, so their rules are ignored.

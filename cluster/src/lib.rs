@@ -11,7 +11,6 @@
 //! - [`rpc`]: RPCs between agents, on one port.
 //! - [`subscription`]: the parts of the catalog that a client agent keeps.
 //! - [`local`]: registrations of this agent, and their anti-entropy with the catalog.
-//! - [`definition`]: service definitions as users declare them.
 //! - [`health`]: schedule and status of this agent's checks, which `usher_probe` runs.
 //! - [`history`]: status changes of service instances in the last hour.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
@@ -24,7 +23,6 @@ pub mod acl_rules;
 pub mod agent;
 pub mod archive;
 pub mod datacenter;
-pub mod definition;
 pub mod health;
 pub mod history;
 mod leader;

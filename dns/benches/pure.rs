@@ -13,8 +13,6 @@ use usher_catalog::{
     CatalogState, ChangeSet, CoordinateEntry,
     acl::Secret,
     command::{Command, Registration},
-    coordinate::Coordinate,
-    model::Service,
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
     signing_keys::SigningKey,
 };
@@ -26,6 +24,7 @@ use usher_dns::{
     policy::DnsPolicy,
     responder::Responder,
 };
+use usher_model::{Service, coordinate::Coordinate};
 use uuid::Uuid;
 
 #[global_allocator]

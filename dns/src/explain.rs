@@ -13,13 +13,11 @@ use hickory_proto::{
     op::Message,
     rr::{Record as HickoryRecord, rdata::opt::EdnsOption},
 };
-use usher_catalog::{
-    ServiceInstance,
-    authz::{Permission, Resource},
+use usher_catalog::{ServiceInstance, fail_open::FailingOpen, prepared_query::ServiceQuery};
+use usher_model::{
+    Check, HealthStatus, LAN_IPV4, LAN_IPV6,
     discoverability::parse_address,
-    fail_open::FailingOpen,
-    model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6},
-    prepared_query::ServiceQuery,
+    permission::{Permission, Resource},
 };
 
 use crate::{

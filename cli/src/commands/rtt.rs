@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use usher_catalog::coordinate::{Coordinate, DIMENSIONS};
+use usher_model::coordinate::{Coordinate, DIMENSIONS};
 
 use super::{CommandError, error::ErrorContext};
 use crate::{

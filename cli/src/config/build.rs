@@ -5,7 +5,8 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use serde_json::{Map, Value};
-use usher_cluster::{agent::Options, local::definition::CheckSpec};
+use usher_cluster::agent::Options;
+use usher_model::definition::CheckSpec;
 
 use super::{
     Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,

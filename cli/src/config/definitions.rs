@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use usher_api::schema::InputSource;
-use usher_catalog::{
-    discoverability::DottedNames,
-    model::{HealthStatus, INVALID_DEFINITIONS},
-};
-use usher_cluster::local::{
-    LocalError,
+use usher_cluster::local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
+use usher_model::{
+    HealthStatus, INVALID_DEFINITIONS,
     definition::{CheckSpec, ServiceDefinition},
-    service_warnings, validate_declared_check, validate_declared_service,
+    discoverability::DottedNames,
 };
+use usher_syntax::schema::InputSource;
 
 use super::{ConfigError, SourceContent, Warning, identity, invalid, keys::Settings};
 

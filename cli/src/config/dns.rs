@@ -7,12 +7,13 @@ use std::{
     path::PathBuf,
 };
 
-use usher_catalog::{acl::Secret, authz::DnsClientMatcher, discoverability::DottedNames};
+use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
 use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
 use usher_dns::{
     answer_config::AnswerConfig,
     policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy, ZoneFile},
 };
+use usher_model::discoverability::DottedNames;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 
 use super::{

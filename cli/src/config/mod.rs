@@ -47,7 +47,10 @@ use std::{
 
 use serde_json::{Map, Value};
 use usher_dns::policy::DnsPolicy;
-use usher_syntax::TextDecodeError;
+use usher_syntax::{
+    TextDecodeError,
+    schema::{self, key},
+};
 
 #[cfg(test)]
 pub(crate) use self::keys::AGENT_TABLE;
@@ -62,10 +65,7 @@ pub use self::{
 };
 pub use crate::client::address::HttpListenAddr;
 use crate::watch::agent::ConfiguredWatch;
-use usher_api::{
-    logging,
-    schema::{self, key},
-};
+use usher_api::logging;
 
 /// Version of Usher, as shown to users and sent to other agents.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

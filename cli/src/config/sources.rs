@@ -10,9 +10,10 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use serde_json::{Map, Value};
-use usher_cluster::{
+use usher_cluster::local::{validate_declared_check, validate_declared_service};
+use usher_model::{
     definition::{CheckSpec, ServiceDefinition},
-    local::{validate_declared_check, validate_declared_service},
+    schema::{check_from_normalised, service_from_normalised},
 };
 use usher_syntax::hcl;
 
@@ -26,7 +27,6 @@ use super::{
     repeated_keys::repeated_keys,
     schema::{IneffectiveKey, InputSource, SchemaError, normalise},
 };
-use usher_api::schema::definition::{check_from_normalised, service_from_normalised};
 
 /// The merged settings, with canonical names and valid types.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
-use usher_catalog::check::{CHECK_SETTINGS, CheckSetting, SettingType};
+use usher_model::check::{CHECK_SETTINGS, CheckSetting, SettingType};
 
 /// Metadata key that marks the services of a registrar.
 pub const OWNER_META_KEY: &str = "registrar";

@@ -6,4 +6,3 @@
 pub mod http;
 pub mod jwt;
 pub mod logging;
-pub mod schema;

@@ -8,8 +8,8 @@ use divan::{Bencher, black_box, counter::ItemsCount};
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, Topic,
     command::{Command, Registration},
-    model::{Check, HealthStatus, Service},
 };
+use usher_model::{Check, HealthStatus, Service};
 
 fn main() {
     divan::main();

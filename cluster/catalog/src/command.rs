@@ -37,7 +37,7 @@ pub const MAX_BATCH_BYTES: usize = 1024 * 1024;
 pub fn split_into_batches<T: Serialize>(items: Vec<T>, count: usize) -> Vec<Vec<T>> {
     let (mut batches, mut bytes) = (Vec::new(), 0);
     for item in items {
-        let length = crate::msgpack::encoded_length(&item);
+        let length = usher_model::msgpack::encoded_length(&item);
         match batches.last_mut().filter(|batch: &&mut Vec<T>| batch.len() < count && bytes + length <= MAX_BATCH_BYTES)
         {
             Some(batch) => {
@@ -169,7 +169,7 @@ impl Command {
 
     /// Refuses a command larger than [`MAX_COMMAND_BYTES`].
     pub fn check_size(&self) -> Result<(), CommandTooLarge> {
-        match crate::msgpack::encoded_length(self) {
+        match usher_model::msgpack::encoded_length(self) {
             length if length > MAX_COMMAND_BYTES => Err(CommandTooLarge(length)),
             _ => Ok(()),
         }

@@ -25,12 +25,12 @@ use std::collections::BTreeSet;
 use super::{
     command::Command,
     folded_name::fold_case,
-    model::{Check, Node, Service},
     outcome::CommandRefusal,
     registration::{Deregistration, Registration},
     state::CatalogState,
     transaction::{CatalogVerb, MISSING_NODE, MISSING_SERVICE, STALE_INDEX, TxnOp},
 };
+use usher_model::{Check, Node, Service};
 
 /// Data that a command rests on without changing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,10 +27,10 @@ use super::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{fold_case, folded_name},
     host_knowledge::CopyCorrections,
-    model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service},
     state::CatalogState,
     subscription::{AddressNames, SubscriptionMeta},
 };
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service};
 
 /// Reasons not to take the copy of the catalog as it is.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -8,15 +8,14 @@ use std::{sync::Arc, time::Duration};
 use imbl::OrdMap;
 
 use super::{
-    check::CheckDefinition,
     command::Command,
     condition::check_removal,
     folded_name::{FoldedName, fold_case, folded_name},
-    model::Check,
     registration::Deregistration,
     state::CatalogState,
     transaction::TxnOp,
 };
+use usher_model::{Check, check::CheckDefinition};
 
 /// Kind of a lease check.
 const KIND: &str = "lease";

@@ -12,11 +12,9 @@
 //!
 //! Modules depend downwards, in this order:
 //!
-//! - Values and tables. [`check`]: kinds of health checks and their settings. [`model`]: nodes, instances, checks.
-//!   `entry`: these prepared for readers, with aggregated health.
-//!   [`kv`], [`session`], [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`,
-//!   [`fail_open`], `subscription`: the other tables. [`coordinate`]: network coordinates (Vivaldi).
-//!   [`discoverability`]: warnings of names and addresses that DNS cannot answer.
+//! - Tables. `entry`: nodes, instances and checks prepared for readers, with aggregated health. [`kv`], [`session`],
+//!   [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`, [`fail_open`],
+//!   `subscription`: the others.
 //! - `state`: all tables. `table_indexes`, `index_offset`, `tombstones`: the indexes that clients see. `watch`: blocking
 //!   queries.
 //! - `snapshot`: a state as a sequence of records.
@@ -30,7 +28,6 @@
 //!   between two states. `subscription_usage`: whether subscribed data is read. `remote_datacenters`: partial catalogs of
 //!   other datacenters.
 //! - [`knowledge`]: an old copy, corrected by what the agent knows itself.
-//! - [`msgpack`]: the encoding for storage and RPC; [`binary`]: bytes in it.
 //!
 //! A table has a file of its own and is in three lists: the fields of [`CatalogState`], the changes in
 //! [`Command`](command::Command), and the records in [`SnapshotRecord`]. With a new field or variant, the compiler asks for
@@ -40,14 +37,10 @@ pub mod acl;
 mod apply;
 pub mod authz;
 pub mod autopilot;
-pub mod binary;
 mod change_feed;
-pub mod check;
 pub mod command;
 pub mod condition;
-pub mod coordinate;
 mod data_growth;
-pub mod discoverability;
 mod entry;
 pub mod fail_open;
 mod folded_name;
@@ -56,12 +49,11 @@ mod index_offset;
 pub mod knowledge;
 pub mod kv;
 pub mod lease;
-pub mod model;
-pub mod msgpack;
 mod name_ancestors;
 mod node_coordinates;
 mod outcome;
 pub mod prepared_query;
+pub mod proposal;
 pub mod query;
 pub mod registration;
 mod remote_datacenters;
@@ -69,7 +61,6 @@ pub mod restore;
 mod revision_feed;
 mod rules;
 mod secret;
-mod service_meta;
 mod service_names;
 pub mod session;
 pub mod signing_keys;

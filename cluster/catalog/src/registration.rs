@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::model::{Check, Node, Service};
+use usher_model::{Check, Node, Service};
 
 /// A node with a service and checks on it, registered in one step (Consul's `/v1/catalog/register`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,6 @@ use super::{
     host_knowledge::CopyCorrections,
     index_offset::IndexOffset,
     kv::KvTable,
-    model::Check,
     name_ancestors::NameAncestors,
     node_coordinates::SegmentCoordinates,
     prepared_query::PreparedQueryTable,
@@ -27,6 +26,7 @@ use super::{
     table_indexes::TableIndexes,
     tombstones::Tombstones,
 };
+use usher_model::Check;
 
 /// One version of the catalog. A clone shares all tables.
 #[derive(Clone, Debug, Default, PartialEq)]

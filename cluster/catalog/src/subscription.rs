@@ -10,14 +10,17 @@ use super::{
     entry::{NodeEntry, ServiceInstance},
     fail_open::FailOpenRule,
     folded_name::{FoldedName, fold_case},
-    model::{Check, Node, Service},
     node_coordinates::{DistanceRanks, Origin},
     prepared_query::PreparedQuery,
-    rules::{CompiledRules, Permission, Resource, TokenRules},
+    rules::{CompiledRules, TokenRules},
     service_names::ServiceNames,
     signing_keys::SigningKeys,
     subscription_usage::SubscriptionUsage,
     watch::Topic,
+};
+use usher_model::{
+    Check, Node, Service,
+    permission::{Permission, Resource},
 };
 
 /// Data that an agent can subscribe to. Names are folded (ASCII lower case).

@@ -1,6 +1,6 @@
 //! Indexes of queries on whole tables.
 
-use super::model::HealthStatus;
+use usher_model::HealthStatus;
 
 /// Raft index of the last change to the result of each whole-table query; 0 for never.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

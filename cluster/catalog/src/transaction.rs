@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     kv::KvOperation,
-    model::{Check, Node, Service},
     registration::{Deregistration, Registration},
 };
+use usher_model::{Check, Node, Service};
 
 /// End of the refusal of an operation whose index is not the current one. Clients of Consul match these texts.
 pub(super) const STALE_INDEX: &str = "index is stale";

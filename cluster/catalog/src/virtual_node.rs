@@ -52,8 +52,8 @@ mod tests {
     use crate::{
         ChangeSet,
         command::{Command, Registration},
-        model::Service,
     };
+    use usher_model::Service;
 
     #[test]
     fn instances_stay_where_an_earlier_version_registered_them() {

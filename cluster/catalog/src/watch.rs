@@ -29,9 +29,9 @@ use uuid::Uuid;
 use super::kv::KvOperation;
 use super::{
     folded_name::{FoldedName, fold_case},
-    model::HealthStatus,
     secret::SecretDigest,
 };
+use usher_model::HealthStatus;
 
 /// Number of locks the registry is split into, to reduce contention between readers.
 const SHARDS: usize = 32;

@@ -14,7 +14,7 @@ use foca::{Codec, Header, Member, Message, State};
 use parking_lot::Mutex;
 
 use super::identity::MemberIdentity;
-use usher_catalog::coordinate::{Coordinate, DIMENSIONS};
+use usher_model::coordinate::{Coordinate, DIMENSIONS};
 
 /// Reason why gossip cannot be decoded or encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

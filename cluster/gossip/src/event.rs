@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use usher_catalog::authz::{PermissionDenied, Resource};
+use usher_model::permission::{PermissionDenied, Resource};
 use uuid::Uuid;
 
 /// Event that carries an action on a node or one of its instances to that node's agent, as JSON with the name in
@@ -24,7 +24,7 @@ pub const EVENT_VERSION: u8 = 1;
 #[serde(default)]
 pub struct NewEvent {
     pub name: String,
-    #[serde(with = "usher_catalog::binary")]
+    #[serde(with = "usher_model::binary")]
     pub payload: Vec<u8>,
     /// Regular expression for node names: the event concerns only agents whose node matches. Empty means all.
     pub node_filter: String,

@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use h2::{Ping, client};
 use tokio::time::timeout_at;
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical,

@@ -35,7 +35,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use rustix::io::Errno;
 use tokio::time::Instant;
-use usher_catalog::check::{CheckKind, CheckSpec, HealthStatus};
+use usher_model::check::{CheckKind, CheckSpec, HealthStatus};
 
 use self::{
     dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe, script::ScriptProbe,

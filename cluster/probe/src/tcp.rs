@@ -1,7 +1,7 @@
 //! `tcp`: passes if a connection can be made, with `tcp_use_tls` over TLS. It is closed at once; nothing is sent.
 
 use async_trait::async_trait;
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, dial::HostPort, error_outcome, passing,

@@ -20,7 +20,7 @@ use tokio::{
     sync::mpsc,
 };
 use tokio_rustls::TlsAcceptor;
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 use usher_net::tls::CertificateAuthorities;
 
 use super::{CheckOutcome, CheckTlsOptions, Probe, ProbeOptions};

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{CheckOutcome, ProbeError, ProbeRunner, TimeLimit, critical, dial::HostPort, error_outcome, passing, text};
 

@@ -15,8 +15,8 @@ use std::{
 use usher_catalog::{
     Catalog,
     command::{Command, Registration},
-    model::{Check, Service},
 };
+use usher_model::{Check, Service};
 use usher_net::transport::AgentTransport;
 use usher_raft::{Consensus, Options};
 

@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::types::{
     LogEntry, LogId, Membership, Proposal, RaftNode, SnapshotMeta, StoredMembership, Vote, log_id, term_of,
 };
-use usher_catalog::{command::Command, msgpack};
+use usher_catalog::command::Command;
+use usher_model::msgpack;
 
 /// Kind of a record. The numbers are stored: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -348,10 +349,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use usher_catalog::{
-        command::{Deregistration, Registration},
-        model::{Check, HealthStatus, Service},
-    };
+    use usher_catalog::command::{Deregistration, Registration};
+    use usher_model::{Check, HealthStatus, Service};
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -10,8 +10,11 @@ use openraft::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{AppliedCommand, Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
-use usher_catalog::command::{Command, CommandRefusal};
+use super::{Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
+use usher_catalog::{
+    command::{Command, CommandRefusal},
+    proposal::AppliedCommand,
+};
 
 /// Reason an operation of the leader was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -101,7 +104,7 @@ impl Consensus {
         space
             .shortage()
             .filter(|_| adds_here())
-            .and_then(|_| space.rejection(usher_catalog::msgpack::encoded_length(command)))
+            .and_then(|_| space.rejection(usher_model::msgpack::encoded_length(command)))
     }
 
     /// Read index for a linearizable read that begins now. Only the leader knows it, after contact with a quorum.

@@ -85,7 +85,7 @@ use self::{
     state_machine::StateMachine,
     types::{TypeConfig, term_of},
 };
-use usher_catalog::{Catalog, authz::PermissionDenied, command::CommandOutcome};
+use usher_catalog::{Catalog, proposal::ProposeError};
 use usher_net::transport::{AgentTransport, frame::MemoryBudget};
 
 /// Options of this server's Raft node.
@@ -107,40 +107,6 @@ pub struct Options {
     pub trailing_logs: u64,
     /// Transport of connections to other servers.
     pub transport: AgentTransport,
-}
-
-/// A command that was committed and applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AppliedCommand {
-    pub index: u64,
-    /// Result of applying it to the catalog.
-    pub outcome: CommandOutcome,
-}
-
-/// Reason a command was not committed, or is not known to be.
-#[derive(Debug, thiserror::Error)]
-pub enum ProposeError {
-    /// No leader within the hold time. Clients match the text.
-    #[error("No cluster leader")]
-    NoLeader,
-    /// No server responded within the hold time; the text has the last one and its error. Nothing was done.
-    #[error("{0}")]
-    Unreachable(String),
-    /// A server's rate limit refuses it. Nothing was done. Clients match the text.
-    #[error("rate limit exceeded, try again later or against a different server")]
-    RateLimited,
-    /// The leader changed before the commit was confirmed: the command may still be applied. Clients match the text.
-    #[error("leadership lost while committing log")]
-    OutcomeUnknown,
-    /// Refused by a server. Nothing was done.
-    #[error("{0}")]
-    Refused(String),
-    /// The caller lacks permission. Nothing was done.
-    #[error(transparent)]
-    Denied(#[from] PermissionDenied),
-    /// Raft has stopped on this server; the process must end.
-    #[error("Raft has stopped: {0}")]
-    Stopped(String),
 }
 
 /// Reason Raft did not start. Damaged files are left as they are.

@@ -34,15 +34,16 @@ use usher_catalog::{
     Catalog, CatalogState, SubscriptionKey,
     authz::EntryPoint,
     command::{Command, Registration},
-    model::Service,
+    proposal::ProposeError,
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_cluster::{
     agent::{Agent, ApiHandler, Options, acl},
     rpc::message::{ApiRequest, ApiResponse},
 };
+use usher_model::Service;
 use usher_platform::simulation::packet_loss;
-use usher_raft::{ProposeError, simulated::SimulatedDisk};
+use usher_raft::simulated::SimulatedDisk;
 use uuid::Uuid;
 
 const TICK: Duration = Duration::from_millis(5);

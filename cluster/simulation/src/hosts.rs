@@ -19,11 +19,9 @@ use super::{
     faults::{FaultIntensity, Host},
     key_holder, renewals, replacement, workload,
 };
-use usher_cluster::{
-    agent::{Agent, Options},
-    local::definition::ServiceDefinition,
-};
+use usher_cluster::agent::{Agent, Options};
 use usher_gossip::{Gossip, GossipPool};
+use usher_model::definition::ServiceDefinition;
 use usher_platform::{
     net::{TcpListener, UdpSocket},
     tasks::Tasks,

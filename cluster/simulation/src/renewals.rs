@@ -10,14 +10,14 @@ use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     command::{Command, Registration},
     lease,
-    model::Service,
+    proposal::AppliedCommand,
     session::{Session, SessionChange},
 };
 use usher_cluster::{
     agent::{Agent, Destination},
     rpc::message::ApiRequest,
 };
-use usher_raft::AppliedCommand;
+use usher_model::Service;
 
 /// TTL of the session, which lasts twice as long without a renewal.
 const TTL: Duration = Duration::from_secs(5);

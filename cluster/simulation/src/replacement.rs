@@ -7,10 +7,8 @@ use tempfile::TempDir;
 use usher_platform::simulation::synced_files;
 
 use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
-use usher_cluster::{
-    agent::Agent,
-    definition::{CheckSpec, ServiceDefinition},
-};
+use usher_cluster::agent::Agent;
+use usher_model::definition::{CheckSpec, ServiceDefinition};
 
 /// Name of the service, and the ids of its check before and after the replacement.
 const SERVICE: &str = "replaced";

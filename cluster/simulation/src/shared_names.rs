@@ -12,12 +12,12 @@ use usher_catalog::{
     command::{Command, Deregistration, Registration},
     condition::Condition,
     lease,
-    model::{Check, HealthStatus, Service},
+    proposal::ProposeError,
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
 use usher_cluster::agent::Agent;
-use usher_raft::ProposeError;
+use usher_model::{Check, HealthStatus, Service};
 
 /// A name with entries of several writers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

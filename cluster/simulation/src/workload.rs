@@ -15,14 +15,14 @@ use usher_catalog::{
     CatalogState, SubscriptionKey, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
     kv::{KvOperation, KvVerb},
-    model::Service,
+    proposal::{AppliedCommand, ProposeError},
     session::{Session, SessionChange},
 };
 use usher_cluster::{
     agent::{Agent, ApiHandler, Destination},
     rpc::message::{ApiRequest, ApiResponse},
 };
-use usher_raft::{AppliedCommand, ProposeError};
+use usher_model::Service;
 
 /// Number of registers: few, so that operations collide.
 pub(super) const KEYS: RegisterKey = 5;

@@ -19,9 +19,9 @@ use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
+    proposal::{AppliedCommand, ProposeError},
 };
 use usher_platform::datadir::{DataDirError, data_dir_error, write_atomically};
-use usher_raft::{AppliedCommand, ProposeError};
 
 /// File that keeps the tokens set by the API. Consul's name.
 const TOKENS: &str = "acl-tokens.json";

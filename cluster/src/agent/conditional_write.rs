@@ -5,10 +5,10 @@ use tokio::time::{Instant, timeout_at};
 use usher_catalog::{
     CatalogState,
     command::{Command, CommandOutcome, CommandRefusal},
+    proposal::ProposeError,
 };
 
 use super::Datacenter;
-use usher_raft::ProposeError;
 
 impl Datacenter {
     /// Commits the command that `derive` makes from the catalog by [`CatalogState::conditional`], with the caller's

@@ -18,10 +18,10 @@ use crate::local::Proposer;
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, MAX_COORDINATES_PER_COMMAND,
     command::{Command, split_into_batches},
-    coordinate::Coordinate,
+    proposal::ProposeError,
 };
 use usher_gossip::{PoolCoordinates, membership::MemberStatus};
-use usher_raft::ProposeError;
+use usher_model::coordinate::Coordinate;
 
 /// Pause before an agent's first report, when it has some measurements, and the shortest between two.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);

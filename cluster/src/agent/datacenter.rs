@@ -8,9 +8,10 @@ use usher_catalog::{
     Catalog, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey,
     authz::Authorizer,
     command::{Command, Registration},
-    model::Check,
+    proposal::{AppliedCommand, ProposeError},
     session::Session,
 };
+use usher_model::Check;
 use uuid::Uuid;
 
 use super::{
@@ -28,7 +29,7 @@ use usher_gossip::{
     event::{EventError, NewEvent, UserEvent},
     membership::Member,
 };
-use usher_raft::{AppliedCommand, Leadership, ProposeError, RaftPeer, RaftStatus};
+use usher_raft::{Leadership, RaftPeer, RaftStatus};
 
 /// A datacenter with the permissions of one caller.
 #[derive(Clone)]

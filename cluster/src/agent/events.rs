@@ -25,14 +25,16 @@ use crate::{datacenter::Router, leader::server_member::ServerMember, rpc::messag
 use usher_catalog::{
     Catalog,
     acl::Secret,
-    authz::{AclResolver, EntryPoint, Permission},
+    authz::{AclResolver, EntryPoint},
+    proposal::ProposeError,
 };
 use usher_gossip::{
     Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner,
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::MemberList,
 };
-use usher_raft::{Consensus, ProposeError};
+use usher_model::permission::Permission;
+use usher_raft::Consensus;
 
 /// Events queued for a receiver. A slower one misses the oldest.
 const MAX_QUEUED_EVENTS: usize = 256;

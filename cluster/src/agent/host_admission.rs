@@ -26,13 +26,14 @@ use crate::{
 use usher_catalog::{
     Catalog, CatalogState, Topic,
     acl::{AclChange, AclToken},
-    authz::{AclResolver, EntryPoint, Permission, Resource},
+    authz::{AclResolver, EntryPoint},
     command::{Command, CommandRefusal},
 };
 use usher_gossip::{
     Keyring,
     membership::{Member, MemberList},
 };
+use usher_model::permission::{Permission, Resource};
 use usher_platform::clock;
 
 /// Time limit for a change of the tokens.

@@ -67,27 +67,26 @@ use crate::{
     health::{HealthChecks, ReportError},
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService, server_member::ServerMember},
-    local::{
-        self, LocalError, LocalRegistry, RegistrationSource,
-        catalog_sync::comparison::SyncMode,
-        definition::{CheckSpec, ServiceDefinition},
-        lease_check_id,
-    },
+    local::{self, LocalError, LocalRegistry, RegistrationSource, catalog_sync::comparison::SyncMode, lease_check_id},
     rpc::{
         self, ServerConnections, SubscriberRegistry,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
 };
 use usher_catalog::{
-    Catalog, CoordinateEntry, SubscriptionKey, SubscriptionSnapshot, authz::AclResolver, coordinate::Coordinate,
-    model::HealthStatus as CheckStatus,
+    Catalog, CoordinateEntry, SubscriptionKey, SubscriptionSnapshot, authz::AclResolver, proposal::ProposeError,
 };
 use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
+use usher_model::{
+    HealthStatus as CheckStatus,
+    coordinate::Coordinate,
+    definition::{CheckSpec, ServiceDefinition},
+};
 use usher_platform::{
     datadir::{DataDir, DataDirError},
     tasks::Tasks,
 };
-use usher_raft::{Consensus, Leadership, ProposeError, RaftStatus};
+use usher_raft::{Consensus, Leadership, RaftStatus};
 
 /// How long a reload waits until the catalog has its changes.
 const RELOAD_TIME: Duration = Duration::from_secs(2);

@@ -11,9 +11,9 @@ use std::{
 use ipnet::IpNet;
 
 use super::auto_join::AddressProvider;
-use crate::local::definition::{CheckSpec, ServiceDefinition};
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::{EncryptionPolicy, GossipTuning};
+use usher_model::definition::{CheckSpec, ServiceDefinition};
 use usher_net::tls::TlsConfigurator;
 
 /// Start options of an agent. The configuration builds them, already validated.

@@ -31,10 +31,12 @@ use crate::{
 use usher_catalog::{
     Catalog, RemoteDatacenters as _,
     acl::Secret,
-    authz::{AclResolver, Authorizer, EntryPoint, Permission, Resource},
+    authz::{AclResolver, Authorizer, EntryPoint},
     command::Command,
+    proposal::ProposeError,
 };
-use usher_raft::{Consensus, ProposeError, ServerIdentity};
+use usher_model::permission::{Permission, Resource};
+use usher_raft::{Consensus, ServerIdentity};
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.
 const MIN_LEADER_SILENCE: Duration = Duration::from_millis(1);

@@ -29,6 +29,7 @@ use crate::{
 use usher_catalog::{
     Catalog, SnapshotRecord,
     command::{Command, CommandRefusal},
+    proposal::ProposeError,
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_gossip::membership::{Member, MemberStatus};
@@ -36,7 +37,7 @@ use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::{self, Tasks},
 };
-use usher_raft::{Consensus, ProposeError};
+use usher_raft::Consensus;
 
 /// Snapshots a server writes at the same time; more are refused.
 const AT_ONCE: usize = 4;

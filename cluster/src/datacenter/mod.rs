@@ -329,8 +329,8 @@ impl RemoteDatacenters for Router {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use usher_catalog::coordinate::Coordinate;
     use usher_gossip::membership::MemberInfo;
+    use usher_model::coordinate::Coordinate;
 
     fn server(name: &str, datacenter: &str, status: MemberStatus) -> Member {
         let tags = [("role", "consul"), ("dc", datacenter), ("port", "8300")];

@@ -5,12 +5,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use crate::local::{RegistrationTable, definition::CheckSpec, fold_id};
-use usher_catalog::{
-    NodeEntry,
-    check::CheckKind,
-    model::{Check, HealthStatus},
-};
+use crate::local::{RegistrationTable, fold_id};
+use usher_catalog::NodeEntry;
+use usher_model::{Check, HealthStatus, check::CheckKind, definition::CheckSpec};
 use usher_probe::CheckOutcome;
 
 /// Whether an alias check follows a target on this agent's own node, named `own`.
@@ -147,10 +144,9 @@ mod tests {
     use super::*;
     use crate::local::{
         RegistrationSource,
-        definition::ServiceDefinition,
         registrations::{CheckResult, RegistrationOperation},
     };
-    use usher_catalog::model::{Node, Service};
+    use usher_model::{Node, Service, definition::ServiceDefinition};
 
     fn ttl(id: &str) -> CheckSpec {
         CheckSpec {

@@ -8,8 +8,9 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{HealthShared, alias};
-use crate::local::{CheckSpecs, definition::CheckSpec, fold_id};
-use usher_catalog::{Catalog, SubscriptionKey, Topic, check::CheckKind};
+use crate::local::{CheckSpecs, fold_id};
+use usher_catalog::{Catalog, SubscriptionKey, Topic};
+use usher_model::{check::CheckKind, definition::CheckSpec};
 use usher_platform::tasks::Tasks;
 
 /// Shortest interval between updates of local alias checks, since many checks change at a time.

@@ -46,11 +46,8 @@ use self::{
     result_file::{ResultSaver, SavedResult},
     ttl_deadlines::TtlDeadlines,
 };
-use crate::{
-    definition::CheckSpec,
-    local::{LocalRegistry, ResultTicket, fold_id, lease_check_id},
-};
-use usher_catalog::model::HealthStatus;
+use crate::local::{LocalRegistry, ResultTicket, fold_id, lease_check_id};
+use usher_model::{HealthStatus, definition::CheckSpec};
 use usher_platform::tasks::Tasks;
 use usher_probe::CheckOutcome;
 

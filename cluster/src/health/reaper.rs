@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::local::definition::CheckSpec;
-use usher_catalog::model::HealthStatus;
+use usher_model::{HealthStatus, definition::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Shortest time in critical status before a service is deregistered.

@@ -27,7 +27,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::HealthShared;
-use usher_catalog::model::HealthStatus;
+use usher_model::HealthStatus;
 use usher_platform::datadir::StagedFile;
 
 /// File name.

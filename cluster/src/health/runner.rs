@@ -25,8 +25,8 @@ use super::{
     schedule::{CheckSchedule, LATE},
     status_thresholds::StatusThresholds,
 };
-use crate::local::{CheckSpecs, definition::CheckSpec};
-use usher_catalog::model::HealthStatus;
+use crate::local::CheckSpecs;
+use usher_model::{HealthStatus, definition::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 use usher_probe::{CheckOutcome, Probe};
 

@@ -1,7 +1,6 @@
 //! Derives the status of a check from its runs: a change takes a number of equal results in a row. Pure.
 
-use crate::local::definition::CheckSpec;
-use usher_catalog::model::HealthStatus;
+use usher_model::{HealthStatus, definition::CheckSpec};
 
 /// Successes and failures in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

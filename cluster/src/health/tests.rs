@@ -4,10 +4,8 @@
 use std::path::Path;
 
 use super::*;
-use crate::local::{
-    self, RegistrationSource, definition::ServiceDefinition, node::OwnNode, tests::FakeConsensus,
-    validate::ScriptPolicy,
-};
+use crate::local::{self, RegistrationSource, node::OwnNode, tests::FakeConsensus, validate::ScriptPolicy};
+use usher_model::definition::ServiceDefinition;
 use usher_platform::tasks::Tasks;
 use usher_probe::ProbeOptions;
 
@@ -81,7 +79,7 @@ impl Host {
     }
 }
 
-fn describe(check: &usher_catalog::model::Check) -> String {
+fn describe(check: &usher_model::Check) -> String {
     format!("{} {}", check.status.as_str(), check.output).trim_end().to_owned()
 }
 

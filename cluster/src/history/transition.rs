@@ -2,10 +2,8 @@
 
 use std::{cmp::Ordering, sync::Arc, time::SystemTime};
 
-use usher_catalog::{
-    CatalogState, ServiceInstance,
-    model::{Check, HealthStatus},
-};
+use usher_catalog::{CatalogState, ServiceInstance};
+use usher_model::{Check, HealthStatus};
 
 /// Change of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,8 +162,8 @@ mod tests {
     use usher_catalog::{
         ChangeSet,
         command::{Command, Deregistration, Registration},
-        model::Service,
     };
+    use usher_model::Service;
 
     use super::*;
 

@@ -16,9 +16,9 @@ use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
     command::{Command, CommandRefusal},
-    model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH},
 };
 use usher_gossip::membership::{Member, MemberList};
+use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_raft::RaftPeer;
 
 /// Interval at which the catalog is compared with the members again, as in Consul.

@@ -18,10 +18,10 @@ use usher_catalog::{
     CatalogState,
     command::Command,
     lease,
-    model::Check,
     session::{LockDelay, Session, SessionChange},
     transaction::TxnOp,
 };
+use usher_model::Check;
 use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Multiple of its TTL that a session lives without a renewal, as in Consul: clients renew at half the TTL or later.
@@ -188,8 +188,8 @@ mod tests {
         ChangeSet,
         command::Registration,
         kv::{KvOperation, KvVerb},
-        model::Service,
     };
+    use usher_model::Service;
 
     fn applied(state: &mut CatalogState, index: u64, command: Command) {
         state.apply(index, command, &mut ChangeSet::default()).unwrap();

@@ -14,11 +14,9 @@ use crate::outage::{
     roll_call::RollCall,
     tags::{self, CUT_OFF, HOLDS_BACK},
 };
-use usher_catalog::{
-    NodeEntry,
-    model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH},
-};
+use usher_catalog::NodeEntry;
 use usher_gossip::membership::{Member, MemberInfo, MemberList, MemberStatus};
+use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_syntax::duration;
 
 /// Number of silent hosts that the leader leaves unmarked; at least 1 while it holds back.

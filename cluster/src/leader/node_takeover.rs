@@ -19,9 +19,9 @@ use crate::local::node::SEGMENT;
 use usher_catalog::{
     Catalog, CatalogState, NodeEntry, Topic,
     command::{Command, Registration},
-    model::{Node, SERF_HEALTH},
     transaction::{CatalogVerb, TxnOp},
 };
+use usher_model::{Node, SERF_HEALTH};
 
 /// Maximum time that a registration waits for the takeover.
 const TAKEOVER_DEADLINE: Duration = Duration::from_secs(5);
@@ -112,10 +112,8 @@ mod tests {
     use std::{collections::BTreeMap, sync::Arc};
 
     use super::*;
-    use usher_catalog::{
-        ChangeSet,
-        model::{Check, HealthStatus},
-    };
+    use usher_catalog::ChangeSet;
+    use usher_model::{Check, HealthStatus};
 
     fn registration(id: &str, checks: Vec<Check>) -> Registration {
         Registration {

@@ -33,10 +33,10 @@ use crate::{
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, split_into_batches},
-    model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX},
     transaction::TxnOp,
 };
 use usher_gossip::membership::{Member, MemberStatus, protocol};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 /// This server's own node.
 #[derive(Clone, Debug)]

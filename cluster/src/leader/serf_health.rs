@@ -1,6 +1,6 @@
 //! The check `serfHealth`: whether a node's agent is alive, as gossip knows it.
 
-use usher_catalog::model::{Check, HealthStatus, SERF_HEALTH};
+use usher_model::{Check, HealthStatus, SERF_HEALTH};
 
 /// The check of a node whose agent is alive.
 pub(super) fn alive_check(node: &str) -> Check {

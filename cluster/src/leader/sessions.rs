@@ -10,7 +10,8 @@ use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
 
 use super::{LeaderContext, expiration_timers::ExpirationTimers};
-use usher_catalog::{Catalog, Topic, model::Check, session::Session};
+use usher_catalog::{Catalog, Topic, session::Session};
+use usher_model::Check;
 
 /// Pause before a failed command is repeated.
 const RETRY: Duration = Duration::from_millis(500);

@@ -6,9 +6,8 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 use super::{LocalRegistry, catalog_sync::comparison::next_full_sync_delay};
-use usher_catalog::TopicWatch;
+use usher_catalog::{TopicWatch, proposal::ProposeError};
 use usher_platform::backoff::Backoff;
-use usher_raft::ProposeError;
 
 /// Delay of a server's first full sync.
 const FIRST_SYNC_DELAY: Duration = Duration::from_secs(1);

@@ -1,9 +1,10 @@
 //! Refuses registrations that would take a check away from something that their token may not write. Its program would go
 //! on to report to the check, and nobody would hear that it has ended.
 
-use usher_catalog::{
-    authz::{Authorizer, EntryPoint, NeedsSubscription, Permission, PermissionDenied, Resource},
-    model::Check,
+use usher_catalog::authz::{Authorizer, EntryPoint, NeedsSubscription};
+use usher_model::{
+    Check,
+    permission::{Permission, PermissionDenied, Resource},
 };
 
 use super::{LocalRegistry, from_definition::fold_id, registrations::SyncTarget};

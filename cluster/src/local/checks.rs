@@ -7,12 +7,11 @@ use tokio::sync::watch;
 
 use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
-    definition::CheckSpec,
     from_definition::fold_id,
     registrations::{RegistrationOperation, SyncTarget},
 };
-use usher_catalog::model::NODE_MAINTENANCE_ID;
-use usher_catalog::{Catalog, model::HealthStatus};
+use usher_catalog::Catalog;
+use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, definition::CheckSpec};
 
 impl LocalRegistry {
     /// Enables or disables maintenance mode for a service of this agent (by its id) or for the whole node. It is a

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-use super::definition::{CheckSpec, ServiceDefinition};
-use usher_catalog::{
+use usher_model::{
+    Check, HealthStatus, Service, ServiceAddress,
     check::CheckDefinition,
-    model::{Check, HealthStatus, Service, ServiceAddress},
+    definition::{CheckSpec, ServiceDefinition},
 };
 
 /// Default time for which a service is kept after its lease has ended, in leases.
@@ -140,7 +140,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use usher_catalog::model::HealthStatus;
+    use usher_model::HealthStatus;
 
     fn spec(id: &str, name: &str) -> CheckSpec {
         CheckSpec {

@@ -40,7 +40,6 @@ use self::{
     catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},
     check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
     declared_tags::DeclaredTags,
-    definition::{CheckSpec, ServiceDefinition},
     node::OwnNode,
     registrations::{
         FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, SyncTarget, UndoRecord,
@@ -54,15 +53,18 @@ pub(crate) use self::{
     from_definition::{fold_id, lease_check_id},
     registrations::{CheckSpecs, RegistrationTable},
 };
-pub use crate::definition;
 use usher_catalog::{
     Catalog, NodeEntry, Topic, TopicWatch,
-    authz::{AclResolver, PermissionDenied},
+    authz::AclResolver,
     command::Command,
-    model::{Check, HealthStatus, Service},
+    proposal::{AppliedCommand, ProposeError},
+};
+use usher_model::{
+    Check, HealthStatus, Service,
+    definition::{CheckSpec, ServiceDefinition},
+    permission::PermissionDenied,
 };
 use usher_platform::datadir::{DataDirError, data_dir_error};
-use usher_raft::{AppliedCommand, ProposeError};
 
 pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};
 pub(crate) use self::{

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use usher_catalog::{command::Registration, model::Node};
+use usher_catalog::command::Registration;
+use usher_model::Node;
 
 /// Metadata key of the network segment. Every agent sets it on its own node, always to the only segment there is, and
 /// no other node has it.

@@ -10,8 +10,8 @@ use super::*;
 use usher_catalog::{
     ChangeSet,
     command::{CommandRefusal, Deregistration},
-    model::HealthStatus,
 };
+use usher_model::HealthStatus;
 use usher_platform::tasks::Tasks;
 
 /// Applies every command at once, or fails as without a leader.

@@ -5,16 +5,13 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-use super::{
-    LocalError, RegistrationSource,
-    definition::{CheckSpec, MAX_OUTPUT_BYTES, ServiceDefinition},
-    from_definition,
-};
-pub(crate) use usher_catalog::discoverability::is_dns_label;
-use usher_catalog::{
+use super::{LocalError, RegistrationSource, from_definition};
+pub(crate) use usher_model::discoverability::is_dns_label;
+use usher_model::{
+    HealthStatus, NamedPort, SERF_HEALTH, Weights,
     check::{CheckKind, systemd_unit_command},
+    definition::{CheckSpec, MAX_OUTPUT_BYTES, ServiceDefinition},
     discoverability::{self, DottedNames},
-    model::{HealthStatus, NamedPort, SERF_HEALTH, Weights},
 };
 
 /// Highest port of UDP and TCP.

@@ -21,7 +21,7 @@ pub(crate) struct AgentIdentity {
 pub(crate) struct IdentifiedRequest {
     pub(crate) identity: AgentIdentity,
     /// The certificate signing request, in DER.
-    #[serde(with = "usher_catalog::binary")]
+    #[serde(with = "usher_model::binary")]
     pub(crate) request: Vec<u8>,
 }
 

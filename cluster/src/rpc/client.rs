@@ -20,6 +20,7 @@ use super::{
     message::{ApiResponse, RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
     wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
+use usher_catalog::proposal::ProposeError;
 use usher_net::transport::{
     AgentTransport,
     frame::RpcFrame,
@@ -27,7 +28,6 @@ use usher_net::transport::{
     link::{LinkConfig, LinkError, PendingReply, ReplyStream, RpcLink},
     pool::LinkPool,
 };
-use usher_raft::ProposeError;
 
 /// Timeouts of connections for calls.
 const LINK_CONFIG: LinkConfig = LinkConfig {

@@ -273,7 +273,7 @@ pub struct ApiRequest {
     pub token: String,
     /// The `Cache-Control` header, or empty.
     pub cache_control: String,
-    #[serde(with = "usher_catalog::binary")]
+    #[serde(with = "usher_model::binary")]
     pub body: Vec<u8>,
 }
 
@@ -284,7 +284,7 @@ pub struct ApiResponse {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     /// The body; empty if it comes in chunks.
-    #[serde(with = "usher_catalog::binary")]
+    #[serde(with = "usher_model::binary")]
     pub body: Vec<u8>,
     /// Whether chunks follow on the connection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -9,7 +9,7 @@ use super::{
     CallError,
     message::{RpcFailure, RpcResponse},
 };
-use usher_catalog::msgpack;
+use usher_model::msgpack;
 use usher_net::transport::frame::RpcFrame;
 
 /// Frame kind: a request.

@@ -22,8 +22,8 @@ use usher_catalog::{
     CatalogState, ServiceEntry, SubscriptionSource as _,
     acl::{AclToken, Secret},
     authz::AclResolver,
-    msgpack,
 };
+use usher_model::msgpack;
 use usher_platform::{blocking, clock, datadir::write_atomically};
 
 /// File name.
@@ -35,7 +35,7 @@ const MAX_FILE_BYTES: u64 = 256 * 1024 * 1024;
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 struct SavedCopy {
     /// Digest of the datacenter and the tokens that the data was fetched with.
-    #[serde(with = "usher_catalog::binary")]
+    #[serde(with = "usher_model::binary")]
     fetched_with: Vec<u8>,
     parts: Vec<SavedPart>,
 }

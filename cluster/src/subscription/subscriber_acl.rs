@@ -8,8 +8,9 @@ use super::{SubscriptionKey, SubscriptionUpdate};
 use usher_catalog::{
     Catalog, CatalogState, Topic, TopicWatch,
     acl::{AclToken, Secret},
-    authz::{AclResolver, Authorizer, EntryPoint, Permission, Resource, TokenRules},
+    authz::{AclResolver, Authorizer, EntryPoint, TokenRules},
 };
+use usher_model::permission::{Permission, Resource};
 
 /// Permissions of a subscriber's tokens. The default, also used without access control, filters nothing.
 #[derive(Default)]

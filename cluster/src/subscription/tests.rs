@@ -32,8 +32,8 @@ use crate::rpc::{CallError, message::LeaderPresence};
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, SubscriptionSource, Topic,
     command::{Command, Registration},
-    model::Service,
 };
+use usher_model::Service;
 use usher_platform::tasks::Tasks;
 use usher_raft::Leadership;
 

@@ -4,7 +4,8 @@
 //! `ns.<domain>` with the addresses of all servers is the name server, since secondaries refuse a zone without one. In
 //! Consul mode any name under the domain has NS records for three random servers.
 
-use usher_catalog::{SubscriptionKey, model::Node};
+use usher_catalog::SubscriptionKey;
+use usher_model::Node;
 
 use super::{
     InstancePicker, chase,

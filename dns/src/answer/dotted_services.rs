@@ -4,7 +4,8 @@
 //! So a name that has always been answered keeps its meaning, and any other one finds the service with the fewest
 //! labels that fits. Names above such a service exist, too.
 
-use usher_catalog::{SubscriptionKey, discoverability::MAX_SERVICE_DOTS};
+use usher_catalog::SubscriptionKey;
+use usher_model::discoverability::MAX_SERVICE_DOTS;
 
 use super::{
     InstancePicker,

@@ -102,8 +102,8 @@ mod tests {
     use usher_catalog::{
         CatalogState, ChangeSet,
         command::{Command, Registration},
-        model::Service,
     };
+    use usher_model::Service;
 
     use super::*;
 

@@ -12,10 +12,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use usher_catalog::{
-    NodeEntry, ServiceInstance, SubscriptionKey,
-    model::{HealthStatus, Service},
-};
+use usher_catalog::{NodeEntry, ServiceInstance, SubscriptionKey};
+use usher_model::{HealthStatus, Service};
 
 use super::{
     InstancePicker,

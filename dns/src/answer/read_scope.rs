@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use usher_catalog::{
     CatalogState, SubscriptionKey,
-    authz::{AclResolver, Authorizer, CompiledRules, EntryPoint, NeedsSubscription, Permission, Resource},
+    authz::{AclResolver, Authorizer, CompiledRules, EntryPoint, NeedsSubscription},
 };
+use usher_model::permission::{Permission, Resource};
 
 use super::{ede::info_code, response::Answer};
 use crate::wire::rcode;

@@ -11,11 +11,8 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use usher_catalog::{
-    NodeEntry, ReaderCache, ServiceEntry, ServiceInstance,
-    discoverability::parse_address,
-    model::{HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service},
-};
+use usher_catalog::{NodeEntry, ReaderCache, ServiceEntry, ServiceInstance};
+use usher_model::{HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service, discoverability::parse_address};
 
 use super::{
     instance_labels::InstanceLabels, metadata::MetadataRecordCache, read_scope::ReadScope, txt, wan_addresses,

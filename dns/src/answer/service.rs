@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use usher_catalog::{ServiceEntry, ServiceInstance, SubscriptionKey, model::Service, prepared_query::QueryFailover};
+use usher_catalog::{ServiceEntry, ServiceInstance, SubscriptionKey, prepared_query::QueryFailover};
+use usher_model::Service;
 
 use super::{
     InstancePicker,

@@ -1,6 +1,6 @@
 //! Replaces the addresses of nodes and instances by their WAN addresses (`translate_wan_addrs`).
 
-use usher_catalog::model::{LAN_IPV4, LAN_IPV6, Node, Service, ServiceAddress};
+use usher_model::{LAN_IPV4, LAN_IPV6, Node, Service, ServiceAddress};
 
 /// Tags of the WAN address, and of the WAN addresses by family.
 const WAN: &str = "wan";

@@ -80,9 +80,9 @@ mod tests {
     use usher_catalog::{
         ChangeSet,
         command::{Command, Registration},
-        model::Service,
         prepared_query::{PreparedQuery, QueryChange, QueryFailover, ServiceQuery},
     };
+    use usher_model::Service;
 
     use super::*;
     use crate::policy::DnsPolicy;

@@ -12,10 +12,10 @@ use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Deregistration, Registration},
     lease,
-    model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6, Service, Weights},
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
+use usher_model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6, Service, Weights};
 
 use super::{
     message::{DnsUpdate, UpdateRefusal},

@@ -5,7 +5,8 @@
 //! of each record in base64, separated by blanks. So they are part of the catalog, of snapshots, and of subscriptions.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use usher_catalog::{CatalogState, model::Check, virtual_node::VirtualNode};
+use usher_catalog::{CatalogState, virtual_node::VirtualNode};
+use usher_model::Check;
 
 use crate::{answer_config::AnswerConfig, wire::qname::QName};
 

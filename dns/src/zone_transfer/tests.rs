@@ -14,9 +14,9 @@ use usher_catalog::{
     CatalogState, ChangeSet,
     acl::Secret,
     command::{Command, Deregistration, Registration},
-    model::{Check, HealthStatus, Service},
     signing_keys::{SigningChange, SigningKey},
 };
+use usher_model::{Check, HealthStatus, Service};
 
 use super::{
     TransferMessages, ZoneBuilder, ZoneSource, ZoneVersion,

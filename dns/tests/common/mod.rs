@@ -30,10 +30,8 @@ use hickory_proto::{
 };
 use usher_catalog::{
     CatalogState, ChangeSet, CoordinateEntry,
-    authz::{AccessLevel, AclRule, CompiledRules, SourcedRule, TokenRules},
+    authz::{CompiledRules, SourcedRule, TokenRules},
     command::{Command, Deregistration, Registration},
-    coordinate::Coordinate,
-    model::{Check, HealthStatus, Service, Weights},
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
 };
 use usher_dns::{
@@ -43,6 +41,11 @@ use usher_dns::{
     dnssec::ZoneSigner,
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},
+};
+use usher_model::{
+    Check, HealthStatus, Service, Weights,
+    coordinate::Coordinate,
+    permission::{AccessLevel, AclRule},
 };
 use uuid::Uuid;
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::common::{DnsFixture, instance, query, service};
 use hickory_proto::op::{Message, ResponseCode};
-use usher_catalog::model::Service;
 use usher_dns::{
     answer::{ExternalData, ExternalRecord},
     client::DnsTransport,
@@ -12,6 +11,7 @@ use usher_dns::{
     responder::{AsyncLookup, ResponderOutcome},
     wire::{name::encoded_name, rcode, rtype},
 };
+use usher_model::Service;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

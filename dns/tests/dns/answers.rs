@@ -4,12 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use crate::common::{DnsFixture, NOW, instance, pairs, service, tagged, weighted, with_meta};
 use hickory_proto::op::Message;
-use usher_catalog::{
-    authz::{AccessLevel, AclRule, Resource},
-    command::Registration,
-    model::{Service, ServiceAddress},
-};
+use usher_catalog::command::Registration;
 use usher_dns::policy::{DnsPolicy, SoaTimers};
+use usher_model::{
+    Service, ServiceAddress,
+    permission::{AccessLevel, AclRule, Resource},
+};
 
 const SOA: &str = "au consul. 0 SOA ns.consul. hostmaster.consul. 1700000000 3600 600 86400 0";
 

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use crate::common::{DnsFixture, instance, pairs, service, tagged};
-use usher_catalog::{
-    authz::{AccessLevel, AclRule, Resource},
-    model::Service,
-};
 use usher_dns::policy::DnsPolicy;
+use usher_model::{
+    Service,
+    permission::{AccessLevel, AclRule, Resource},
+};
 
 fn fixture(policy: DnsPolicy) -> DnsFixture {
     let mut fixture = DnsFixture::new(policy);

@@ -8,12 +8,13 @@ use hickory_proto::{
     rr::{Name, RData},
 };
 use proptest::{collection::vec, prelude::*};
-use usher_catalog::{command::Registration, model::Service};
+use usher_catalog::command::Registration;
 use usher_dns::{
     answer_config::AnswerConfig,
     client::DnsTransport,
     policy::{DnsPolicy, TcPolicy},
 };
+use usher_model::Service;
 
 /// Adds `count` instances of `name`, each on its own node.
 fn add_instances(fixture: &mut DnsFixture, name: &str, count: usize) {

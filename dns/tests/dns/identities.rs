@@ -1,12 +1,12 @@
 //! Records from metadata: SVCB, HTTPS, TLSA and SSHFP.
 
 use crate::common::{DnsFixture, instance, pairs, service, tagged, with_meta};
-use usher_catalog::{
-    authz::{AccessLevel, AclRule, Resource},
-    command::Registration,
-    model::{Check, HealthStatus, Service},
-};
+use usher_catalog::command::Registration;
 use usher_dns::policy::DnsPolicy;
+use usher_model::{
+    Check, HealthStatus, Service,
+    permission::{AccessLevel, AclRule, Resource},
+};
 
 const SHA256: &str = "d2abde240d7cd3ee6b4b28c54df034b97983a1d16e8a410e4561cb106618e971";
 const OTHER: &str = "0000000000000000000000000000000000000000000000000000000000000001";

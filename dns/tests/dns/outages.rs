@@ -7,9 +7,9 @@ use usher_catalog::{
     command::{Command, Registration},
     fail_open::{FailOpenChange, FailOpenRule},
     knowledge::HostKnowledge,
-    model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, Service},
 };
 use usher_dns::policy::DnsPolicy;
+use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, Service};
 
 use crate::common::{DnsFixture, NOW, service, tagged};
 

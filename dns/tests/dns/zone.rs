@@ -7,16 +7,14 @@ use hickory_proto::{
     op::Message,
     rr::{RData, rdata::opt::EdnsOption},
 };
-use usher_catalog::{
-    command::Registration,
-    model::{Service, ServiceAddress},
-};
+use usher_catalog::command::Registration;
 use usher_dns::{
     answer_config::AnswerConfig,
     client::{DnsClient, DnsTransport},
     policy::{DnsPolicy, TcPolicy},
     responder::{Responder, ResponderOutcome},
 };
+use usher_model::{Service, ServiceAddress};
 
 /// The SOA record of `consul.` after `index` changes.
 fn soa(index: u64) -> String {
@@ -181,7 +179,7 @@ fn a_name_with_an_address_is_no_alias() {
     fixture.add(
         "n1",
         "127.0.0.1",
-        usher_catalog::model::Service { address: "www.example.com".into(), ..instance("b", "web", 80) },
+        usher_model::Service { address: "www.example.com".into(), ..instance("b", "web", 80) },
     );
     let none = format!("NO ERROR aa rd\nau {}", soa(3));
     fixture.expect(&[

@@ -12,6 +12,7 @@ use usher_catalog::{
     acl::Secret,
     authz::{Authorizer, CommandRejection, EntryPoint},
     command::Command,
+    proposal::ProposeError,
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
@@ -20,7 +21,6 @@ use usher_dns::{
     client::DnsClient,
     serve::{DeriveUpdate, UpdateForwarder, UpdateRefusal, UpdateRoute, UpdateWriter},
 };
-use usher_raft::ProposeError;
 
 /// The way of DNS updates from this agent to the catalog.
 pub(super) fn route(agent: &Agent, log: &LogHub) -> UpdateRoute {

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde_json::{Value, json};
-use usher_catalog::check::{AppliesTo, CHECK_SETTINGS, CheckSetting, CheckSpec, HealthStatus, SettingType};
+use usher_model::check::{AppliesTo, CHECK_SETTINGS, CheckSetting, CheckSpec, HealthStatus, SettingType};
 use usher_syntax::values::go_duration;
 
 use crate::commands::CommandError;
@@ -178,7 +178,7 @@ fn usage(text: String) -> CommandError {
 
 #[cfg(test)]
 mod tests {
-    use usher_api::schema::definition::check_to_json;
+    use usher_model::schema::check_to_json;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, slice};
 
-use usher_cluster::local::definition::ServiceDefinition;
+use usher_model::definition::ServiceDefinition;
 
 use crate::{commands::error::CommandError, config, output::Output};
 

@@ -2,8 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use usher_catalog::model::ServiceAddress;
-use usher_cluster::local::definition::ServiceDefinition;
+use usher_model::{ServiceAddress, definition::ServiceDefinition};
 
 use super::{check_flags::CheckFlags, definition_files, lease, request_body::registration_body};
 use crate::{

@@ -6,9 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Map, Value, json};
-use usher_api::schema::definition::check_to_json;
-use usher_catalog::model::NamedPort;
-use usher_cluster::local::definition::ServiceDefinition;
+use usher_model::{NamedPort, definition::ServiceDefinition, schema::check_to_json};
 use usher_syntax::duration;
 
 /// Body of a request to `/v1/agent/service/register`.
@@ -96,7 +94,7 @@ impl SparseObject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use usher_api::schema::definition::{InputSource, service_from_json};
+    use usher_model::schema::{InputSource, service_from_json};
 
     // The reader that the agent uses for requests must return the same definition.
     #[test]

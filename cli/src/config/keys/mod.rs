@@ -10,8 +10,11 @@ mod watch;
 
 use std::collections::BTreeMap;
 
-use usher_cluster::local::definition::MAX_OUTPUT_BYTES;
 use usher_dns::policy::{UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
+use usher_model::{
+    definition::MAX_OUTPUT_BYTES,
+    schema::{RawCheck, RawService},
+};
 
 pub(super) use self::{
     acl::{Acl, AclTokens},
@@ -24,10 +27,7 @@ use super::key::{
     Reload::{NotForChecks, Now, Replaced},
     SettingGroup, settings,
 };
-use usher_api::{
-    http::MAX_VALUE_LIMIT,
-    schema::definition::{RawCheck, RawService},
-};
+use usher_api::http::MAX_VALUE_LIMIT;
 
 /// Table of the top-level keys.
 pub(crate) const AGENT_TABLE: &KeyTable = Settings::TABLE;

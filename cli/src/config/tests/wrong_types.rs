@@ -1,7 +1,7 @@
 //! Tests that every key refuses values of another type, with an error that names the key.
 
 use serde_json::{Value, json};
-use usher_api::schema::{
+use usher_syntax::schema::{
     InputSource,
     key::{KeyTable, ValueType},
     normalise,

@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use usher_catalog::{
     CatalogState, Topic,
-    authz::{AccessLevel, Authorizer, EntryPoint, Permission, PermissionDenied, Resource},
+    authz::{Authorizer, EntryPoint},
 };
 use usher_cluster::agent::Agent;
+use usher_model::permission::{AccessLevel, Permission, PermissionDenied, Resource};
 
 use crate::logging::audit::AuditCaller;
 

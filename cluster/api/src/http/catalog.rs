@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, Topic, model::Node};
+use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_model::Node;
 
 use super::{
     context::{AgentContext, ItemPermission, RequestContext},
@@ -133,7 +134,7 @@ fn has_tag(tags: &[String], tag: &str) -> bool {
 mod tests {
     use std::collections::BTreeMap;
 
-    use usher_catalog::model::Node;
+    use usher_model::Node;
 
     use super::{has_meta, has_tag};
 

@@ -5,13 +5,13 @@
 //! instance, arise when the command is applied.
 
 use serde_json::Value;
-use usher_catalog::{
-    check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSetting, CheckSpec, SettingType},
-    command::{Command, Deregistration, Registration},
-    discoverability::{node_warnings, service_warnings},
-    model::{Check, HealthStatus, Locality, NamedPort, Service, ServiceAddress, Weights},
-};
+use usher_catalog::command::{Command, Deregistration, Registration};
 use usher_cluster::agent::Datacenter;
+use usher_model::{
+    Check, HealthStatus, Locality, NamedPort, Service, ServiceAddress, Weights,
+    check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSetting, CheckSpec, SettingType},
+    discoverability::{node_warnings, service_warnings},
+};
 
 use super::{
     body::{self, BodyError, BodyFields},
@@ -308,7 +308,7 @@ pub(super) fn validate_uuid(text: &str) -> Result<(), &'static str> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use usher_catalog::model::{HealthStatus, Weights};
+    use usher_model::{HealthStatus, Weights};
 
     use super::{parse_deregistration, parse_registration};
 

@@ -1,10 +1,8 @@
 //! JSON view of a catalog check's definition: the target and timing given at its registration. Pure.
 
 use serde::{Serialize, Serializer};
-use usher_catalog::check::CheckDefinition;
+use usher_model::{check::CheckDefinition, schema::check_to_json};
 use usher_syntax::duration;
-
-use crate::schema::definition::check_to_json;
 
 /// A check definition without its unset fields.
 pub(super) struct CheckDefinitionView<'a>(pub(super) &'a CheckDefinition);

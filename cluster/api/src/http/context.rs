@@ -22,13 +22,13 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{
-    Origin,
-    authz::{Authorizer, Permission, Resource},
-    model::Check,
-};
+use usher_catalog::{Origin, authz::Authorizer};
 use usher_cluster::{agent::Datacenter, datacenter::RouteError};
 use usher_dns::serve::DnsHandle;
+use usher_model::{
+    Check,
+    permission::{Permission, Resource},
+};
 
 use super::{
     access::GrantedAccess,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde::Serialize;
-use usher_catalog::{
-    CatalogState, CoordinateEntry, Indexed, Topic,
-    authz::{Permission, Resource},
+use usher_catalog::{CatalogState, CoordinateEntry, Indexed, Topic};
+use usher_model::{
     coordinate::{Coordinate, DIMENSIONS},
+    permission::{Permission, Resource},
 };
 
 use super::{

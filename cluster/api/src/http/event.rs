@@ -10,8 +10,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use serde::Serialize;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
-use usher_catalog::authz::{Permission, Resource};
 use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, EventError, NewEvent, RENEWAL_EVENT, UserEvent};
+use usher_model::permission::{Permission, Resource};
 use usher_platform::tasks;
 use uuid::Uuid;
 
@@ -148,7 +148,7 @@ impl<'a> From<&'a UserEvent> for EventView<'a> {
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::authz::PermissionDenied;
+    use usher_model::permission::PermissionDenied;
 
     use super::*;
 

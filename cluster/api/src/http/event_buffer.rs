@@ -96,7 +96,7 @@ impl Audience {
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::model::Service;
+    use usher_model::Service;
     use uuid::Uuid;
 
     use super::*;

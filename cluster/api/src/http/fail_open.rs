@@ -7,8 +7,8 @@ use usher_catalog::{
     CatalogState, ServiceEntry,
     command::Command,
     fail_open::{FailOpenChange, FailOpenRule, FailingOpen},
-    model::HealthStatus,
 };
+use usher_model::HealthStatus;
 use usher_syntax::duration;
 
 use super::{

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{
-    CatalogState, Indexed, Topic,
-    model::{Check, HealthStatus},
-};
+use usher_catalog::{CatalogState, Indexed, Topic};
+use usher_model::{Check, HealthStatus};
 
 use super::{
     catalog::{has_meta, instances},

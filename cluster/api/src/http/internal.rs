@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use usher_catalog::{Indexed, NodeEntry, ServiceEntry, ServiceInstance, Topic, model::HealthStatus};
+use usher_catalog::{Indexed, NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_model::HealthStatus;
 
 use super::{
     context::{ItemPermission, RequestContext},

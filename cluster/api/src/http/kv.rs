@@ -9,10 +9,10 @@ use http::StatusCode;
 use serde::{Serialize, Serializer};
 use usher_catalog::{
     Topic,
-    authz::{AccessLevel, Permission, Resource},
     command::{Command, CommandRefusal},
     kv::{KvOperation, KvPair, KvVerb},
 };
+use usher_model::permission::{AccessLevel, Permission, Resource};
 use uuid::Uuid;
 
 use super::{

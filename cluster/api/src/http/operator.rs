@@ -11,10 +11,10 @@ use serde_json::{Map, json};
 use usher_catalog::{
     autopilot::{AutopilotChange, AutopilotConfig, StoredAutopilotConfig},
     command::{Command, CommandRefusal},
+    proposal::ProposeError,
 };
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
-use usher_raft::ProposeError;
 
 use super::{
     body::{self, BodyError, BodyFields},

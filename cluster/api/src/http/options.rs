@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
-use usher_catalog::discoverability::DottedNames;
+use usher_model::discoverability::DottedNames;
 
 use super::{limits, metrics::MetricsSinks, request_limiter::RateLimits};
 

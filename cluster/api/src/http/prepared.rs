@@ -12,10 +12,11 @@ use serde::Serialize;
 use usher_catalog::{
     CatalogState, Origin, ServiceInstance, Topic,
     acl::Secret,
-    authz::{Authorizer, Permission, Resource},
+    authz::Authorizer,
     command::Command,
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
+use usher_model::permission::{Permission, Resource};
 use uuid::Uuid;
 
 use super::{

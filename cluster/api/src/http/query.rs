@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use rand::RngExt;
 use tokio::time::Instant;
-use usher_catalog::{CatalogState, Indexed, Topic};
+use usher_catalog::{CatalogState, Indexed, Topic, proposal::ProposeError};
 use usher_cluster::agent::Datacenter;
-use usher_raft::{Leadership, ProposeError};
+use usher_raft::Leadership;
 
 use super::{
     context::RequestContext,

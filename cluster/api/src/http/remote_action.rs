@@ -14,7 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use usher_catalog::{
-    authz::{Authorizer, EntryPoint, Permission, Resource},
+    authz::{Authorizer, EntryPoint},
     command::{Command, Deregistration},
 };
 use usher_cluster::{
@@ -25,6 +25,7 @@ use usher_gossip::{
     event::{ACTION_EVENT, NewEvent},
     membership::MemberStatus,
 };
+use usher_model::permission::{Permission, Resource};
 
 use super::{
     context::{AgentContext, ItemPermission},

@@ -7,9 +7,9 @@ use futures_util::stream::BoxStream;
 use http::{Request, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
-use usher_catalog::{authz::PermissionDenied, command::CommandRefusal};
+use usher_catalog::{command::CommandRefusal, proposal::ProposeError};
 use usher_cluster::{datacenter::RouteError, health::ReportError, local::LocalError};
-use usher_raft::ProposeError;
+use usher_model::permission::PermissionDenied;
 
 use super::{body_encoding, limits::MAX_BUFFERED_LIST};
 

@@ -5,10 +5,8 @@
 //! Usher has no service mesh, so the mesh fields are constant: no kind, no proxy, not native. Clients that exclude
 //! proxies (`Service.Kind != "connect-proxy"`) get every service.
 
-use usher_catalog::{
-    ServiceInstance,
-    model::{Check, Node, Service, ServiceAddress, Weights},
-};
+use usher_catalog::ServiceInstance;
+use usher_model::{Check, Node, Service, ServiceAddress, Weights};
 
 use super::views;
 use usher_syntax::filter::{FieldGetter, FieldTable, NestedList, NestedMap, NestedStruct};

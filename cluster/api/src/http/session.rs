@@ -8,10 +8,12 @@ use serde_json::Value;
 use tokio::time::Instant;
 use usher_catalog::{
     Topic,
-    authz::{Permission, Resource},
     command::Command,
-    model::SERF_HEALTH,
     session::{Session, SessionBehavior, SessionChange},
+};
+use usher_model::{
+    SERF_HEALTH,
+    permission::{Permission, Resource},
 };
 use uuid::Uuid;
 

@@ -11,12 +11,14 @@ use serde_json::Value;
 use usher_catalog::{
     authz::CommandRejection,
     command::{Command, CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
-    discoverability::{node_warnings, service_warnings},
     kv::{KvOperation, KvVerb},
-    model::Node,
     transaction::{CatalogVerb, TxnOp},
 };
 use usher_cluster::agent::Datacenter;
+use usher_model::{
+    Node,
+    discoverability::{node_warnings, service_warnings},
+};
 
 use super::{
     body::{self, BodyError, BodyFields},

@@ -6,10 +6,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Serialize, Serializer};
-use usher_catalog::{
-    NodeEntry, ServiceInstance,
-    model::{Check, Locality, NamedPort, Node, Service, ServiceAddress, Weights},
-};
+use usher_catalog::{NodeEntry, ServiceInstance};
+use usher_model::{Check, Locality, NamedPort, Node, Service, ServiceAddress, Weights};
 
 use usher_syntax::duration;
 
@@ -430,9 +428,11 @@ mod tests {
     use serde_json::json;
     use usher_catalog::{
         CatalogState, ChangeSet,
-        check::{CheckDefinition, CheckSpec},
         command::{Command, Registration},
-        model::{Check, Node, Service, ServiceAddress},
+    };
+    use usher_model::{
+        Check, Node, Service, ServiceAddress,
+        check::{CheckDefinition, CheckSpec},
     };
 
     use super::{CheckView, HealthView, NodeServiceListView, NodeServicesView, NodeView, ServiceNodeView};

@@ -4,6 +4,7 @@
 pub mod duration;
 pub mod filter;
 pub mod hcl;
+pub mod schema;
 mod text;
 pub mod values;
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::Secret;
-use crate::rules::AclRule;
+use usher_model::permission::AclRule;
 
 /// An ACL token. Requests with its secret have its permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,8 @@ use super::{
     table::{AclTables, PolicySet},
     ticket,
 };
-use crate::rules::{AccessLevel, AclRule, CompiledRules, Resource, SourcedRule, TokenRules};
+use crate::rules::{CompiledRules, SourcedRule, TokenRules};
+use usher_model::permission::{AccessLevel, AclRule, Resource};
 
 /// Rules for service discovery.
 fn discovery_rules() -> [AclRule; 2] {

@@ -6,9 +6,9 @@ use super::node_writer::NodeWriter;
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{FoldedName, folded_name},
-    model::{HealthStatus, Service},
     watch::Topic,
 };
+use usher_model::{HealthStatus, Service};
 
 impl NodeWriter<'_> {
     /// Builds an instance and puts it into its service's entry.

@@ -9,11 +9,11 @@ use super::{node_coordinates, session};
 use crate::{
     entry::{HostAddress, NodeEntry},
     folded_name::{FoldedName, fold_case, folded_name},
-    model::{Check, HealthStatus, Node, Service},
     registration::Registration,
     state::CatalogState,
     watch::{ChangeSet, Topic},
 };
+use usher_model::{Check, HealthStatus, Node, Service};
 
 pub(super) struct NodeWriter<'a> {
     pub(super) state: &'a mut CatalogState,

@@ -7,12 +7,12 @@ use uuid::Uuid;
 use super::{kv, prepared_query};
 use crate::{
     folded_name::{FoldedName, fold_case, folded_name},
-    model::HealthStatus,
     outcome::CommandRefusal,
     session::{LockDelay, Session, SessionBehavior, SessionChange},
     state::CatalogState,
     watch::{ChangeSet, Topic},
 };
+use usher_model::HealthStatus;
 
 /// Applies a change at Raft index `index`.
 pub(crate) fn apply(

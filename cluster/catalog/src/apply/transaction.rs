@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     folded_name::fold_case,
-    model::{Check, Node, Service},
     outcome::{CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
     registration::{Deregistration, Registration},
     state::CatalogState,
     transaction::{CatalogVerb, MISSING_NODE, MISSING_SERVICE, STALE_INDEX, TxnOp},
     watch::ChangeSet,
 };
+use usher_model::{Check, Node, Service};
 
 impl CatalogState {
     /// Runs operations that only read, on this version of the state.

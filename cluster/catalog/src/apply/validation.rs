@@ -5,12 +5,11 @@
 use crate::{
     entry::NodeEntry,
     folded_name::{FoldedName, fold_case},
-    model::{HealthStatus, Node, SERF_HEALTH},
     outcome::CommandRefusal,
     registration::Registration,
-    service_meta::validate_service_meta,
     state::CatalogState,
 };
+use usher_model::{HealthStatus, Node, SERF_HEALTH, service_meta::validate_service_meta};
 
 /// Effect of a registration on its node.
 #[derive(Debug, PartialEq, Eq)]

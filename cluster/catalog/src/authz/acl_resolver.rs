@@ -8,6 +8,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
+use usher_model::permission::{AccessLevel, AclRule, Permission, PermissionDenied, Resource};
 use uuid::Uuid;
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     acl::{AclToken, Secret},
-    rules::{AccessDecision, AccessLevel, AclRule, CompiledRules, Permission, Resource, SourcedRule, TokenRules},
+    rules::{AccessDecision, CompiledRules, SourcedRule, TokenRules},
     state::CatalogState,
     subscription::{SubscriptionKey, TokenLookup},
 };
@@ -130,42 +131,6 @@ impl AgentTokens {
 /// The token's permissions are not held here: this subscription is needed first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NeedsSubscription(pub SubscriptionKey);
-
-/// The request is refused. Clients match the beginnings of the texts.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct PermissionDenied(String);
-
-impl PermissionDenied {
-    /// Start of the text if a permission is missing.
-    const PERMISSION_DENIED: &'static str = "Permission denied";
-    /// Text if no token has the secret.
-    const ACL_NOT_FOUND: &'static str = "ACL not found";
-
-    /// No token has the secret.
-    pub fn token_not_found() -> Self {
-        Self(Self::ACL_NOT_FOUND.to_owned())
-    }
-
-    /// A refusal for another reason than a missing permission.
-    pub fn with_reason(reason: &str) -> Self {
-        Self(format!("{}: {reason}", Self::PERMISSION_DENIED))
-    }
-
-    /// Recognises a refusal in the error text of another agent.
-    pub fn parse(text: &str) -> Option<Self> {
-        (text.starts_with(Self::PERMISSION_DENIED) || text == Self::ACL_NOT_FOUND).then(|| Self(text.to_owned()))
-    }
-
-    fn missing_permission(token_rules: &TokenRules, permission: &Permission<'_>) -> Self {
-        Self::with_reason(&match token_rules.accessor {
-            AclToken::ANONYMOUS => {
-                format!("the anonymous token, which counts without another, lacks permission {permission}")
-            }
-            accessor => format!("token with AccessorID '{accessor}' lacks permission {permission}"),
-        })
-    }
-}
 
 /// Resolves the tokens of requests to this agent.
 pub struct AclResolver {
@@ -525,7 +490,7 @@ impl Authorizer {
             resolver.denials.record(rules.token_rules(), permission, self.0.entry_point);
             return Ok(());
         }
-        Err(PermissionDenied::missing_permission(rules.token_rules(), permission))
+        Err(missing_permission(rules.token_rules(), permission))
     }
 
     /// Whether the permission is given, and why.
@@ -541,4 +506,13 @@ impl Authorizer {
         let settings = &self.0.resolver.settings;
         settings.enabled && settings.key_list_policy
     }
+}
+
+fn missing_permission(token_rules: &TokenRules, permission: &Permission<'_>) -> PermissionDenied {
+    PermissionDenied::with_reason(&match token_rules.accessor {
+        AclToken::ANONYMOUS => {
+            format!("the anonymous token, which counts without another, lacks permission {permission}")
+        }
+        accessor => format!("token with AccessorID '{accessor}' lacks permission {permission}"),
+    })
 }

@@ -5,21 +5,23 @@
 
 use std::sync::Arc;
 
-use super::acl_resolver::{Authorizer, PermissionDenied};
+use super::acl_resolver::Authorizer;
 use crate::{
     command::Command,
     entry::NodeEntry,
     fail_open::{FailOpenChange, FailOpenRule},
     folded_name::fold_case,
     kv::{KvOperation, KvVerb},
-    model::{Check, SERF_HEALTH, Service},
     outcome::{CommandRefusal, FailedOperation, OperationResult},
     prepared_query::{PreparedQuery, QueryChange},
     registration::{Deregistration, Registration},
-    rules::{AccessLevel, Permission, Resource},
     session::SessionChange,
     state::CatalogState,
     transaction::{CatalogVerb, TxnOp},
+};
+use usher_model::{
+    Check, SERF_HEALTH, Service,
+    permission::{AccessLevel, Permission, PermissionDenied, Resource},
 };
 
 /// The reason why a command is rejected before it enters the log.
@@ -260,8 +262,8 @@ mod tests {
         ChangeSet,
         acl::{AclChange, AclPolicy, AclToken},
         authz::{AclResolver, AclSettings, AgentTokens, EntryPoint},
-        rules::AclRule,
     };
+    use usher_model::permission::AclRule;
 
     #[test]
     fn transactions_list_keys_with_the_permission_that_listing_needs() {

@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::entry_point::EntryPoint;
-use crate::rules::{AccessLevel, Permission, Resource, TokenRules};
+use crate::rules::TokenRules;
+use usher_model::permission::{AccessLevel, Permission, Resource};
 
 /// Maximum number of different denials; beyond it the oldest is dropped.
 const MAX_DENIALS: usize = 1000;

@@ -23,14 +23,10 @@ mod entry_point;
 mod tests;
 
 pub use self::{
-    acl_resolver::{
-        AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, NeedsSubscription, PermissionDenied,
-    },
+    acl_resolver::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, NeedsSubscription},
     command_authorization::CommandRejection,
     denial_log::LoggedDenial,
     dns_clients::DnsClientMatcher,
     entry_point::EntryPoint,
 };
-pub use super::rules::{
-    AccessDecision, AccessLevel, AclRule, CompiledRules, Permission, Resource, SourcedRule, TokenRules,
-};
+pub use super::rules::{AccessDecision, CompiledRules, SourcedRule, TokenRules};

@@ -10,10 +10,13 @@ use crate::{
     acl::{AclChange, AclDefaults, AclPolicy, AclToken, Secret},
     command::{Command, CommandRefusal, Deregistration, Registration},
     kv::{KvOperation, KvVerb},
-    model::{Check, Node, Service},
     prepared_query::{PreparedQuery, QueryChange},
     session::{Session, SessionChange},
     transaction::{CatalogVerb, TxnOp},
+};
+use usher_model::{
+    Check, Node, Service,
+    permission::{AccessLevel, AclRule, Permission, Resource},
 };
 
 /// Parses a rule in short form: `service_prefix "we" read`.

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use super::{
-    super::model::{Check, Node, Service},
     HostAddress, ReaderCache, SortedList,
     sorted_list::{ByInstance, SortKey, SortOrder},
 };
+use usher_model::{Check, Node, Service};
 
 /// A node with its instances and checks.
 #[derive(Clone, Debug, Default)]

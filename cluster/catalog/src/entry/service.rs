@@ -3,11 +3,8 @@
 use std::sync::Arc;
 
 use super::{InstanceSubset, ReaderCache, ServiceInstance, instance_subset::PositionSet};
-use crate::{
-    folded_name::cmp_ignore_case,
-    model::{HealthStatus, Service},
-    tag_counts::TagCounts,
-};
+use crate::{folded_name::cmp_ignore_case, tag_counts::TagCounts};
+use usher_model::{HealthStatus, Service};
 
 /// A service name with its instances. It has at least one.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{HostAddress, NodeEntry};
-use crate::model::{Check, HealthStatus, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
+use usher_model::{Check, HealthStatus, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
 
 /// One instance for readers: the service, its node and its health, rebuilt when any of them changes.
 #[derive(Clone, Debug, PartialEq)]

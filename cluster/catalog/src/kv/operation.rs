@@ -10,7 +10,7 @@ pub struct KvOperation {
     pub verb: KvVerb,
     /// The key, or the prefix for operations on a tree.
     pub key: String,
-    #[serde(with = "crate::binary")]
+    #[serde(with = "usher_model::binary")]
     pub value: Vec<u8>,
     /// The new flags.
     pub flags: u64,

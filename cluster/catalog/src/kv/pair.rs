@@ -9,7 +9,7 @@ use uuid::Uuid;
 pub struct KvPair {
     pub key: Box<str>,
     /// The value: any bytes.
-    #[serde(with = "crate::binary")]
+    #[serde(with = "usher_model::binary")]
     pub value: Box<[u8]>,
     /// A number that the user may set.
     pub flags: u64,

@@ -11,11 +11,11 @@ use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{FoldedName, fold_case, folded_name},
     kv::KvPair,
-    model::{Check, HealthStatus, Node, Service},
     node_coordinates::{self, CoordinateEntry},
     prepared_query::PreparedQuery,
     state::CatalogState,
 };
+use usher_model::{Check, HealthStatus, Node, Service};
 
 /// A node under construction, with its instances and checks by folded id.
 struct NodeBuilder {

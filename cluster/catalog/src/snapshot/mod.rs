@@ -32,7 +32,6 @@ use super::{
     fail_open::FailOpenRule,
     index_offset::IndexOffset,
     kv::KvPair,
-    model::{Check, Node, Service},
     node_coordinates::CoordinateEntry,
     prepared_query::PreparedQuery,
     session::{LockDelay, Session},
@@ -41,6 +40,7 @@ use super::{
     state::{CatalogState, sorted_by_name},
     table_indexes::TableIndexes,
 };
+use usher_model::{Check, Node, Service};
 
 /// One record of a snapshot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ pub enum SnapshotRecord {
     /// Id of a restore in progress.
     Restoring(Uuid),
     /// An encoded piece of that restore.
-    Staged(#[serde(with = "crate::binary")] Arc<[u8]>),
+    Staged(#[serde(with = "usher_model::binary")] Arc<[u8]>),
     Query(Arc<PreparedQuery>),
     #[serde(rename = "Located")]
     Coordinate(Arc<CoordinateEntry>),

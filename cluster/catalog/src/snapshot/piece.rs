@@ -10,7 +10,7 @@ use flate2::{Compression, read::DeflateDecoder, write::DeflateEncoder};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::SnapshotRecord;
-use crate::msgpack;
+use usher_model::msgpack;
 
 /// Approximate size of the records in a piece, in bytes. The command stays moderate, and is applied within milliseconds.
 pub const PIECE_BYTES: usize = 1024 * 1024;
@@ -84,14 +84,14 @@ impl fmt::Debug for SnapshotPiece {
 
 impl Serialize for SnapshotPiece {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        crate::binary::serialize(&self.packed, serializer)
+        usher_model::binary::serialize(&self.packed, serializer)
     }
 }
 
 /// Decodes the records as well: a server that does not know one of them must not accept the log entry.
 impl<'de> Deserialize<'de> for SnapshotPiece {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let packed: Vec<u8> = crate::binary::deserialize(deserializer)?;
+        let packed: Vec<u8> = usher_model::binary::deserialize(deserializer)?;
         Self::unpack(packed.into()).map_err(de::Error::custom)
     }
 }

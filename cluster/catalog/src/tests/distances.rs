@@ -1,7 +1,8 @@
 //! Tests of sorting by distance.
 
 use super::*;
-use crate::{CoordinateEntry, Origin, coordinate::Coordinate};
+use crate::{CoordinateEntry, Origin};
+use usher_model::coordinate::Coordinate;
 
 fn at(node: &str, segment: &str, milliseconds: f64) -> CoordinateEntry {
     let mut coordinate = Coordinate::default();

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use super::{
     CatalogState, ChangeSet,
     command::{Command, CommandOutcome, Deregistration, Registration},
-    model::{Check, HealthStatus, Service},
 };
+use usher_model::{Check, HealthStatus, Service};
 
 /// A state with the index of its last command.
 #[derive(Clone, Default)]

@@ -5,10 +5,10 @@ use uuid::Uuid;
 use super::*;
 use crate::{
     CoordinateEntry, Origin, ServiceInstance, SubscriptionKey, Topic,
-    coordinate::Coordinate,
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
     session::{Session, SessionChange},
 };
+use usher_model::coordinate::Coordinate;
 
 fn query(id: u128, name: &str, service: &str) -> PreparedQuery {
     let service = ServiceQuery { name: service.into(), ..ServiceQuery::default() };

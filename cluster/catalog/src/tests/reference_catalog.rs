@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::{
     CoordinateEntry, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
-    model::{Check, HealthStatus, Node, Service},
 };
+use usher_model::{Check, HealthStatus, Node, Service};
 
 #[derive(Clone, Default)]
 pub(super) struct ReferenceCatalog {

@@ -1,7 +1,8 @@
 //! Tests that invalid sequences of records are refused, and that removed names keep their indexes.
 
 use super::*;
-use crate::{RestoreError, SnapshotRecord, msgpack};
+use crate::{RestoreError, SnapshotRecord};
+use usher_model::msgpack;
 
 fn records() -> Vec<SnapshotRecord> {
     let mut log = TestLog::default();

@@ -6,8 +6,8 @@ use super::*;
 use crate::{
     SnapshotRecord,
     acl::{AclChange, AclDefaults, AclRecord},
-    msgpack,
 };
+use usher_model::msgpack;
 
 fn encoded_text<T: serde::Serialize>(value: &T) -> String {
     let mut bytes = Vec::new();

@@ -16,10 +16,10 @@ use super::{
 use crate::{
     Catalog, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSnapshot, SubscriptionSource, Topic,
     acl::Secret,
-    authz::{Permission, Resource},
     command::CommandRefusal,
     signing_keys::{SigningChange, SigningKey},
 };
+use usher_model::permission::{Permission, Resource};
 
 fn keys() -> Vec<SubscriptionKey> {
     let nodes = NODES.iter().chain(&["never"]).map(|name| SubscriptionKey::node(name));

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::GossipCore;
 use crate::membership::MemberStatus;
-use usher_catalog::coordinate::Coordinate;
+use usher_model::coordinate::Coordinate;
 
 /// Network coordinates of a pool's members, as one member knows them.
 #[derive(Clone, Debug, Default, PartialEq)]

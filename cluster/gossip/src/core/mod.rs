@@ -55,7 +55,7 @@ use crate::{
     event::SignedEvent,
     membership::{MemberList, MemberStatus, MemberTags},
 };
-use usher_catalog::coordinate::CoordinateEstimator;
+use usher_model::coordinate::CoordinateEstimator;
 
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
 /// push/pull.

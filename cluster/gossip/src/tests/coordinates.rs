@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::membership::MemberStatus;
 use crate::simulation::pool::{SimulatedPool, name};
-use usher_catalog::coordinate::Coordinate;
+use usher_model::coordinate::Coordinate;
 
 /// Site of a host. There are three, each with one host behind a slow link.
 fn site(number: usize) -> usize {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use foca::{Codec as _, Header, Member, Message, State};
-use usher_catalog::coordinate::Coordinate;
+use usher_model::coordinate::Coordinate;
 use usher_tests::recorded_messages::RecordedMessages;
 use uuid::Uuid;
 

@@ -17,7 +17,7 @@ use hickory_proto::{
     op::{Message, ResponseCode},
     rr::{Name, RecordType},
 };
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical,

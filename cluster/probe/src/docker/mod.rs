@@ -14,7 +14,7 @@ mod frame_decoder;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout_at};
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use self::{
     engine::{DockerEngine, EngineError},

@@ -23,7 +23,7 @@ use tokio::{
 };
 use tonic::{Code, Status, body::Body, client::GrpcService, metadata::MetadataValue};
 use tonic_prost::ProstCodec;
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical,

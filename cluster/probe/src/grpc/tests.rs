@@ -103,7 +103,7 @@ async fn the_check_works_over_tls() {
     let named =
         CheckSpec { grpc: format!("{address}/virtual"), tls_server_name: "api.example".to_owned(), ..unverified };
     assert_eq!(run(named).await, passing(format!("gRPC check {address}/virtual: success")));
-    assert_eq!(run(secure).await.status, usher_catalog::check::HealthStatus::Critical);
+    assert_eq!(run(secure).await.status, usher_model::check::HealthStatus::Critical);
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{HttpProbe, ProbeOptions, TimeLimit, tls};
 

@@ -20,7 +20,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, header::HOST};
 use url::Url;
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 pub use self::fetch::fetch;
 use self::{exchange::HopResponse, hop::Hop};

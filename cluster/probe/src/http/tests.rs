@@ -13,7 +13,7 @@ use crate::{
     testing::{SHORT, answering, request, run, server},
     validate,
 };
-use usher_catalog::check::HealthStatus::{self, Critical, Passing, Warning};
+use usher_model::check::HealthStatus::{self, Critical, Passing, Warning};
 
 fn spec(url: impl Into<String>) -> CheckSpec {
     CheckSpec { http: url.into(), ..CheckSpec::default() }

@@ -29,7 +29,7 @@ use tokio::{
     time::{sleep, timeout, timeout_at},
 };
 
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical, error_outcome,

@@ -23,7 +23,7 @@ use rustls::{
 };
 use tokio::{net::TcpStream, task::spawn_blocking, time::timeout_at};
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use usher_catalog::check::CheckSpec;
+use usher_model::check::CheckSpec;
 use usher_net::tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles};
 
 use super::{ProbeError, TimeLimit, text};

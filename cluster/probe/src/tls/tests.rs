@@ -9,7 +9,7 @@ use crate::{
     ProbeOptions,
     testing::{Authority, SHORT, authority_file, probe, run_with, server},
 };
-use usher_catalog::check::HealthStatus;
+use usher_model::check::HealthStatus;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 
 /// An HTTPS server.

@@ -13,7 +13,10 @@ use std::{path::Path, time::Duration};
 
 use super::*;
 use tokio::time::Instant;
-use usher_catalog::command::{Command, Registration};
+use usher_catalog::{
+    command::{Command, Registration},
+    proposal::AppliedCommand,
+};
 
 /// Deadline that a starved machine meets, too; no test should need it.
 pub(super) const HOLD: Duration = Duration::from_secs(30);

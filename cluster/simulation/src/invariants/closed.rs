@@ -6,9 +6,10 @@ use std::net::IpAddr;
 
 use crate::closed_cluster::AsManagement as _;
 use crate::{board::SimulationBoard, cluster::own_service, faults::Host, workload};
-use usher_catalog::{
-    authz::{EntryPoint, Permission, Resource},
-    model::{HealthStatus, SERF_HEALTH},
+use usher_catalog::authz::EntryPoint;
+use usher_model::{
+    HealthStatus, SERF_HEALTH,
+    permission::{Permission, Resource},
 };
 
 /// Checks what the agents tell without a token, as HTTP and DNS read it, and their gossip keys.

@@ -5,8 +5,8 @@
 use std::net::IpAddr;
 
 use crate::board::SimulationBoard;
-use usher_catalog::model::{HealthStatus, SERF_HEALTH};
 use usher_gossip::membership::MemberStatus;
+use usher_model::{HealthStatus, SERF_HEALTH};
 
 /// `Ok` if every host knows that the node of that name and address is dead; otherwise the first that does not.
 pub(crate) fn check(shared: &SimulationBoard, name: &str, address: IpAddr) -> Result<(), String> {

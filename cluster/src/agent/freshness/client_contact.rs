@@ -11,10 +11,8 @@ use crate::{
     outage::tags::{self, CUT_OFF, UNREPORTED},
     subscription::{CopyFile, server_selector::ServerSelector as _},
 };
-use usher_catalog::{
-    knowledge::CatalogDoubt,
-    model::{Check, HealthStatus, UNREPORTED_PREFIX},
-};
+use usher_catalog::knowledge::CatalogDoubt;
+use usher_model::{Check, HealthStatus, UNREPORTED_PREFIX};
 use usher_platform::backoff::Backoff;
 
 /// Time after the start in which queries wait for a server, before the copy on disk answers them.

@@ -8,9 +8,9 @@ use crate::rpc::{
     CallError, ServerConnections,
     message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
 };
-use usher_catalog::authz::PermissionDenied;
+use usher_catalog::proposal::{AppliedCommand, ProposeError};
+use usher_model::permission::PermissionDenied;
 use usher_platform::backoff::{Backoff, Retries};
-use usher_raft::{AppliedCommand, ProposeError};
 
 /// Time limit for the commit of a write that reached the leader (Consul's enqueue limit).
 pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);

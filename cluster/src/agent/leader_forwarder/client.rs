@@ -18,12 +18,16 @@ use crate::{
     },
     subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
-use usher_catalog::{Catalog, CoordinateEntry, acl::Secret, command::Command};
+use usher_catalog::{
+    Catalog, CoordinateEntry,
+    acl::Secret,
+    command::Command,
+    proposal::{AppliedCommand, ProposeError},
+};
 use usher_gossip::{
     ServerKey,
     event::{NewEvent, ServerSignature, UserEvent},
 };
-use usher_raft::{AppliedCommand, ProposeError};
 
 /// Has servers do what a client agent cannot do itself.
 pub(in crate::agent) struct ClientForwarder {

@@ -24,8 +24,11 @@ use crate::{
     local::Proposer,
     rpc::message::{ApiRequest, ApiResponse},
 };
-use usher_catalog::{Catalog, command::Command};
-use usher_raft::{AppliedCommand, ProposeError};
+use usher_catalog::{
+    Catalog,
+    command::Command,
+    proposal::{AppliedCommand, ProposeError},
+};
 
 /// Identity a command is committed with.
 #[derive(Clone)]

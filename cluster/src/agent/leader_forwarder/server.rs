@@ -18,8 +18,9 @@ use usher_catalog::{
     Catalog,
     authz::{self, AclResolver, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
+    proposal::{AppliedCommand, ProposeError},
 };
-use usher_raft::{AppliedCommand, Consensus, LeaderOnlyError, ProposeError};
+use usher_raft::{Consensus, LeaderOnlyError};
 
 /// Attempts to take over another agent's node, if it changes at the same time.
 const MAX_TAKEOVERS: usize = 8;

@@ -14,8 +14,9 @@ use crate::agent::{
     AgentRole, AgentStartError, Options, cluster_id::CLUSTER_TAG, cluster_id::ClusterIdTracker, events::EventService,
     gossip_key_recovery::GossipKeyRecovery, identity, join_strings, listen::PoolSockets, security,
 };
-use usher_catalog::{Catalog, model::SERF_HEALTH};
+use usher_catalog::Catalog;
 use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
+use usher_model::SERF_HEALTH;
 use usher_raft::Consensus;
 
 /// The gossip key rings of both pools.

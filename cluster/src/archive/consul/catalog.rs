@@ -5,12 +5,14 @@ use std::{sync::Arc, time::Duration};
 use rmpv::Value;
 use usher_catalog::{
     CoordinateEntry, SnapshotRecord,
-    check::{CheckDefinition, CheckSetting, CheckSpec, SettingType},
-    coordinate::Coordinate,
     kv::KvPair,
-    model::{Check, HealthStatus, Locality, NamedPort, Node, Service, ServiceAddress, Weights},
     prepared_query::{PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery},
     session::{Session, SessionBehavior},
+};
+use usher_model::{
+    Check, HealthStatus, Locality, NamedPort, Node, Service, ServiceAddress, Weights,
+    check::{CheckDefinition, CheckSetting, CheckSpec, SettingType},
+    coordinate::Coordinate,
 };
 use usher_syntax::duration;
 use uuid::Uuid;

@@ -16,13 +16,13 @@ use std::{
 };
 
 use rmpv::Value;
-use usher_catalog::model::HealthStatus;
+use usher_model::{
+    HealthStatus,
+    definition::{CheckSpec, ServiceDefinition},
+};
 
 use super::{SkippedRecords, catalog, fields::RecordFields};
-use crate::{
-    definition::{CheckSpec, ServiceDefinition},
-    local::{self, InitialRegistrations},
-};
+use crate::local::{self, InitialRegistrations};
 use usher_platform::datadir::{
     DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically,
 };

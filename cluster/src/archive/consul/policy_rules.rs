@@ -2,7 +2,7 @@
 //! so that a token may do after the move what it could before. Pure.
 
 use serde_json::{Map, Value};
-use usher_catalog::authz::{AccessLevel, AclRule, Resource};
+use usher_model::permission::{AccessLevel, AclRule, Resource};
 use usher_syntax::hcl;
 
 use crate::acl_rules;

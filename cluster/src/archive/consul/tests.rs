@@ -2,7 +2,8 @@
 
 use rmpv::Value;
 use serde_json::{Value as Json, json};
-use usher_catalog::{CatalogState, SnapshotRecord, acl::AclPolicy, authz::AccessLevel, coordinate::Coordinate};
+use usher_catalog::{CatalogState, SnapshotRecord, acl::AclPolicy};
+use usher_model::{coordinate::Coordinate, permission::AccessLevel};
 use uuid::Uuid;
 
 use super::{SkippedRecords, fields, read};

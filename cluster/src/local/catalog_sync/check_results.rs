@@ -10,11 +10,10 @@ use super::{
 use crate::local::registrations::SyncTarget;
 use usher_catalog::{
     acl::Secret,
-    authz::PermissionDenied,
     command::{Command, Registration},
-    model::Check,
+    proposal::ProposeError,
 };
-use usher_raft::ProposeError;
+use usher_model::{Check, permission::PermissionDenied};
 
 impl CatalogSync {
     /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting

@@ -19,8 +19,8 @@ use crate::local::{
 use usher_catalog::{
     NodeEntry,
     command::{Command, Deregistration, Registration},
-    model::{CONSUL_SERVICE, Check, SERF_HEALTH, Service},
 };
+use usher_model::{CONSUL_SERVICE, Check, SERF_HEALTH, Service};
 
 /// Reason for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,12 +228,11 @@ mod tests {
     //! Comparisons: registrations and catalog entries in, commands out.
 
     use super::*;
-    use crate::local::{
-        RegistrationSource,
+    use crate::local::{RegistrationSource, registrations::RegistrationOperation};
+    use usher_model::{
+        HealthStatus, Locality, Node,
         definition::{CheckSpec, ServiceDefinition},
-        registrations::RegistrationOperation,
     };
-    use usher_catalog::model::{HealthStatus, Locality, Node};
 
     fn own_node() -> OwnNode {
         OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() }

@@ -44,12 +44,12 @@ use super::{
 use usher_catalog::{
     Catalog,
     acl::Secret,
-    authz::{AclResolver, PermissionDenied},
+    authz::AclResolver,
     command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},
-    msgpack::encoded_length,
+    proposal::{AppliedCommand, ProposeError},
     transaction,
 };
-use usher_raft::{AppliedCommand, ProposeError};
+use usher_model::{msgpack::encoded_length, permission::PermissionDenied};
 
 /// Number of locks that serialise changes of one service. Different services rarely share one.
 const LOCKS: usize = 64;

@@ -3,11 +3,8 @@
 //! The worst checks go first, together with the service, so that the catalog has the right health status from the first
 //! part on.
 
-use usher_catalog::{
-    command::{MAX_BATCH_BYTES, MAX_COMMAND_BYTES, Registration},
-    model::{Check, HealthStatus},
-    msgpack::encoded_length,
-};
+use usher_catalog::command::{MAX_BATCH_BYTES, MAX_COMMAND_BYTES, Registration};
+use usher_model::{Check, HealthStatus, msgpack::encoded_length};
 
 /// Bytes of a command beside its contents.
 const COMMAND_OVERHEAD_BYTES: usize = 64;
@@ -70,7 +67,8 @@ pub(super) fn without_service_tags(check: &Check) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use usher_catalog::{command::Command, model::Service};
+    use usher_catalog::command::Command;
+    use usher_model::Service;
 
     fn check(id: usize, status: HealthStatus, output: usize) -> Check {
         Check { id: id.to_string(), status, output: "x".repeat(output), ..Check::default() }

@@ -7,8 +7,8 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 use crate::local::LocalRegistry;
+use usher_catalog::proposal::ProposeError;
 use usher_platform::backoff::Backoff;
-use usher_raft::ProposeError;
 
 /// Checks per batch.
 const MAX_BATCH: usize = 256;

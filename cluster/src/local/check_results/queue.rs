@@ -11,11 +11,8 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::local::{
-    definition::CheckSpec,
-    registrations::{CheckResult, RegistrationTable, ResultChange},
-};
-use usher_catalog::model::HealthStatus;
+use crate::local::registrations::{CheckResult, RegistrationTable, ResultChange};
+use usher_model::{HealthStatus, definition::CheckSpec};
 
 /// Results that wait for the writer or are being published.
 pub(in crate::local) struct CheckResultQueue {

@@ -23,12 +23,13 @@ pub(crate) use self::{
 };
 use super::{
     LocalError, LocalState, RegistrationSource,
-    definition::{CheckSpec, ServiceDefinition},
-    from_definition,
-    from_definition::fold_id,
+    from_definition::{self, fold_id},
     validate::{self, ScriptPolicy},
 };
-use usher_catalog::model::{Check, HealthStatus, INVALID_DEFINITIONS, Service};
+use usher_model::{
+    Check, HealthStatus, INVALID_DEFINITIONS, Service,
+    definition::{CheckSpec, ServiceDefinition},
+};
 
 /// Check definitions by folded id, without results.
 pub(crate) type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;
@@ -335,9 +336,7 @@ impl RegistrationTable {
         if replace {
             let declared: HashSet<String> = specs.iter().map(|spec| fold_id(&spec.id)).collect();
             let old = self.services.get(&key).map(|entry| entry.checks.clone()).unwrap_or_default();
-            for check in
-                old.iter().filter(|check| !declared.contains(*check) && !usher_catalog::model::is_maintenance(check))
-            {
+            for check in old.iter().filter(|check| !declared.contains(*check) && !usher_model::is_maintenance(check)) {
                 self.remove_check(check, effect);
             }
         }
@@ -430,7 +429,7 @@ impl RegistrationTable {
         let kind = match spec.kind() {
             _ if source == RegistrationSource::Config && service.is_none() => "",
             Some(kind) => kind.name(),
-            None if usher_catalog::model::is_maintenance(&key) => maintenance::KIND,
+            None if usher_model::is_maintenance(&key) => maintenance::KIND,
             None => "",
         };
         let spec = Arc::new(spec);

@@ -3,14 +3,13 @@
 use std::collections::HashSet;
 
 use super::{
-    super::{
-        definition::{CheckSpec, ServiceDefinition},
-        from_definition,
-        from_definition::fold_id,
-    },
+    super::from_definition::{self, fold_id},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
 };
-use usher_catalog::model::{Check, HealthStatus};
+use usher_model::{
+    Check, HealthStatus,
+    definition::{CheckSpec, ServiceDefinition},
+};
 
 /// Output of a new check of something that has been running, until it has a result.
 const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";
@@ -46,7 +45,7 @@ impl RegistrationTable {
             .checks
             .iter()
             .filter(|(key, entry)| {
-                is_replaced(entry.source) && !checks_now.contains(*key) && !usher_catalog::model::is_maintenance(key)
+                is_replaced(entry.source) && !checks_now.contains(*key) && !usher_model::is_maintenance(key)
             })
             .map(|(key, _)| key.clone())
             .collect();

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use super::{super::definition::CheckSpec, OperationEffect, RegistrationTable};
-use usher_catalog::model::{Check, HealthStatus};
+use super::{OperationEffect, RegistrationTable};
+use usher_model::{Check, HealthStatus, definition::CheckSpec};
 
 /// Latest result of a check.
 #[derive(Clone, Debug)]

@@ -1,10 +1,7 @@
 //! Restores the state before a registration that the catalog refused. Pure.
 
-use super::{
-    super::definition::ServiceDefinition, LocalCheck, LocalService, OperationEffect, RegistrationSource,
-    RegistrationTable,
-};
-use usher_catalog::model::Service;
+use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, RegistrationTable};
+use usher_model::{Service, definition::ServiceDefinition};
 
 /// State that a registration of the API replaces.
 #[derive(Clone, Debug, Default)]
@@ -90,13 +87,10 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        super::{
-            super::{definition::CheckSpec, from_definition::fold_id},
-            CheckResult, RegistrationOperation,
-        },
+        super::{super::from_definition::fold_id, CheckResult, RegistrationOperation},
         *,
     };
-    use usher_catalog::model::{HealthStatus, Locality};
+    use usher_model::{HealthStatus, Locality, definition::CheckSpec};
 
     fn register(
         records: &mut RegistrationTable,

@@ -432,7 +432,7 @@ async fn unknown_requests_fail_and_the_connection_stays_open() {
     let served = Served::start().await;
     let mut stream = served.connect().await;
     let mut unknown = vec![1];
-    usher_catalog::msgpack::encode(&mut unknown, &("Tomorrow", 1)).unwrap();
+    usher_model::msgpack::encode(&mut unknown, &("Tomorrow", 1)).unwrap();
     for (id, body) in [(1, unknown), (2, Vec::new()), (3, vec![9, 9]), (4, vec![1, 0xc1])] {
         write_frame(&mut stream, &RpcFrame::new(wire::CALL, id, body)).await.unwrap();
     }

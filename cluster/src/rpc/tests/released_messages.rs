@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde::{Serialize, de::DeserializeOwned};
 use usher_catalog::{
     SnapshotRecord, SubscriptionKey,
-    check::{CheckDefinition, CheckSpec},
     command::{Command, Registration},
     restore::{RestoreStep, SnapshotPiece},
 };
+use usher_model::check::{CheckDefinition, CheckSpec};
 use usher_tests::recorded_messages::{RecordedMessages, samples};
 use uuid::Uuid;
 

@@ -15,7 +15,7 @@ mod renewal;
 use std::{convert::Infallible, pin::pin, process::ExitCode, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use usher_cluster::local::definition::ServiceDefinition;
+use usher_model::definition::ServiceDefinition;
 
 use self::{
     child::LeaseChild,

@@ -3,11 +3,9 @@
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use usher_catalog::{
-    acl::AclToken,
-    authz::{AccessLevel, EntryPoint, Permission, Resource},
-};
+use usher_catalog::{acl::AclToken, authz::EntryPoint};
 use usher_cluster::rpc::message::ApiRequest;
+use usher_model::permission::{AccessLevel, Permission, Resource};
 use uuid::Uuid;
 
 use super::{not_found, parse_id};

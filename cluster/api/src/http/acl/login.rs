@@ -9,8 +9,8 @@ use usher_catalog::{
         AclChange, AclTemplatedPolicy, AclToken, AuthMethod, BindType, BindingRule, NodeIdentity, Secret,
         ServiceIdentity,
     },
-    authz::PermissionDenied,
 };
+use usher_model::permission::PermissionDenied;
 use uuid::Uuid;
 
 use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, refusal_error, views::TokenView};

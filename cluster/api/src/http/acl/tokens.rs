@@ -6,10 +6,10 @@ use http::StatusCode;
 use usher_catalog::{
     Indexed,
     acl::{AclChange, AclToken, Secret},
-    authz::{Permission, Resource},
     command::CommandRefusal,
 };
 use usher_cluster::agent::Datacenter;
+use usher_model::permission::{Permission, Resource};
 use uuid::Uuid;
 
 use super::{

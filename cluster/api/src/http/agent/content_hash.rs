@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use usher_catalog::model::{NamedPort, Service, ServiceAddress};
+use usher_model::{NamedPort, Service, ServiceAddress};
 
 /// The hash in hexadecimal, as in `X-Consul-ContentHash` and `ContentHash`.
 pub(super) fn service_hash(service: &Service) -> String {
@@ -82,7 +82,7 @@ fn fnv(bytes: impl IntoIterator<Item = u8>) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::model::Weights;
+    use usher_model::Weights;
 
     use super::*;
 

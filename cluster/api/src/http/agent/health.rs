@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use http::StatusCode;
-use usher_catalog::{
-    authz::{Permission, Resource},
-    model::{Check, HealthStatus, Service},
-};
 use usher_cluster::local::LocalState;
+use usher_model::{
+    Check, HealthStatus, Service,
+    permission::{Permission, Resource},
+};
 
 use super::{
     find_service,
@@ -157,8 +157,8 @@ fn aggregate_health<'a>(
 mod tests {
     use std::sync::Arc;
 
-    use usher_catalog::model::{Check, HealthStatus, Service};
     use usher_cluster::local::LocalState;
+    use usher_model::{Check, HealthStatus, Service};
 
     use super::{AggregatedStatus, ChecksByService, aggregate_health};
 

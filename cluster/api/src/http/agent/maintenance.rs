@@ -1,7 +1,7 @@
 //! Maintenance mode: takes a service of this agent, or the whole node, out of DNS and health results, and back.
 
-use usher_catalog::authz::{Permission, Resource};
 use usher_cluster::local::LocalError;
+use usher_model::permission::{Permission, Resource};
 
 use super::{require_service, unknown_service};
 use crate::http::{

@@ -25,9 +25,9 @@ use std::sync::Arc;
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::oneshot;
-use usher_catalog::model::{Check, Service};
 use usher_cluster::{agent::Destination, local::LocalState, rpc::message::ApiRequest};
 use usher_gossip::membership::Member;
+use usher_model::{Check, Service};
 
 use self::views::{MEMBER, MemberView};
 use super::{

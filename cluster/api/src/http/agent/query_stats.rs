@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use usher_catalog::authz::{Permission, Resource};
 use usher_dns::query_stats::{ClientStats, MINUTES, NameStats};
+use usher_model::permission::{Permission, Resource};
 
 use super::dns::{may_read_service_of, own_dns};
 use crate::http::{

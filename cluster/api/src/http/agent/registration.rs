@@ -5,18 +5,18 @@
 
 use http::StatusCode;
 use serde_json::{Map, Value};
-use usher_catalog::authz::{Permission, Resource};
 use usher_cluster::local::{LocalError, service_warnings};
 
 use super::{find_check, find_service};
-use crate::{
-    http::{
-        body,
-        context::AgentContext,
-        reply::{ApiError, Reply},
-        warnings,
-    },
-    schema::definition::{self, InputSource},
+use crate::http::{
+    body,
+    context::AgentContext,
+    reply::{ApiError, Reply},
+    warnings,
+};
+use usher_model::{
+    permission::{Permission, Resource},
+    schema::{self as definition, InputSource},
 };
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks.

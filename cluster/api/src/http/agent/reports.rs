@@ -1,11 +1,11 @@
 //! Reports from programs: results of TTL checks, and renewals of service leases.
 
 use serde_json::Value;
-use usher_catalog::{
-    authz::{Permission, Resource},
-    model::HealthStatus,
-};
 use usher_cluster::health::ReportError;
+use usher_model::{
+    HealthStatus,
+    permission::{Permission, Resource},
+};
 
 use super::{find_check, registration::authorize_check, require_service};
 use crate::http::{

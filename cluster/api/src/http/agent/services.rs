@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use http::StatusCode;
 use tokio::time::Instant;
-use usher_catalog::authz::{Permission, Resource};
 use usher_cluster::local::LocalState;
+use usher_model::permission::{Permission, Resource};
 
 use super::{content_hash, views::AgentServiceView};
 use crate::http::{

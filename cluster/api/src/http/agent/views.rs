@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use usher_catalog::model::Service;
 use usher_gossip::membership::Member;
+use usher_model::Service;
 
 use crate::http::views::{CheckView, LocalityView, PortView, TaggedAddressesView, WeightsView, ports, socket_path};
 use usher_syntax::filter::{FieldGetter, FieldTable};
@@ -173,8 +173,8 @@ impl Default for EmptyDefinitionView {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use usher_catalog::model::Service;
     use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
+    use usher_model::Service;
 
     use super::{AgentServiceView, MemberView, ServiceHealthView};
 

@@ -30,10 +30,8 @@ use http::{
 };
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{
-    acl::AclToken,
-    authz::{EntryPoint, Permission, Resource},
-};
+use usher_catalog::{acl::AclToken, authz::EntryPoint};
+use usher_model::permission::{Permission, Resource};
 
 use self::{
     audit::{AuditedRequest, CallerSlot, add_caller, take_caller},

@@ -10,10 +10,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Map, Value, json};
-use usher_catalog::{
-    ServiceInstance, lease,
-    model::{Check, HealthStatus, NamedPort, Service},
-};
+use usher_catalog::{ServiceInstance, lease};
+use usher_model::{Check, HealthStatus, NamedPort, Service};
 
 /// Default duration of a lease in seconds, as in Eureka.
 const DEFAULT_DURATION_SECONDS: u64 = 90;

@@ -140,8 +140,8 @@ mod tests {
     use usher_catalog::{
         ChangeSet,
         command::{Command, Deregistration, Registration},
-        model::Service,
     };
+    use usher_model::Service;
 
     use super::*;
 

@@ -22,11 +22,13 @@ use http::{HeaderMap, StatusCode, Uri, header::ACCEPT, header::AUTHORIZATION};
 use serde_json::Value;
 use usher_catalog::{
     CatalogState, ServiceInstance,
-    authz::{Permission, Resource},
     command::{Command, CommandRefusal, Deregistration, Registration},
-    model::Check,
     transaction::TxnOp,
     virtual_node::VirtualNode,
+};
+use usher_model::{
+    Check,
+    permission::{Permission, Resource},
 };
 
 use self::{

@@ -25,9 +25,9 @@ use metrics::{Histogram, Key, Label, Level, Metadata, Recorder as _};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
 use serde::Serialize;
-use usher_catalog::model::HealthStatus;
 use usher_cluster::agent::{Agent, ClusterHealth};
 use usher_gossip::membership::API_VERSION;
+use usher_model::HealthStatus;
 
 pub(super) use self::statsd::SEND_INTERVAL;
 pub use self::{filter::MetricsFilter, statsd::MetricsSinks};

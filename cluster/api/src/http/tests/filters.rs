@@ -8,8 +8,8 @@ use serde_json::Value;
 use usher_catalog::{
     CatalogState, ChangeSet, ServiceInstance,
     command::{Command, Registration},
-    model::{Check, HealthStatus, Service, ServiceAddress, Weights},
 };
+use usher_model::{Check, HealthStatus, Service, ServiceAddress, Weights};
 
 use crate::http::{selectors, views};
 use usher_syntax::filter::{FieldTable, Filter};

@@ -1,7 +1,7 @@
 //! Page with the newest user events that this agent received.
 
 use maud::html;
-use usher_catalog::authz::{Permission, Resource};
+use usher_model::permission::{Permission, Resource};
 
 use super::{
     frame::{self, UiSection},

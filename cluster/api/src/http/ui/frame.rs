@@ -5,8 +5,8 @@ use std::time::Duration;
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use usher_catalog::model::{Check, HealthStatus};
 use usher_gossip::membership::Member;
+use usher_model::{Check, HealthStatus};
 use usher_raft::Leadership;
 
 use crate::http::reply::Reply;

@@ -1,10 +1,8 @@
 //! Pages of the key/value store: folders, and single keys.
 
 use maud::{Markup, html};
-use usher_catalog::{
-    CatalogState,
-    authz::{Permission, Resource},
-};
+use usher_catalog::CatalogState;
+use usher_model::permission::{Permission, Resource};
 use uuid::Uuid;
 
 use super::frame::{Site, UiSection};

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use maud::{Markup, html};
-use usher_catalog::{
-    CatalogState, NodeEntry,
-    authz::{Permission, Resource},
-    model::{Check, Node, Service},
-};
+use usher_catalog::{CatalogState, NodeEntry};
 use usher_cluster::agent::Datacenter;
+use usher_model::{
+    Check, Node, Service,
+    permission::{Permission, Resource},
+};
 
 use super::frame::{self, Site, UiSection};
 use crate::http::{

@@ -1,12 +1,10 @@
 //! Page about the cluster: its servers with their Raft roles, its agents, and the size of the catalog.
 
 use maud::{Markup, html};
-use usher_catalog::{
-    CatalogState,
-    authz::{Permission, Resource},
-};
+use usher_catalog::CatalogState;
 use usher_cluster::agent::Datacenter;
 use usher_gossip::membership::MemberStatus;
+use usher_model::permission::{Permission, Resource};
 
 use super::frame::{self, Site, UiSection};
 use crate::http::{

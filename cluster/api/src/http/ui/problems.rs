@@ -5,13 +5,12 @@
 use std::{collections::HashSet, time::SystemTime};
 
 use maud::{Markup, html};
-use usher_catalog::{
-    CatalogState,
-    authz::{Permission, Resource},
-    fail_open::FailingOpen,
-    model::{Check, HealthStatus, INVALID_DEFINITIONS, SERF_HEALTH},
-};
+use usher_catalog::{CatalogState, fail_open::FailingOpen};
 use usher_cluster::agent::Datacenter;
+use usher_model::{
+    Check, HealthStatus, INVALID_DEFINITIONS, SERF_HEALTH,
+    permission::{Permission, Resource},
+};
 
 use super::{
     frame::{self, Site},

@@ -3,12 +3,13 @@
 use std::{collections::HashMap, time::SystemTime};
 
 use maud::{Markup, html};
-use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, fail_open::FailingOpen, model::HealthStatus};
+use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, fail_open::FailingOpen};
 use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
 };
 use usher_dns::query_stats::MINUTES;
+use usher_model::HealthStatus;
 
 use super::{
     chart, dashboard,

@@ -1,11 +1,8 @@
 //! Page with the sessions.
 
 use maud::html;
-use usher_catalog::{
-    CatalogState,
-    authz::{Permission, Resource},
-    session::SessionBehavior,
-};
+use usher_catalog::{CatalogState, session::SessionBehavior};
+use usher_model::permission::{Permission, Resource};
 
 use super::frame::{self, Site, UiSection};
 use crate::http::{context::RequestContext, reply::Reply};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use maud::{Markup, html};
-use usher_catalog::{CatalogState, ServiceEntry, authz::EntryPoint, model::HealthStatus};
+use usher_catalog::{CatalogState, ServiceEntry, authz::EntryPoint};
+use usher_model::HealthStatus;
 
 use super::{
     frame::{self, Site, UiSection},

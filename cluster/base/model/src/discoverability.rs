@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use super::model::Service;
+use crate::Service;
 
 /// Maximum number of dots in the name of a service that DNS finds. On client agents each try is a subscription.
 pub const MAX_SERVICE_DOTS: usize = 8;

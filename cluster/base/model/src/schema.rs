@@ -10,21 +10,23 @@
 
 use std::{collections::BTreeMap, slice};
 
+use crate::{
+    Locality, NamedPort, ServiceAddress, Weights,
+    check::{CHECK_SETTINGS, CheckSetting, CheckSpec, SettingType},
+    definition::ServiceDefinition,
+};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
-use usher_catalog::{
-    check::{CHECK_SETTINGS, CheckSetting, CheckSpec, SettingType},
-    model::{Locality, NamedPort, ServiceAddress, Weights},
+use usher_syntax::{
+    duration,
+    schema::{
+        SchemaError,
+        key::{DurationNs, KeyTable, SettingGroup, SettingKey, ValueType, enterprise, mesh, settings, used},
+        normalise,
+    },
 };
-use usher_cluster::local::definition::ServiceDefinition;
-use usher_syntax::duration;
 
-pub use super::InputSource;
-use super::{
-    SchemaError,
-    key::{DurationNs, KeyTable, SettingGroup, SettingKey, ValueType, enterprise, mesh, settings},
-    normalise,
-};
+pub use usher_syntax::schema::InputSource;
 
 /// An invalid definition. The text names the key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -247,6 +249,18 @@ pub fn check_to_json(spec: &CheckSpec) -> Map<String, Value> {
     spec.settings().map(|(setting, json)| (setting.api_name.to_owned(), value(setting, json))).collect()
 }
 
+impl SettingGroup for ServiceAddress {
+    const TABLE: &'static KeyTable = &KeyTable {
+        name: "ServiceAddress",
+        any_style: true,
+        effective: &[
+            used("address", ValueType::String, "Address for this purpose."),
+            used("port", ValueType::Int, "Port for this purpose."),
+        ],
+        ineffective: &[],
+    };
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -254,7 +268,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::schema::key::{KeyEffect, KeyTable, SettingKey};
+    use usher_syntax::schema::key::{KeyEffect, KeyTable, SettingKey};
 
     fn service(value: Value, source: InputSource) -> ServiceDefinition {
         service_from_json(&value, source).unwrap()

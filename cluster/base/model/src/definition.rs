@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-pub use usher_catalog::check::CheckSpec;
-use usher_catalog::model::{Locality, NamedPort, ServiceAddress, Weights};
+pub use crate::check::CheckSpec;
+use crate::{Locality, NamedPort, ServiceAddress, Weights};
 
 /// Highest `output_max_size` of a check, in bytes: its output goes through the Raft log to every server.
 pub const MAX_OUTPUT_BYTES: u32 = 1 << 20;

@@ -1,6 +1,6 @@
 //! Limits of the metadata of instances, which are Consul's.
 
-use super::model::Service;
+use crate::Service;
 
 /// Maximum number of metadata pairs of an instance.
 const MAX_META_PAIRS: usize = 64;
@@ -19,7 +19,7 @@ impl Service {
     }
 }
 
-pub(super) fn validate_service_meta(service: &Service) -> Result<(), String> {
+pub fn validate_service_meta(service: &Service) -> Result<(), String> {
     if service.meta.len() > MAX_META_PAIRS {
         return Err(format!("Node metadata cannot contain more than {MAX_META_PAIRS} key/value pairs"));
     }
@@ -38,7 +38,7 @@ fn meta_pair_error(key: &str, value: &str, reason: &str) -> String {
 }
 
 /// Checks a metadata pair, apart from the reserved prefix.
-pub(super) fn validate_meta_pair(key: &str, value: &str) -> Result<(), String> {
+pub fn validate_meta_pair(key: &str, value: &str) -> Result<(), String> {
     let refused = |reason: &str| Err(meta_pair_error(key, value, reason));
     if key.is_empty() {
         return refused("Key cannot be blank");

@@ -5,16 +5,15 @@
 //! ```
 //!
 //! [`normalise`] brings JSON and HCL to a common form. HCL wraps every object in a list, so a list of one element may
-//! stand for the element. Durations become nanoseconds. Pure. The tables are in the configuration's keys and in
-//! [`definition`].
+//! stand for the element. Durations become nanoseconds. Pure. The tables are those of the configuration, and of
+//! the definitions of services and checks.
 
-pub mod definition;
 pub mod key;
 
 use serde_json::{Map, Number, Value};
 
 use self::key::{KeyEffect, KeyTable, SettingKey, ValueType};
-use usher_syntax::{duration, values::did_you_mean};
+use crate::{duration, values::did_you_mean};
 
 /// The source of a value, where files and HTTP bodies follow different rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,15 +1,25 @@
-//! The catalog's data model: nodes, service instances and health checks.
+//! The data model: nodes, service instances and health checks, their definitions, and what the API says of them. Pure.
 //!
-//! Plain values without behaviour. Commands carry them, the log stores them (named MessagePack, so every field has a
-//! default and fields may be added), and readers receive them. Names follow Consul's data model. Those that are keys
-//! (node, service, service id, check id) are compared without regard to ASCII case.
+//! Commands carry these values, the log stores them ([`msgpack`] with names, so every field has a default and fields may
+//! be added), and readers receive them. Names follow Consul's data model. Those that are keys (node, service, service id,
+//! check id) are compared without regard to ASCII case.
+
+pub mod binary;
+pub mod check;
+pub mod coordinate;
+pub mod definition;
+pub mod discoverability;
+pub mod msgpack;
+pub mod permission;
+pub mod schema;
+pub mod service_meta;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::check::CheckDefinition;
-pub use super::check::HealthStatus;
+use self::check::CheckDefinition;
+pub use self::check::HealthStatus;
 
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";

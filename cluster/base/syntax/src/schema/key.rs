@@ -11,9 +11,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::Deserialize;
 use serde_json::Value;
-use usher_catalog::model::ServiceAddress;
 
-use usher_syntax::duration;
+use crate::duration;
 
 /// The known keys of an object.
 #[derive(Debug)]
@@ -317,18 +316,6 @@ impl<T: SettingGroup> Setting for Vec<T> {
 
 impl<T: SettingGroup> Setting for BTreeMap<String, T> {
     const VALUE_TYPE: ValueType = ValueType::ObjectMap(T::TABLE);
-}
-
-impl SettingGroup for ServiceAddress {
-    const TABLE: &'static KeyTable = &KeyTable {
-        name: "ServiceAddress",
-        any_style: true,
-        effective: &[
-            used("address", ValueType::String, "Address for this purpose."),
-            used("port", ValueType::Int, "Port for this purpose."),
-        ],
-        ineffective: &[],
-    };
 }
 
 /// A duration in nanoseconds, as in Go. May be negative; each setting decides which values are valid.

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::rule::{AccessLevel, AclRule, Permission, Resource};
 use crate::folded_name::fold_case;
+use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
 
 /// The rules of a token with their sources. Agents send this to each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Rules, and the permissions that operations need.
+//! Rules of access control, the permissions that operations need, and the refusal.
 
 use std::fmt;
 
@@ -66,7 +66,7 @@ impl Resource {
     }
 
     /// Whether names are compared without regard to ASCII case, as they are where they are registered.
-    pub(super) fn is_case_insensitive(self) -> bool {
+    pub fn is_case_insensitive(self) -> bool {
         !matches!(self, Self::Key | Self::Event)
     }
 }
@@ -143,7 +143,7 @@ pub struct Permission<'a> {
     pub name: &'a str,
     pub access: AccessLevel,
     /// Whether `name` is a prefix, and the permission is for every key with it.
-    pub(super) is_prefix: bool,
+    pub is_prefix: bool,
 }
 
 impl<'a> Permission<'a> {
@@ -181,5 +181,32 @@ impl fmt::Display for Permission<'_> {
             write!(formatter, " on {:?}", self.name)?;
         }
         Ok(())
+    }
+}
+
+/// The request is refused. Clients match the beginnings of the texts.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct PermissionDenied(String);
+
+impl PermissionDenied {
+    /// Start of the text if a permission is missing.
+    const PERMISSION_DENIED: &'static str = "Permission denied";
+    /// Text if no token has the secret.
+    const ACL_NOT_FOUND: &'static str = "ACL not found";
+
+    /// No token has the secret.
+    pub fn token_not_found() -> Self {
+        Self(Self::ACL_NOT_FOUND.to_owned())
+    }
+
+    /// A refusal for another reason than a missing permission.
+    pub fn with_reason(reason: &str) -> Self {
+        Self(format!("{}: {reason}", Self::PERMISSION_DENIED))
+    }
+
+    /// Recognises a refusal in the error text of another agent.
+    pub fn parse(text: &str) -> Option<Self> {
+        (text.starts_with(Self::PERMISSION_DENIED) || text == Self::ACL_NOT_FOUND).then(|| Self(text.to_owned()))
     }
 }
