@@ -10,8 +10,6 @@
 //! - [`agent`]: the handle of a running agent, and the wiring of its parts.
 //! - [`rpc`]: RPCs between agents, on one port.
 //! - [`subscription`]: the parts of the catalog that a client agent keeps.
-//! - [`local`]: registrations of this agent, and their anti-entropy with the catalog.
-//! - [`health`]: schedule and status of this agent's checks, which `usher_probe` runs.
 //! - [`history`]: status changes of service instances in the last hour.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
@@ -23,10 +21,8 @@ pub mod acl_rules;
 pub mod agent;
 pub mod archive;
 pub mod datacenter;
-pub mod health;
 pub mod history;
 mod leader;
-pub mod local;
 mod outage;
 #[cfg(feature = "simulation")]
 mod reintroduced_bugs;

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use serde_json::Value;
-use usher_api::http::{WARNING_HEADER, WARNING_SEPARATOR};
+use usher_api::{WARNING_HEADER, WARNING_SEPARATOR};
 
 use super::{ApiClient, ClientError, OutgoingBody, request_target::RequestTarget, with_timeout};
 

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::{Map, Value};
-use usher_api::logging::{
-    LogRotation,
+use usher_telemetry::{
     audit::{AuditOptions, AuditSink},
+    logging::LogRotation,
 };
 
 use super::{ConfigError, Warning, keys};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use usher_cluster::local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
+use usher_local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
 use usher_model::{
     HealthStatus, INVALID_DEFINITIONS,
     definition::{CheckSpec, ServiceDefinition},

@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use usher_cluster::health::Options;
+use usher_local::health::Options;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 use usher_probe::{CheckTlsOptions, ProbeOptions};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use usher_api::logging::{LogRotation, Options, SyslogTarget, level_by_name};
+use usher_telemetry::logging::{LogRotation, Options, SyslogTarget, level_by_name};
 
 use super::{ConfigError, invalid, keys::Settings};
 

@@ -65,7 +65,7 @@ pub use self::{
 };
 pub use crate::client::address::HttpListenAddr;
 use crate::watch::agent::ConfiguredWatch;
-use usher_api::logging;
+use usher_telemetry::logging;
 
 /// Version of Usher, as shown to users and sent to other agents.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -156,7 +156,7 @@ pub struct Config {
     pub tls: usher_net::tls::Options,
     pub log: logging::Options,
     /// Options of the audit log; `None` if it is disabled.
-    pub audit: Option<logging::audit::AuditOptions>,
+    pub audit: Option<usher_telemetry::audit::AuditOptions>,
     pub process: ProcessSettings,
     pub watches: Vec<ConfiguredWatch>,
     pub warnings: Vec<Warning>,
@@ -193,7 +193,7 @@ impl DnsSettings {
 /// Settings of the HTTP API.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
-    pub options: usher_api::http::Options,
+    pub options: usher_api::Options,
     /// Port of plain HTTP, if it is enabled.
     pub port: Option<u16>,
     /// IP addresses in `client_addr`.
@@ -202,7 +202,7 @@ pub struct HttpSettings {
     pub encrypted: HttpsSettings,
     /// Owner and mode of unix sockets.
     pub sockets: SocketPermissions,
-    pub metrics: usher_api::http::MetricsFilter,
+    pub metrics: usher_telemetry::metrics::MetricsFilter,
 }
 
 /// Settings of the HTTP API over TLS.

@@ -10,7 +10,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use serde_json::{Map, Value};
-use usher_cluster::local::{validate_declared_check, validate_declared_service};
+use usher_local::{validate_declared_check, validate_declared_service};
 use usher_model::{
     definition::{CheckSpec, ServiceDefinition},
     schema::{check_from_normalised, service_from_normalised},

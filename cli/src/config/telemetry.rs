@@ -1,6 +1,6 @@
 //! Filters and destinations of metrics. Pure.
 
-use usher_api::http::{MetricsFilter, MetricsSinks};
+use usher_telemetry::metrics::{MetricsFilter, MetricsSinks};
 
 use super::{
     Warning,

@@ -1,8 +1,36 @@
-//! Usher's HTTP API with its web page, filter expressions, JSON web tokens, the schemas of definitions and
-//! configuration, and the log.
+//! The HTTP API, version 1, with Consul's paths, JSON, headers, status codes and texts.
 //!
-//! Knows nothing of the command line, nor of an agent's configuration.
+//! ```text
+//!   server ─► server::dispatch ─► server::routes ─► v1, eureka, ui            ─► handler::reply ─► handler::response
+//!    sockets   steps, permission   table             read one version of the      value             bytes
+//!                                                    catalog, or write
+//! ```
+//!
+//! [`handler`] has what all handlers share, [`jwt`] verifies the tokens of logins. The crate knows the agent's handle, and
+//! nothing of the command line or of configuration files.
 
-pub mod http;
-pub mod jwt;
-pub mod logging;
+mod eureka;
+mod handler;
+mod jwt;
+mod server;
+#[cfg(test)]
+mod tests;
+mod ui;
+mod v1;
+
+pub use self::{
+    handler::{
+        cluster_secrets::{ClusterSecrets, SecretsStep},
+        eureka_deltas::EurekaDeltas,
+        event_buffer::EventBuffer,
+        limits::MAX_VALUE_LIMIT,
+        live_pages::LivePages,
+        options::{Options, UiOptions},
+        request_limiter::{RateLimits, RequestLimiter},
+        state::{ApiState, Control},
+        warnings::{WARNING_HEADER, WARNING_SEPARATOR},
+    },
+    server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
+    ui::is_ui_path,
+    v1::catalog::fail_open::FailOpenView,
+};

@@ -14,13 +14,13 @@ use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{AgentRole, Inner};
-use crate::local::Proposer;
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, MAX_COORDINATES_PER_COMMAND,
     command::{Command, split_into_batches},
     proposal::ProposeError,
 };
 use usher_gossip::{PoolCoordinates, membership::MemberStatus};
+use usher_local::Proposer;
 use usher_model::coordinate::Coordinate;
 
 /// Pause before an agent's first report, when it has some measurements, and the shortest between two.

@@ -8,8 +8,8 @@ use std::{
 use usher_catalog::command::Command;
 
 use super::Options;
-use crate::local::node::{OwnNode, with_segment};
 use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, protocol};
+use usher_local::node::{OwnNode, with_segment};
 use usher_raft::ServerIdentity;
 use usher_syntax::duration;
 

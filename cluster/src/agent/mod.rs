@@ -64,10 +64,8 @@ pub use crate::leader::{AclReplicationStatus, ClusterHealth, DnssecAlgorithm, Dn
 pub use crate::outage::hold_back::HoldBackOptions;
 use crate::{
     datacenter::{RouteError, Router},
-    health::{HealthChecks, ReportError},
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService, server_member::ServerMember},
-    local::{self, LocalError, LocalRegistry, RegistrationSource, catalog_sync::comparison::SyncMode, lease_check_id},
     rpc::{
         self, ServerConnections, SubscriberRegistry,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
@@ -77,6 +75,12 @@ use usher_catalog::{
     Catalog, CoordinateEntry, SubscriptionKey, SubscriptionSnapshot, authz::AclResolver, proposal::ProposeError,
 };
 use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
+use usher_local::{
+    self as local, LocalError, LocalRegistry, RegistrationSource,
+    catalog_sync::comparison::SyncMode,
+    health::{HealthChecks, ReportError},
+    lease_check_id,
+};
 use usher_model::{
     HealthStatus as CheckStatus,
     coordinate::Coordinate,

@@ -101,7 +101,7 @@ pub struct Options {
     pub trailing_logs: u64,
     pub services: Vec<ServiceDefinition>,
     pub checks: Vec<CheckSpec>,
-    pub health: crate::health::Options,
+    pub health: usher_local::health::Options,
     /// Whether checks from configuration files may run commands.
     pub enable_local_script_checks: bool,
     /// Whether checks registered by the HTTP API may run commands.
@@ -177,7 +177,7 @@ impl Default for Options {
             trailing_logs: 10_240,
             services: Vec::new(),
             checks: Vec::new(),
-            health: crate::health::Options::default(),
+            health: usher_local::health::Options::default(),
             enable_local_script_checks: false,
             enable_remote_script_checks: false,
             disable_coordinates: false,

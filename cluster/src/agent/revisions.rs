@@ -11,8 +11,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use crate::local::Proposer;
 use usher_catalog::{Catalog, Topic, command::Command};
+use usher_local::Proposer;
 use usher_raft::Consensus;
 
 /// Minimum time between revisions. A change that is undone within it appears in none.

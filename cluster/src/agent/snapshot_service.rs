@@ -22,10 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use uuid::Uuid;
 
 use super::leader_forwarder::{LeaderForwarder, ServerForwarder};
-use crate::{
-    archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream},
-    local::Proposer,
-};
+use crate::archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream};
 use usher_catalog::{
     Catalog, SnapshotRecord,
     command::{Command, CommandRefusal},
@@ -33,6 +30,7 @@ use usher_catalog::{
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_gossip::membership::{Member, MemberStatus};
+use usher_local::Proposer;
 use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::{self, Tasks},

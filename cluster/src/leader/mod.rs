@@ -45,13 +45,10 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
-use crate::{
-    local::{LocalRegistry, Proposer},
-    outage::hold_back::HoldBackOptions,
-    rpc::ServerConnections,
-};
+use crate::{outage::hold_back::HoldBackOptions, rpc::ServerConnections};
 use usher_catalog::{Catalog, authz::AclResolver, autopilot::AutopilotConfig};
 use usher_gossip::{Gossip, membership::MemberList};
+use usher_local::{LocalRegistry, Proposer};
 use usher_platform::backoff::Backoff;
 use usher_raft::Consensus;
 

@@ -15,12 +15,12 @@
 use std::time::Duration;
 
 use super::serf_health::alive_check;
-use crate::local::node::SEGMENT;
 use usher_catalog::{
     Catalog, CatalogState, NodeEntry, Topic,
     command::{Command, Registration},
     transaction::{CatalogVerb, TxnOp},
 };
+use usher_local::node::SEGMENT;
 use usher_model::{Node, SERF_HEALTH};
 
 /// Maximum time that a registration waits for the takeover.

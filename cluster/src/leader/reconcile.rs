@@ -26,16 +26,14 @@ use super::{
     serf_health::{alive_check, cut_off_check, serf_health_check},
     server_member::ServerMember,
 };
-use crate::{
-    local::catalog_sync::comparison::{checks_match, services_match},
-    outage::tags,
-};
+use crate::outage::tags;
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, split_into_batches},
     transaction::TxnOp,
 };
 use usher_gossip::membership::{Member, MemberStatus, protocol};
+use usher_local::catalog_sync::comparison::{checks_match, services_match};
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 /// This server's own node.

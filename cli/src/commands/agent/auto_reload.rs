@@ -8,7 +8,7 @@ use tracing::{error, info};
 
 use super::file_stamps::FileStamps;
 use crate::config::{AgentFlags, config_files};
-use usher_api::http::Control;
+use usher_api::Control;
 
 /// Interval at which files are checked. A change counts once two checks in a row see the same files, so that several
 /// files written one after the other cause one reload.

@@ -4,10 +4,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use usher_api::logging::{
-    LogHub,
-    audit::{AuditCaller, AuditEvent, AuditInterface},
-};
 use usher_catalog::{
     acl::Secret,
     authz::{Authorizer, CommandRejection, EntryPoint},
@@ -20,6 +16,10 @@ use usher_cluster::agent::Agent;
 use usher_dns::{
     client::DnsClient,
     serve::{DeriveUpdate, UpdateForwarder, UpdateRefusal, UpdateRoute, UpdateWriter},
+};
+use usher_telemetry::{
+    audit::{AuditCaller, AuditEvent, AuditInterface},
+    logging::LogHub,
 };
 
 /// The way of DNS updates from this agent to the catalog.

@@ -17,7 +17,7 @@ use usher_dns::serve::{InheritedSockets, expand_wildcard};
 use usher_net::tls::TlsConfigurator;
 
 use crate::config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
-use usher_api::http::{HttpListener, ListenSocket};
+use usher_api::{HttpListener, ListenSocket};
 
 /// Length of the queue of connections that are not accepted yet.
 const BACKLOG: i32 = 512;

@@ -35,9 +35,9 @@ use usher_net::tls::TlsError;
 
 use self::{listeners::BindError, running_agent::RunningAgent};
 use crate::config::{self, AgentFlags, Config, ConfigError, ConfigFiles};
-use usher_api::logging::{
-    LogHub,
+use usher_telemetry::{
     audit::{AuditError, AuditLog},
+    logging::LogHub,
 };
 
 /// Run an agent

@@ -32,14 +32,12 @@ use crate::{
     watch::agent::RunningWatches,
 };
 use usher_api::{
-    http::{
-        self, AgentMetrics, ApiState, ClusterSecrets, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter,
-        SecretsStep,
-    },
-    logging::{
-        LogHub,
-        audit::{AuditLog, AuditOptions},
-    },
+    self as http, ApiState, ClusterSecrets, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter, SecretsStep,
+};
+use usher_telemetry::{
+    audit::{AuditLog, AuditOptions},
+    logging::LogHub,
+    metrics::AgentMetrics,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.

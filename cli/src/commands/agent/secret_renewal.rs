@@ -9,7 +9,7 @@
 use std::{fs, io, path::Path};
 
 use serde_json::Value;
-use usher_api::http::{ClusterSecrets, SecretsStep};
+use usher_api::{ClusterSecrets, SecretsStep};
 use usher_catalog::acl::Secret;
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@ use crate::{
     commands::error::CommandError,
     output::{Output, columns::columns, one_line},
 };
-use usher_api::http::FailOpenView;
+use usher_api::FailOpenView;
 use usher_syntax::{duration, values::go_duration};
 
 /// Path of the rules in the API.

@@ -27,7 +27,7 @@ use super::key::{
     Reload::{NotForChecks, Now, Replaced},
     SettingGroup, settings,
 };
-use usher_api::http::MAX_VALUE_LIMIT;
+use usher_api::MAX_VALUE_LIMIT;
 
 /// Table of the top-level keys.
 pub(crate) const AGENT_TABLE: &KeyTable = Settings::TABLE;

@@ -44,7 +44,7 @@ const EC_POINT_SIZES: [usize; 2] = [65, 97];
 
 /// The configuration of an auth method: the requirements for tokens, and the claims to read.
 #[derive(Debug)]
-pub struct JwtConfig {
+pub(crate) struct JwtConfig {
     /// Public keys, one of which must have signed the token; none if the issuer publishes them.
     pub(super) keys: Vec<DecodingKey>,
     /// The place where the issuer publishes its keys.
@@ -68,7 +68,7 @@ pub struct JwtConfig {
 
 impl JwtConfig {
     /// Reads and validates a configuration. The case of field names is ignored.
-    pub fn read(config: &Map<String, Value>) -> Result<Self, String> {
+    pub(crate) fn read(config: &Map<String, Value>) -> Result<Self, String> {
         let fields = ConfigFields::of(config)?;
         let keys = fields.strings(KEYS)?;
         let (key_server, discovery) = (fields.string(KEY_SERVER)?, fields.string(DISCOVERY)?);

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// The place where an issuer publishes its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyServer {
+pub(crate) struct KeyServer {
     /// Address of the key set, or the issuer's own.
     pub url: String,
     /// Trusted CA certificates in PEM; empty for the system's.
@@ -17,17 +17,17 @@ pub struct KeyServer {
 
 impl KeyServer {
     /// The field of the configuration that has the address.
-    pub fn setting(&self) -> &'static str {
+    pub(crate) fn setting(&self) -> &'static str {
         if self.is_issuer { "OIDCDiscoveryURL" } else { "JWKSURL" }
     }
 
     /// Address of the issuer's discovery document; `None` if the address of the key set is known.
-    pub fn discovery_url(&self) -> Option<String> {
+    pub(crate) fn discovery_url(&self) -> Option<String> {
         self.is_issuer.then(|| format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/')))
     }
 
     /// Reads the address of the key set from the discovery document.
-    pub fn key_set_url(&self, document: &[u8]) -> Result<String, String> {
+    pub(crate) fn key_set_url(&self, document: &[u8]) -> Result<String, String> {
         let DiscoveryDocument { issuer, jwks_uri } = serde_json::from_slice(document)
             .map_err(|error| format!("this is not an OpenID Connect discovery document: {error}"))?;
         if issuer != self.url {
@@ -45,7 +45,7 @@ struct DiscoveryDocument {
 
 /// The keys that an issuer has published.
 #[derive(Debug)]
-pub struct KeySet(Vec<PublishedKey>);
+pub(crate) struct KeySet(Vec<PublishedKey>);
 
 #[derive(Debug)]
 struct PublishedKey {
@@ -55,7 +55,7 @@ struct PublishedKey {
 
 impl KeySet {
     /// Reads a key set. Keys that cannot verify signatures are left out; at least one must remain.
-    pub fn parse(document: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(document: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Document {
             keys: Vec<Value>,

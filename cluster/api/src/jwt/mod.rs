@@ -17,14 +17,14 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use serde_json::{Map, Value};
 
-pub use self::{
+pub(crate) use self::{
     config::JwtConfig,
     key_set::{KeyServer, KeySet},
 };
 
 /// The claims of a token, by their names in binding rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claims {
+pub(crate) struct Claims {
     /// Claims of `ClaimMappings`. A claim that the token lacks is empty.
     pub values: BTreeMap<String, String>,
     /// Claims of `ListClaimMappings`. A claim that the token lacks is empty.
@@ -33,7 +33,7 @@ pub struct Claims {
 
 /// Reason why a token is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JwtError {
+pub(crate) enum JwtError {
     /// None of the keys is the one that signed it. The issuer may have published it since they were fetched.
     #[error("no known key successfully validated the token signature")]
     UnknownKey,
@@ -49,19 +49,19 @@ impl From<String> for JwtError {
 
 impl JwtConfig {
     /// The place where the issuer publishes its keys; `None` if the configuration has them.
-    pub fn key_server(&self) -> Option<&KeyServer> {
+    pub(crate) fn key_server(&self) -> Option<&KeyServer> {
         self.key_server.as_ref()
     }
 
     /// Verifies the token of a login at time `now`, and returns its claims. `published` are the keys from
     /// [`Self::key_server`], if there is one.
-    pub fn verify(&self, published: Option<&KeySet>, bearer: &str, now: SystemTime) -> Result<Claims, JwtError> {
+    pub(crate) fn verify(&self, published: Option<&KeySet>, bearer: &str, now: SystemTime) -> Result<Claims, JwtError> {
         token::verify(self, published, bearer.trim(), now)
     }
 }
 
 /// Validates a binding rule of the method: `bind_name` uses mapped claims only, and the selector is valid.
-pub fn check_binding(config: &Map<String, Value>, bind_name: &str, selector: &str) -> Result<(), String> {
+pub(crate) fn check_binding(config: &Map<String, Value>, bind_name: &str, selector: &str) -> Result<(), String> {
     let config = JwtConfig::read(config)?;
     binding::check_name(bind_name, |value| config.claim_mappings.iter().any(|(_, name)| name == value))
         .map_err(|problem| format!("invalid BindName{problem}"))?;
@@ -70,12 +70,12 @@ pub fn check_binding(config: &Map<String, Value>, bind_name: &str, selector: &st
 
 /// Renders the name that a binding rule gives: `${value.team}-svc` becomes `ops-svc`. The caller checks that it is
 /// valid for the kind of object that the rule binds.
-pub fn bind_name(template: &str, claims: &Claims) -> Result<String, String> {
+pub(crate) fn bind_name(template: &str, claims: &Claims) -> Result<String, String> {
     binding::render_name(template, claims)
 }
 
 /// Whether a binding rule with this selector applies to the claims. An empty selector matches all.
-pub fn selector_matches(selector: &str, claims: &Claims) -> Result<bool, String> {
+pub(crate) fn selector_matches(selector: &str, claims: &Claims) -> Result<bool, String> {
     binding::selector_matches(selector, claims)
 }
 

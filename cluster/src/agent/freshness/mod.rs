@@ -16,12 +16,13 @@ use tokio::{sync::watch, time::Instant};
 
 use self::{client_contact::ClientContact, server_contact::ServerContact};
 use super::{AgentRole, Inner};
-use crate::{local::LocalState, outage::tags};
+use crate::outage::tags;
 use usher_catalog::{
     Catalog, NodeEntry,
     knowledge::{CatalogDoubt, HostKnowledge, network_of},
 };
 use usher_gossip::membership::{MemberList, MemberStatus};
+use usher_local::LocalState;
 use usher_raft::Leadership;
 
 /// Interval between looks while all is well, and otherwise or just after the start.

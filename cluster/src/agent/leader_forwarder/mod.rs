@@ -20,15 +20,13 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 
 pub(super) use self::{client::ClientForwarder, pending_writes::PendingWrites, server::ServerForwarder};
-use crate::{
-    local::Proposer,
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use crate::rpc::message::{ApiRequest, ApiResponse};
 use usher_catalog::{
     Catalog,
     command::Command,
     proposal::{AppliedCommand, ProposeError},
 };
+use usher_local::Proposer;
 
 /// Identity a command is committed with.
 #[derive(Clone)]

@@ -15,12 +15,12 @@ use crate::{
         revisions,
     },
     leader::{self, LeaderContext, reconcile::LocalServer, server_member::ServerMember},
-    local::{self, LocalRegistry, Proposer, node::OwnNode},
 };
 use usher_gossip::{
     Gossip,
     membership::{self, MemberList},
 };
+use usher_local::{self as local, LocalRegistry, Proposer, node::OwnNode};
 use usher_raft::{Consensus, RaftNode};
 
 /// Random delay of up to this much before a sync with the catalog after a new server has joined.

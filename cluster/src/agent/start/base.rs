@@ -8,11 +8,11 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     agent::{Options, identity},
     datacenter::{KnownServers, Router},
-    local::node::OwnNode,
     rpc::{ServerConnections, admission::AgentIdentity},
 };
 use usher_catalog::{Catalog, authz::AclResolver};
 use usher_gossip::membership::MemberList;
+use usher_local::node::OwnNode;
 use usher_net::transport::AgentTransport;
 use usher_platform::tasks::Tasks;
 

@@ -30,14 +30,14 @@ use super::{
 };
 use crate::{
     archive,
-    health::HealthChecks,
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService},
-    local::{
-        self, LocalRegistry, Proposer,
-        validate::{ScriptPolicy, is_dns_label},
-    },
     rpc::SubscriberRegistry,
+};
+use usher_local::{
+    self as local, LocalRegistry, Proposer,
+    health::HealthChecks,
+    validate::{ScriptPolicy, is_dns_label},
 };
 use usher_platform::datadir::{DataDir, DataDirError};
 

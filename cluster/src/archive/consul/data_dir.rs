@@ -22,7 +22,7 @@ use usher_model::{
 };
 
 use super::{SkippedRecords, catalog, fields::RecordFields};
-use crate::local::{self, InitialRegistrations};
+use usher_local::{self as local, InitialRegistrations};
 use usher_platform::datadir::{
     DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically,
 };

@@ -4,7 +4,7 @@
 //!   <data_dir>/lock       held by the one agent that uses the directory (flock; freed by the system when it dies)
 //!   <data_dir>/node-id    the node's UUID
 //!   <data_dir>/raft       Raft log and snapshots (see `usher_raft`)
-//!   <data_dir>/services   registrations of this agent (see `usher_cluster::local`)
+//!   <data_dir>/services   registrations of this agent (see `usher_local`)
 //!   <data_dir>/checks
 //! ```
 //!

@@ -1,0 +1,29 @@
+//! The web page in browsers: the pages that windows follow, and the logins.
+
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::logins::Logins;
+
+/// Web pages that are open in browsers.
+#[derive(Default)]
+pub struct LivePages {
+    /// The pages that windows follow.
+    pub(crate) followed: Mutex<HashMap<PageKey, Arc<watch::Sender<RenderedPage>>>>,
+    /// The logins of their users.
+    pub(crate) logins: Logins,
+}
+
+/// The path of a page, and the token that it is rendered with.
+pub(crate) type PageKey = (String, String);
+
+/// The newest version of a page.
+#[derive(Clone, Default)]
+pub(crate) struct RenderedPage {
+    /// Its content, in the parts that changes are sent in.
+    pub(crate) pieces: Arc<Vec<Box<str>>>,
+    /// Error of the last attempt to render the page.
+    pub(crate) error: Option<String>,
+}

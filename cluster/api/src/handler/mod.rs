@@ -1,0 +1,30 @@
+//! What every handler works with: the request, the state that all requests share, and the reply.
+//!
+//! [`context`] has permissions and datacenters, [`query`] consistency and blocking queries, [`params`] and [`body`] the input,
+//! [`reply`] results and errors. [`forward`] passes a request on to another agent.
+
+pub(crate) mod access;
+pub(crate) mod body;
+pub(crate) mod body_encoding;
+pub(crate) mod body_limit;
+pub(crate) mod cluster_secrets;
+pub(crate) mod context;
+pub(crate) mod eureka_deltas;
+pub(crate) mod event_buffer;
+pub(crate) mod forward;
+pub(crate) mod limits;
+pub(crate) mod live_pages;
+pub(crate) mod logins;
+pub(crate) mod options;
+pub(crate) mod params;
+pub(crate) mod pinned_subscription;
+pub(crate) mod query;
+pub(crate) mod remote_action;
+pub(crate) mod reply;
+pub(crate) mod request_limiter;
+pub(crate) mod response;
+pub(crate) mod route;
+pub(crate) mod state;
+pub(crate) mod upload;
+pub(crate) mod wan_addresses;
+pub(crate) mod warnings;

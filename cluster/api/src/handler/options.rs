@@ -1,0 +1,104 @@
+//! Options of the HTTP API and of the web page.
+
+use std::time::Duration;
+
+use ipnet::IpNet;
+use usher_model::discoverability::DottedNames;
+
+use super::{limits, request_limiter::RateLimits};
+use usher_telemetry::metrics::MetricsSinks;
+
+/// Options of the API; a reload may replace them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    pub response_headers: Vec<(String, String)>,
+    /// Path prefixes that get 403.
+    pub block_endpoints: Vec<String>,
+    /// Host names by which browsers may reach the agent, besides private ones.
+    pub host_names: Vec<String>,
+    /// Networks that may write; empty for all.
+    pub allow_write_http_from: Vec<IpNet>,
+    /// Limit of a request head in bytes; at least 8192.
+    pub max_header_bytes: usize,
+    /// Time for a connection to be idle, or for a request head to arrive.
+    pub idle_timeout: Option<Duration>,
+    /// Time for a request body to arrive.
+    pub read_timeout: Option<Duration>,
+    /// Time a client may leave a response unread.
+    pub write_timeout: Option<Duration>,
+    /// Limit in bytes of a request body other than a value, transaction or snapshot.
+    pub http_max_request_body_size: usize,
+    /// Enables `/debug/pprof/…` where ACLs are disabled.
+    pub enable_debug: bool,
+    /// If not zero, reads that do not choose a consistency may return data of at most this age.
+    pub discovery_max_stale: Duration,
+    /// Limit of connections per client address; 0 for none.
+    pub http_max_conns_per_client: usize,
+    pub https_handshake_timeout: Duration,
+    pub default_query_time: Duration,
+    pub max_query_time: Duration,
+    /// Limit of a KV value in bytes.
+    pub kv_max_value_size: usize,
+    /// Limit of a transaction in bytes.
+    pub txn_max_req_len: usize,
+    pub metrics_sinks: MetricsSinks,
+    /// Limits of requests per second on a server.
+    pub rate_limits: RateLimits,
+    pub session_ttl_min: Duration,
+    /// Whether nodes of other datacenters are listed with their WAN addresses.
+    pub translate_wan_addrs: bool,
+    /// Whether this agent's DNS finds services with dots in their names, for the warnings of registrations.
+    pub dotted_names: DottedNames,
+    /// Whether JSON is always indented, as with `-dev`.
+    pub pretty: bool,
+    pub ui: UiOptions,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            response_headers: Vec::new(),
+            block_endpoints: Vec::new(),
+            host_names: Vec::new(),
+            allow_write_http_from: Vec::new(),
+            max_header_bytes: limits::DEFAULT_HEAD_LIMIT,
+            idle_timeout: Some(limits::IDLE_TIMEOUT),
+            read_timeout: Some(limits::READ_TIMEOUT),
+            write_timeout: Some(limits::WRITE_TIMEOUT),
+            http_max_request_body_size: limits::DEFAULT_BODY_LIMIT,
+            enable_debug: false,
+            discovery_max_stale: Duration::ZERO,
+            http_max_conns_per_client: limits::MAX_CONNECTIONS_PER_CLIENT,
+            https_handshake_timeout: Duration::from_secs(5),
+            default_query_time: Duration::from_secs(300),
+            max_query_time: Duration::from_secs(600),
+            kv_max_value_size: limits::DEFAULT_VALUE_LIMIT,
+            txn_max_req_len: limits::DEFAULT_VALUE_LIMIT,
+            metrics_sinks: MetricsSinks::default(),
+            rate_limits: RateLimits::default(),
+            session_ttl_min: Duration::from_secs(10),
+            translate_wan_addrs: false,
+            dotted_names: DottedNames::default(),
+            pretty: false,
+            ui: UiOptions::default(),
+        }
+    }
+}
+
+/// Options of the web page.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UiOptions {
+    /// Its path, such as `/ui/`; `None` if it is disabled.
+    pub path: Option<String>,
+    /// The port of this agent's DNS, for the commands that pages show.
+    pub dns_port: Option<u16>,
+    pub domain: String,
+    /// URL template of a service's dashboard.
+    pub dashboard: Option<String>,
+}
+
+impl Default for UiOptions {
+    fn default() -> Self {
+        Self { path: None, dns_port: None, domain: "consul".to_owned(), dashboard: None }
+    }
+}

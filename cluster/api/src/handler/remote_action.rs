@@ -1,0 +1,230 @@
+//! Removes an instance or puts it into maintenance mode, through the agent that registered it. That agent would
+//! register an instance again that was removed from the catalog alone.
+//!
+//! ```text
+//!   PUT /v1/internal/ui/order ─► this agent, if the instance is its own
+//!                            ├─► a user event ─► the agent of that node, which updates the catalog
+//!                            └─► the catalog, if that node has no live agent
+//! ```
+
+use std::collections::HashMap;
+
+use http::StatusCode;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use usher_catalog::{
+    authz::{Authorizer, EntryPoint},
+    command::{Command, Deregistration},
+};
+use usher_cluster::{
+    agent::Agent,
+    rpc::message::{ApiRequest, ApiResponse},
+};
+use usher_gossip::{
+    event::{ACTION_EVENT, NewEvent},
+    membership::MemberStatus,
+};
+use usher_model::permission::{Permission, Resource};
+
+use super::{
+    context::{AgentContext, ItemPermission},
+    forward,
+    reply::{ApiError, Reply},
+};
+
+/// Stands for the agents whose names the caller may not read.
+const UNNAMED_AGENT: &str = "another agent";
+
+/// An action on a node or an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RemoteAction {
+    /// The node whose agent performs the action.
+    node: String,
+    /// The instance; empty for the whole node.
+    #[serde(rename = "ServiceID", default)]
+    service_id: String,
+    #[serde(rename = "Do")]
+    kind: ActionKind,
+    /// Reason, shown with the maintenance mode.
+    #[serde(default)]
+    reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum ActionKind {
+    /// Enable maintenance mode, which hides the instance from DNS and health results.
+    Maintain,
+    /// Disable maintenance mode.
+    Resume,
+    /// Deregister.
+    Remove,
+}
+
+/// `PUT /v1/internal/ui/order`.
+pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
+    let action: RemoteAction = serde_json::from_slice(&cx.body).map_err(ApiError::decode_failed)?;
+    cx.authorize(&Permission::write(Resource::Node, &action.node))?;
+    if action.kind == ActionKind::Remove && action.service_id.is_empty() {
+        return Err(ApiError::bad_request("Missing ServiceID: use `usher force-leave` to remove a whole node"));
+    }
+    let agent = &cx.api.agent;
+    let is_node = |name: &str| name.eq_ignore_ascii_case(&action.node);
+    if is_node(&agent.options().node_name) {
+        perform(agent, &action, &cx.authorizer).await.map_err(ApiError::internal)?;
+        return Ok(Reply::empty());
+    }
+    if agent.members_lan().iter().any(|it| is_node(&it.name) && it.status == MemberStatus::Alive) {
+        let payload = serde_json::to_vec(&action).map_err(|error| ApiError::internal(error.to_string()))?;
+        cx.datacenter()?.fire(NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() }).await?;
+        return Ok(Reply::empty());
+    }
+    if action.kind != ActionKind::Remove {
+        let text = format!("{} has no running agent", action.node);
+        return Err(ApiError::new(StatusCode::CONFLICT, text));
+    }
+    cx.datacenter()?.write(deregister_command(&action)).await?;
+    Ok(Reply::empty())
+}
+
+/// `GET /v1/internal/ui/followers/:service`: the client agents that subscribe to a service at this server.
+pub(crate) async fn list_subscribers(cx: AgentContext) -> Result<Reply, ApiError> {
+    let service = cx.require_path_param("Missing service name")?;
+    cx.authorize(&Permission::read(Resource::Service, service))?;
+    let view = |(agent, current)| SubscribedAgentView { agent: readable_name(&cx, agent), current };
+    Reply::json(&cx.api.agent.subscribers(service).into_iter().map(view).collect::<Vec<_>>())
+}
+
+/// The name of an agent, if the caller may read its node.
+fn readable_name(cx: &AgentContext, agent: String) -> String {
+    let may_read = ItemPermission::node(&agent).is_granted_to(&cx.authorizer);
+    if may_read { agent } else { UNNAMED_AGENT.to_owned() }
+}
+
+/// A client agent that subscribes to a service.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SubscribedAgentView {
+    agent: String,
+    /// Whether it has the newest state.
+    current: bool,
+}
+
+/// `GET /v1/internal/ui/answering?service=&node=&id=`: agents by whether they return an instance in DNS answers. A
+/// client agent returns the same as its server once it has the server's newest state. Agents on nodes that the caller
+/// may not read have no name.
+pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError> {
+    let [service, node, id] = ["service", "node", "id"].map(|name| cx.params.value(name));
+    cx.authorize(&Permission::read(Resource::Service, service))?;
+    let request = |path: &str| ApiRequest {
+        method: "GET".to_owned(),
+        uri: format!("{path}{}?stale", utf8_percent_encode(service, NON_ALPHANUMERIC)),
+        token: cx.authorizer.secret().to_owned(),
+        ..ApiRequest::default()
+    };
+    let mut view = AnsweringAgentsView::default();
+    let is = |entry: &Value, path: &str, text: &str| entry.pointer(path).is_some_and(|value| value == text);
+    let is_it = |entry: &Value| is(entry, "/Node/Node", node) && is(entry, "/Service/ID", id);
+    let is_healthy = |entry: &Value| {
+        let checks = entry.get("Checks").and_then(Value::as_array).into_iter().flatten();
+        !checks.into_iter().any(|check| is(check, "/Status", "critical"))
+    };
+    let mut servers: HashMap<String, bool> = HashMap::new();
+    for (server, response) in cx.api.agent.query_each_server(request("/v1/health/service/")).await {
+        let Some(known) = read_list::<Value>(response).await else {
+            view.silent.push(server);
+            continue;
+        };
+        let answers = known.iter().any(|entry| is_it(entry) && is_healthy(entry));
+        view.list_for(answers).push(server.clone());
+        servers.insert(server, answers);
+    }
+    // Must follow the first round: an agent that is current by now has at least the state that its server reported
+    // there.
+    for (server, response) in cx.api.agent.query_each_server(request("/v1/internal/ui/followers/")).await {
+        let Some(answers) = servers.get(&server) else { continue };
+        let subscribers = read_list::<SubscribedAgentView>(response).await.unwrap_or_default();
+        for SubscribedAgentView { agent, current } in subscribers {
+            view.list_for(*answers == current).push(agent);
+        }
+    }
+    for list in [&mut view.with, &mut view.without, &mut view.silent] {
+        *list = std::mem::take(list).into_iter().map(|agent| readable_name(&cx, agent)).collect();
+        list.sort();
+        list.dedup();
+    }
+    Reply::json(&view)
+}
+
+/// Reads a server's response, which arrives in pieces if it is large.
+async fn read_list<T: for<'de> Deserialize<'de>>(response: Option<ApiResponse>) -> Option<Vec<T>> {
+    let body = forward::reply_from_agent(response?).body.collect().await?;
+    serde_json::from_slice(&body).ok()
+}
+
+/// Agents by whether they return an instance.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AnsweringAgentsView {
+    with: Vec<String>,
+    without: Vec<String>,
+    /// Servers that do not respond.
+    silent: Vec<String>,
+}
+
+impl AnsweringAgentsView {
+    fn list_for(&mut self, answers: bool) -> &mut Vec<String> {
+        if answers { &mut self.with } else { &mut self.without }
+    }
+}
+
+/// Performs an action from another agent, if it is for this one.
+pub(crate) async fn handle_event(agent: &Agent, payload: &[u8]) {
+    let action: RemoteAction = match serde_json::from_slice(payload) {
+        Ok(action) => action,
+        Err(error) => return tracing::warn!(target: "agent", %error, "ignoring an invalid request of another agent"),
+    };
+    if !action.node.eq_ignore_ascii_case(&agent.options().node_name) {
+        return;
+    }
+    let RemoteAction { service_id, kind, reason, .. } = &action;
+    // The agent that received the request has checked the caller's permission. This agent acts with its own token.
+    let token = agent.acl_resolver().agent_tokens().agent_token().clone();
+    match perform(agent, &action, &agent.resolve_token(token.reveal(), EntryPoint::Http).await).await {
+        Ok(()) => {
+            tracing::info!(target: "agent", service_id, deed = ?kind, reason, "Changed a registration")
+        }
+        Err(error) => {
+            tracing::error!(target: "agent", service_id, deed = ?kind, error, "Cannot change a registration")
+        }
+    }
+}
+
+/// Performs an action on this agent.
+async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) -> Result<(), String> {
+    let local = agent.local();
+    let service = Some(action.service_id.as_str()).filter(|id| !id.is_empty());
+    match action.kind {
+        ActionKind::Remove => {
+            let was_here = local.deregister_service(&action.service_id).await.map_err(|error| error.to_string())?;
+            if !was_here {
+                // It is registered in the catalog alone.
+                let datacenter = agent.datacenter("", authorizer).map_err(|error| error.to_string())?;
+                datacenter.write(deregister_command(action)).await.map_err(|error| error.to_string())?;
+            }
+            Ok(())
+        }
+        kind => {
+            let set =
+                local.set_maintenance(service, kind == ActionKind::Maintain, &action.reason, authorizer.secret()).await;
+            set.map(|_| ()).map_err(|error| error.to_string())
+        }
+    }
+}
+
+fn deregister_command(action: &RemoteAction) -> Command {
+    let (node, service_id) = (action.node.clone(), action.service_id.clone());
+    Command::Deregister(Deregistration { node, service_id, ..Deregistration::default() })
+}

@@ -1,0 +1,297 @@
+//! Results of handlers: a [`Reply`] or an [`ApiError`]. Both are values; [`super::response`] converts them to HTTP.
+
+use std::{borrow::Cow, fmt, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use http::{Request, StatusCode};
+use serde::Serialize;
+use tokio::sync::mpsc;
+use usher_catalog::{command::CommandRefusal, proposal::ProposeError};
+use usher_cluster::datacenter::RouteError;
+use usher_local::{LocalError, health::ReportError};
+use usher_model::permission::PermissionDenied;
+
+use super::{body_encoding, limits::MAX_BUFFERED_LIST};
+
+/// Content type of a snapshot.
+pub(crate) const SNAPSHOT: &str = "application/x-gzip";
+
+/// Metadata of a read, for the headers that a client continues from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct QueryMeta {
+    /// The index to block on; at least 1.
+    pub(crate) index: u64,
+    pub(crate) known_leader: bool,
+    /// Time since the data was last known to equal the leader's.
+    pub(crate) last_contact: Duration,
+    pub(crate) consistency: Consistency,
+    /// Cache status, if the request permits a cached result.
+    pub(crate) cache: Option<CacheStatus>,
+}
+
+/// Status of the agent's cache for a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CacheStatus {
+    /// Whether the result was cached.
+    pub(crate) hit: bool,
+    pub(crate) age: Duration,
+}
+
+impl QueryMeta {
+    /// Removes the cache status, for reads that a Consul agent never caches.
+    pub(crate) fn without_cache(self) -> Self {
+        Self { cache: None, ..self }
+    }
+}
+
+/// Consistency of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consistency {
+    /// The data of this agent, however old.
+    Stale,
+    /// The leader's data, or data confirmed by it.
+    Leader,
+    /// Confirmed by a quorum.
+    Consistent,
+}
+
+impl Consistency {
+    /// The value of `X-Consul-Effective-Consistency`.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Stale => "stale",
+            Self::Leader => "leader",
+            Self::Consistent => "consistent",
+        }
+    }
+}
+
+/// The body of a reply.
+pub(crate) enum ReplyBody {
+    /// No body, and no content type.
+    Empty,
+    /// Compact JSON, indented later if the request asks for that.
+    Json(Vec<u8>),
+    /// Any other body, with its content type.
+    Text(Cow<'static, str>, Vec<u8>),
+    /// JSON or text that is too large to buffer, with its content type, as a stream.
+    Pieces(Cow<'static, str>, mpsc::Receiver<io::Result<Bytes>>),
+    /// A file with its content type, as a stream. An error closes the connection, so that the client notices the
+    /// truncation.
+    Stream(Cow<'static, str>, mpsc::Receiver<io::Result<Bytes>>),
+    /// A stream that ends only when the client disconnects: the log, metrics.
+    Endless(BoxStream<'static, Bytes>),
+}
+
+impl ReplyBody {
+    /// Reads the body to its end. `None` if it has none, or if the sender fails.
+    pub(crate) async fn collect(self) -> Option<Vec<u8>> {
+        match self {
+            Self::Empty | Self::Endless(_) => None,
+            Self::Json(bytes) | Self::Text(_, bytes) => Some(bytes),
+            Self::Pieces(_, mut pieces) | Self::Stream(_, mut pieces) => {
+                let mut bytes = Vec::new();
+                while let Some(piece) = pieces.recv().await {
+                    bytes.extend_from_slice(&piece.ok()?);
+                }
+                Some(bytes)
+            }
+        }
+    }
+}
+
+/// A response that is not an [`ApiError`].
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) body: ReplyBody,
+    /// Metadata of a catalog read.
+    pub(crate) meta: Option<QueryMeta>,
+    pub(crate) headers: Vec<(Cow<'static, str>, String)>,
+}
+
+impl Reply {
+    /// Status 200 without a body.
+    pub(crate) fn empty() -> Self {
+        Self { status: StatusCode::OK, body: ReplyBody::Empty, meta: None, headers: Vec::new() }
+    }
+
+    /// Status 200 with JSON.
+    pub(crate) fn json(value: &impl Serialize) -> Result<Self, ApiError> {
+        let json = serde_json::to_vec(value).map_err(json_write_error)?;
+        Ok(Self { body: ReplyBody::Json(json), ..Self::empty() })
+    }
+
+    /// Status 200 with a JSON list. `size` estimates the bytes of an item; above [`MAX_BUFFERED_LIST`] in total the
+    /// list is streamed.
+    pub(crate) fn list<T: Send + 'static>(
+        items: Vec<T>,
+        size: impl Fn(&T) -> usize,
+        write: fn(&T, &mut Vec<u8>) -> serde_json::Result<()>,
+    ) -> Result<Self, ApiError> {
+        let json = "application/json";
+        if items.iter().map(size).sum::<usize>() > MAX_BUFFERED_LIST {
+            return Ok(Self {
+                body: ReplyBody::Pieces(Cow::Borrowed(json), body_encoding::stream_json_list(items, write)),
+                ..Self::empty()
+            });
+        }
+        let json = body_encoding::json_list(&items, write);
+        Ok(Self { body: ReplyBody::Json(json.map_err(json_write_error)?), ..Self::empty() })
+    }
+
+    /// Status 200 with text.
+    pub(crate) fn text(content_type: &'static str, text: String) -> Self {
+        Self::bytes(content_type, text.into_bytes())
+    }
+
+    /// Status 200 with any bytes.
+    pub(crate) fn bytes(content_type: &'static str, bytes: Vec<u8>) -> Self {
+        Self { body: ReplyBody::Text(Cow::Borrowed(content_type), bytes), ..Self::empty() }
+    }
+
+    /// Replaces the status.
+    pub(crate) fn with_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    /// Adds the headers of a catalog read.
+    pub(crate) fn with_meta(self, meta: QueryMeta) -> Self {
+        Self { meta: Some(meta), ..self }
+    }
+
+    /// Adds a header.
+    pub(crate) fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.headers.push((Cow::Borrowed(name), value.into()));
+        self
+    }
+}
+
+fn json_write_error(error: serde_json::Error) -> ApiError {
+    ApiError::internal(format!("cannot write JSON: {error}"))
+}
+
+/// An error response: a status and a line of text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ApiError {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+    /// Whether to add the headers of a catalog read that no leader answered.
+    pub(crate) has_read_headers: bool,
+    /// The allowed methods, for status 405.
+    pub(crate) allowed_methods: Option<String>,
+}
+
+impl ApiError {
+    /// An error with the given status.
+    pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
+        Self { status, message: text.into(), has_read_headers: false, allowed_methods: None }
+    }
+
+    /// Status 400 with exactly this text.
+    pub(crate) fn plain_bad_request(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    /// Status 400 with `Bad request: ` before the text, as in Consul.
+    pub(crate) fn bad_request(text: impl fmt::Display) -> Self {
+        Self::plain_bad_request(format!("Bad request: {text}"))
+    }
+
+    /// Status 400 for an invalid body.
+    pub(crate) fn decode_failed(error: impl fmt::Display) -> Self {
+        Self::plain_bad_request(format!("Request decode failed: {error}"))
+    }
+
+    /// Status 500.
+    pub(crate) fn internal(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
+    }
+
+    /// Status 404 without a body, as for an unknown path.
+    pub(crate) fn not_found() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "")
+    }
+
+    /// Adds the headers of a failed catalog read.
+    pub(crate) fn with_read_headers(self) -> Self {
+        Self { has_read_headers: true, ..self }
+    }
+}
+
+impl From<PermissionDenied> for ApiError {
+    fn from(error: PermissionDenied) -> Self {
+        Self::new(StatusCode::FORBIDDEN, error.to_string())
+    }
+}
+
+impl From<RouteError> for ApiError {
+    fn from(error: RouteError) -> Self {
+        Self::internal(error.to_string())
+    }
+}
+
+impl From<ProposeError> for ApiError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Denied(denied) => denied.into(),
+            ProposeError::RateLimited => Self::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
+            error => Self::internal(error.to_string()),
+        }
+    }
+}
+
+impl From<CommandRefusal> for ApiError {
+    fn from(refusal: CommandRefusal) -> Self {
+        Self::internal(refusal.to_string())
+    }
+}
+
+impl From<LocalError> for ApiError {
+    fn from(error: LocalError) -> Self {
+        match error {
+            LocalError::Invalid(text) => Self::plain_bad_request(text),
+            LocalError::Denied(denied) => denied.into(),
+            error => Self::internal(error.to_string()),
+        }
+    }
+}
+
+impl From<ReportError> for ApiError {
+    fn from(error: ReportError) -> Self {
+        Self::internal(error.to_string())
+    }
+}
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestSource {
+    Tcp(SocketAddr),
+    Unix,
+    /// Another agent that forwards a request.
+    Agent,
+}
+
+/// The certificate that a client presented over TLS: its names and its SHA-256 fingerprint. An extension of requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClientCertificate(pub(crate) Arc<str>);
+
+impl ClientCertificate {
+    /// Adds the certificate of its connection to a request.
+    pub(crate) fn attach<B>(certificate: Option<&Self>, mut request: Request<B>) -> Request<B> {
+        if let Some(certificate) = certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
+        request
+    }
+}
+
+impl fmt::Display for RequestSource {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(formatter),
+            Self::Unix => formatter.write_str("@"),
+            Self::Agent => formatter.write_str("another agent"),
+        }
+    }
+}

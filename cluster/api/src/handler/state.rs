@@ -1,0 +1,49 @@
+//! State that all requests share, and the commands that they send to the agent's process.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    cluster_secrets::{ClusterSecrets, SecretsStep},
+    eureka_deltas::EurekaDeltas,
+    event_buffer::EventBuffer,
+    live_pages::LivePages,
+    options::Options,
+    request_limiter::RequestLimiter,
+};
+use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
+
+/// State shared by all requests.
+pub struct ApiState {
+    pub agent: usher_cluster::agent::Agent,
+    /// This agent's DNS; `None` if it does not serve any.
+    pub dns: Option<usher_dns::serve::DnsHandle>,
+    pub forwarder: Arc<usher_forward::Forwarder>,
+    pub log: LogHub,
+    /// User events that this agent received.
+    pub events: EventBuffer,
+    pub options: ArcSwap<Options>,
+    /// Web pages that are open in browsers.
+    pub live_pages: LivePages,
+    /// Past versions of the catalog, for Eureka's deltas.
+    pub eureka_deltas: EurekaDeltas,
+    pub request_limiter: RequestLimiter,
+    pub metrics: AgentMetrics,
+    /// Sends commands to the agent's process.
+    pub control: mpsc::Sender<Control>,
+    /// The effective configuration without secrets, for `/v1/agent/self`.
+    pub debug_config: serde_json::Value,
+    /// Cancelled when the API stops.
+    pub stopping: tokio_util::sync::CancellationToken,
+}
+
+/// A command to the agent's process, with the channel for its result.
+#[derive(Debug)]
+pub enum Control {
+    Reload(oneshot::Sender<Result<(), String>>),
+    /// Take a step in replacing the agent's secrets.
+    RenewSecrets(SecretsStep, oneshot::Sender<Result<Option<ClusterSecrets>, String>>),
+    Leave(oneshot::Sender<()>),
+}

@@ -1,0 +1,151 @@
+//! Answers requests that other agents forward, as if a client had sent them.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Instant,
+};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use http::{Request, header::CACHE_CONTROL};
+use tokio_util::sync::CancellationToken;
+use usher_cluster::{
+    agent::ApiHandler,
+    rpc::message::{ApiRequest, ApiResponse},
+};
+
+use super::answer_agent;
+use crate::handler::{
+    forward::{CLIENT_IP_HEADER, SOURCE_NODE_HEADER, TOKEN_HEADER},
+    reply::ApiError,
+    response,
+    state::ApiState,
+};
+
+/// Answers requests that other agents forward to this server.
+pub(crate) struct ForwardedRequestHandler {
+    /// Weak, since the agent owns this handler.
+    api: Weak<ApiState>,
+    shutdown: CancellationToken,
+}
+
+impl ForwardedRequestHandler {
+    /// Answers requests until `shutdown`.
+    pub(crate) fn new(api: &Arc<ApiState>, shutdown: &CancellationToken) -> Self {
+        Self { api: Arc::downgrade(api), shutdown: shutdown.clone() }
+    }
+}
+
+impl ApiHandler for ForwardedRequestHandler {
+    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse> {
+        async move {
+            let outcome = match (self.api.upgrade(), head(&request)) {
+                (Some(api), Some(head)) => {
+                    answer_agent(api, self.shutdown.clone(), head.map(|()| Bytes::from(request.body))).await
+                }
+                (None, _) => Err(ApiError::internal("the agent is stopping")),
+                (_, None) => Err(ApiError::plain_bad_request("400 Bad Request")),
+            };
+            response::to_api_response(outcome)
+        }
+        .boxed()
+    }
+
+    fn admit_write(&self, client: &str) -> bool {
+        let admits = |api: Arc<ApiState>| {
+            api.request_limiter.take(&api.options.load().rate_limits, client, false, false, Instant::now()).is_ok()
+        };
+        self.api.upgrade().is_none_or(admits)
+    }
+
+    fn answer_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
+        async move { self.api.upgrade()?.dns.as_ref()?.answer_update(&message).await }.boxed()
+    }
+}
+
+/// Rebuilds the head that the client's request had. `None` if it is invalid.
+fn head(request: &ApiRequest) -> Option<Request<()>> {
+    let mut head = Request::builder().method(request.method.as_str()).uri(request.uri.as_str());
+    let headers = [
+        (TOKEN_HEADER, &request.token),
+        (CACHE_CONTROL, &request.cache_control),
+        (SOURCE_NODE_HEADER, &request.node),
+        (CLIENT_IP_HEADER, &request.client),
+    ];
+    for (name, value) in headers {
+        if !value.is_empty() {
+            head = head.header(name, value);
+        }
+    }
+    head.body(()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Options, tests::start_server};
+
+    async fn receive(
+        handler: &ForwardedRequestHandler,
+        method: &str,
+        uri: &str,
+    ) -> (u16, String, Vec<(String, String)>) {
+        let request = ApiRequest { method: method.to_owned(), uri: uri.to_owned(), ..ApiRequest::default() };
+        let response = handler.handle(request).await;
+        (response.status, String::from_utf8(response.body).unwrap(), response.headers)
+    }
+
+    #[tokio::test]
+    async fn forwarded_requests_are_answered_like_direct_ones() {
+        let response_headers = vec![("x-extra".to_owned(), "of this agent".to_owned())];
+        let options = Options { response_headers, pretty: true, ..Options::default() };
+        let server = start_server(options, None).await;
+        let handler = ForwardedRequestHandler::new(&server.api, &CancellationToken::new());
+        let (status, body, headers) = receive(&handler, "GET", "/v1/catalog/service/nosuch?stale").await;
+        assert_eq!((status, body.as_str()), (200, "[]"));
+        let header = |name: &str| headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        assert_eq!(header("content-type"), Some("application/json"));
+        assert_eq!(header("x-consul-effective-consistency"), Some("stale"));
+        assert!(header("x-consul-index").is_some());
+        assert_eq!(header("x-extra"), None, "what the agent puts on its own answers stays there");
+        let (status, body, _) = receive(&handler, "GET", "/v1/catalog/nodes?index=x").await;
+        assert_eq!((status, body.as_str()), (400, "Invalid index"));
+        let (status, ..) = receive(&handler, "PUT", "/v1/catalog/nodes").await;
+        assert_eq!(status, 405);
+    }
+
+    #[tokio::test]
+    async fn agent_routes_are_not_answered_for_other_agents() {
+        let server = start_server(Options::default(), None).await;
+        let handler = ForwardedRequestHandler::new(&server.api, &CancellationToken::new());
+        for (method, uri) in [("GET", "/v1/agent/self"), ("PUT", "/v1/agent/leave"), ("PUT", "/v1/catalog/register")] {
+            assert_eq!(receive(&handler, method, uri).await.0, 403, "{uri}");
+        }
+        let stopped = ForwardedRequestHandler { api: Weak::new(), shutdown: CancellationToken::new() };
+        assert_eq!(receive(&stopped, "GET", "/v1/catalog/nodes").await.0, 500);
+    }
+
+    #[tokio::test]
+    async fn blocking_queries_end_when_the_server_stops() {
+        let server = start_server(Options::default(), None).await;
+        let stop = CancellationToken::new();
+        let handler = ForwardedRequestHandler::new(&server.api, &stop);
+        let waiting = receive(&handler, "GET", "/v1/catalog/service/nosuch?index=1000000&wait=10m");
+        let (response, ()) = tokio::join!(waiting, async { stop.cancel() });
+        assert_eq!(response.0, 200);
+    }
+
+    #[test]
+    fn invalid_requests_have_no_head() {
+        let request = |uri: &str, token: &str| ApiRequest {
+            method: "GET".to_owned(),
+            uri: uri.to_owned(),
+            token: token.to_owned(),
+            ..ApiRequest::default()
+        };
+        let good = head(&request("/v1/catalog/nodes?dc=dc1", "secret")).unwrap();
+        assert_eq!((good.uri().query(), &good.headers()[TOKEN_HEADER]), (Some("dc=dc1"), &"secret".parse().unwrap()));
+        assert!(head(&request("/a b", "")).is_none());
+        assert!(head(&request("/", "line\nbreak")).is_none());
+    }
+}

@@ -1,0 +1,453 @@
+//! Processes a request, from its head to its response. Every request takes the same steps in the same order:
+//!
+//! ```text
+//!   path ─► blocked? ─► route ─► method ─► write allowed? ─► parameters ─► token ─► permission ─► body ─► handler
+//! ```
+//!
+//! A handler that panics costs its own request a 500 and nothing else.
+
+mod audit;
+mod cache_miss;
+mod enterprise;
+mod forwarded;
+mod request_body;
+mod request_head;
+mod request_log;
+mod route_lookup;
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{Arc, atomic::Ordering},
+    time::Instant,
+};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt as _, future::BoxFuture};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode,
+    header::{ACCEPT, CACHE_CONTROL, ORIGIN},
+    request::Parts,
+};
+use hyper::body::Incoming;
+use tokio_util::sync::CancellationToken;
+use usher_catalog::{acl::AclToken, authz::EntryPoint};
+use usher_model::permission::{Permission, Resource};
+
+use self::{
+    audit::{AuditedRequest, CallerSlot, add_caller, take_caller},
+    enterprise::reject_enterprise_params,
+    request_body::{IncomingBody, RequestBody},
+    request_head::{client_ip, header, request_token, wants_pretty, wants_text},
+    request_log::{RequestLog, warn_about_token_param},
+    route_lookup::{RequestedRoute, RouteLookup},
+};
+pub(crate) use self::{cache_miss::CacheMissTracker, forwarded::ForwardedRequestHandler};
+use super::origin_check;
+use crate::{
+    eureka,
+    handler::{
+        access::GrantedAccess,
+        body_limit::BodyLimit,
+        context::{AgentContext, RequestContext},
+        forward::{self, ForwardDecision, ForwardedRequest},
+        options::Options,
+        params::QueryParams,
+        reply::{ApiError, Reply, ReplyBody, RequestSource},
+        response::{self, ResponseBody, ResponseFormat},
+        route::{AnsweredBy, Auth, Route, RouteHandler, UI_PATH},
+        state::ApiState,
+    },
+    ui,
+};
+
+/// Response header: the caller may not read all of the results.
+const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
+/// Response header: the policy that applies where no ACL rule does.
+const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+
+/// Handles a client's request. The head is dropped before the handler runs: a blocking query may take minutes, and a
+/// single header keeps the connection's whole read buffer alive.
+pub(crate) async fn answer_client(
+    api: Arc<ApiState>,
+    cache_misses: &CacheMissTracker,
+    peer: RequestSource,
+    shutdown: CancellationToken,
+    request: Request<Incoming>,
+) -> Response<ResponseBody> {
+    let started = Instant::now();
+    let options = api.options.load_full();
+    let log = RequestLog::of(&request, peer);
+    let format = ResponseFormat {
+        pretty: options.pretty || wants_pretty(request.uri().query().unwrap_or_default()),
+        gzip: response::accepts_gzip(request.headers()),
+    };
+    let (audited, caller) = (AuditedRequest::of(&api.log, &request, peer), CallerSlot::new());
+    let (head, body) = request.into_parts();
+    let body = IncomingBody::new(body, &head.headers);
+    let request = Request::from_parts(head, body);
+    let mut outcome = process_request(&api, &options, peer, &shutdown, request, &caller).await;
+    let remote_caller = take_caller(&mut outcome);
+    if let Some(audited) = audited {
+        audited.finish(&caller, remote_caller, &outcome);
+    }
+    let outcome = outcome.map(|reply| cache_misses.report_first_miss(&log.url, reply));
+    log.log(&outcome, started.elapsed());
+    let outcome = ui::explain_refusal(&options, api.agent.own_datacenter(), log.path(), outcome);
+    let mut response = response::build(outcome, format, &options, shutdown).await;
+    let acl_settings = api.agent.acl_resolver().settings();
+    if acl_settings.enabled {
+        let policy = if acl_settings.allow_by_default { "allow" } else { "deny" };
+        response.headers_mut().insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
+    }
+    response
+}
+
+/// Handles a request that another agent forwarded.
+pub(crate) async fn answer_agent(
+    api: Arc<ApiState>,
+    shutdown: CancellationToken,
+    request: Request<Bytes>,
+) -> Result<Reply, ApiError> {
+    let started = Instant::now();
+    let options = api.options.load_full();
+    let log = RequestLog::of(&request, RequestSource::Agent);
+    let caller = CallerSlot::new();
+    let outcome = process_request(&api, &options, RequestSource::Agent, &shutdown, request, &caller).await;
+    log.log(&outcome, started.elapsed());
+    add_caller(&caller, outcome)
+}
+
+/// Runs a GET request of a handler with the caller's token.
+fn internal_get<'a>(cx: &'a AgentContext, peer: RequestSource, uri: &'a str) -> BoxFuture<'a, Result<Reply, ApiError>> {
+    async move {
+        let mut request = Request::get(uri);
+        if !cx.authorizer.secret().is_empty() {
+            request = request.header(forward::TOKEN_HEADER, cx.authorizer.secret());
+        }
+        let request = request.body(Bytes::new()).map_err(ApiError::bad_request)?;
+        process_request(&cx.api, &cx.api.options.load_full(), peer, &cx.shutdown, request, &CallerSlot::new()).await
+    }
+    .boxed()
+}
+
+/// Runs all steps of a request.
+async fn process_request<B: RequestBody>(
+    api: &Arc<ApiState>,
+    options: &Arc<Options>,
+    peer: RequestSource,
+    shutdown: &CancellationToken,
+    request: Request<B>,
+    caller: &CallerSlot,
+) -> Result<Reply, ApiError> {
+    match prepare(api, options, peer, shutdown, request, caller).await? {
+        PreparedRequest::Handler(route, forwarded, cx, body) => handle(api, route, forwarded, cx, body).await,
+        PreparedRequest::Reply(reply) => Ok(reply),
+    }
+}
+
+/// Result of the steps before the body is read.
+#[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
+enum PreparedRequest<B> {
+    /// A handler to run, here or on another agent. The body of a write is not read yet.
+    Handler(&'static Route, Option<ForwardedRequest>, RequestContext, Option<B>),
+    Reply(Reply),
+}
+
+/// Runs all steps before the body is read.
+async fn prepare<B>(
+    api: &Arc<ApiState>,
+    options: &Arc<Options>,
+    peer: RequestSource,
+    shutdown: &CancellationToken,
+    request: Request<B>,
+    caller: &CallerSlot,
+) -> Result<PreparedRequest<B>, ApiError> {
+    let (head, body) = request.into_parts();
+    let RequestedRoute { route, path, tail } = match route_lookup::find_route(options, peer, &head)? {
+        RouteLookup::Route(requested) => requested,
+        RouteLookup::Reply(reply) => return Ok(PreparedRequest::Reply(reply)),
+    };
+    let params = QueryParams::parse(head.uri.query().unwrap_or_default()).map_err(ApiError::bad_request)?;
+    reject_enterprise_params(route, &params, &head.headers)?;
+    if !api.agent.acl_resolver().settings().enabled && route.is_acl_route() {
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
+    }
+    if peer != RequestSource::Agent && params.has("token") {
+        warn_about_token_param(&path);
+    }
+    let (secret, login) = caller_secret(api, route, peer, &params, &head.headers);
+    let entry_point = match (peer, &route.handler) {
+        (RequestSource::Agent, _) => EntryPoint::Rpc,
+        (_, RouteHandler::Agent(_)) => EntryPoint::AgentHttp,
+        (_, RouteHandler::Datacenter(_)) => EntryPoint::Http,
+    };
+    // A request that another agent answers is authorized there.
+    let authorizes_here = forward::is_authorized_here(route, &api.agent, &secret) && route.auth != Auth::Public;
+    let authorizer = if authorizes_here {
+        api.agent.resolve_token(&secret, entry_point).await
+    } else {
+        api.agent.acl_resolver().resolve_token_offline(&secret, entry_point)
+    };
+    let access = GrantedAccess::new(api.agent.clone(), authorizer.clone(), entry_point);
+    // A request has one caller.
+    let _first = caller.set(access.clone());
+    let cx = RequestContext {
+        options: Arc::clone(options),
+        source_node: match peer {
+            RequestSource::Agent => header(&head.headers, forward::SOURCE_NODE_HEADER.as_str()).to_owned(),
+            RequestSource::Tcp(_) | RequestSource::Unix => api.agent.options().node_name.clone(),
+        },
+        client_ip: client_ip(peer, &head.headers),
+        datacenter: api.agent.datacenter(params.datacenter(), &authorizer),
+        dns: api.dns.clone(),
+        access,
+        authorizer,
+        filtered_by_acls: Arc::default(),
+        wants_text: wants_text(header(&head.headers, ACCEPT.as_str())),
+        wants_json: eureka::wants_json(&head.headers),
+        login,
+        has_https_origin: header(&head.headers, ORIGIN.as_str()).starts_with("https://"),
+        cache_control: header(&head.headers, CACHE_CONTROL.as_str()).to_owned(),
+        params,
+        path_param: tail,
+        body: Bytes::new(),
+        body_file: None,
+        subscription: None,
+        shutdown: shutdown.clone(),
+    };
+    // If the datacenter cannot be reached, the handler reports that rather than a missing permission.
+    if authorizes_here && (cx.datacenter.is_ok() || matches!(route.handler, RouteHandler::Agent(_))) {
+        authorize_route(&cx, route.auth, &api.agent.options().node_name)?;
+    }
+    let is_remote = api.agent.is_remote_datacenter(forward::requested_datacenter(route, &cx.params, &cx.path_param));
+    let may_forward = is_remote || forward::may_need_forwarding(route, api.agent.is_server());
+    let forwarded = may_forward
+        .then(|| ForwardedRequest { method: route.method, uri: forwarded_uri(options, route, &path, &head) });
+    let has_body = route.method != "GET";
+    Ok(PreparedRequest::Handler(route, forwarded, cx, has_body.then_some(body)))
+}
+
+/// The caller's token, and the ID of its login on the web page. Both may be empty.
+fn caller_secret(
+    api: &ApiState,
+    route: &Route,
+    peer: RequestSource,
+    params: &QueryParams,
+    headers: &HeaderMap,
+) -> (String, String) {
+    let logins = &api.live_pages.logins;
+    let is_page = peer != RequestSource::Agent && origin_check::is_same_origin(headers);
+    let login = if is_page { logins.id_in(headers) } else { String::new() };
+    let secret = match request_token(params, headers) {
+        "" if route.pattern == eureka::PATH => eureka::password(headers),
+        "" => logins.token(&login, Instant::now()),
+        secret => secret.to_owned(),
+    };
+    (secret, login)
+}
+
+/// Path and query for the agent that a request is forwarded to.
+fn forwarded_uri(options: &Options, route: &Route, path: &str, head: &Parts) -> String {
+    match (route.pattern, head.uri.query()) {
+        (eureka::PATH, _) => eureka::forwarded_uri(&head.uri, &head.headers),
+        (pattern, Some(query)) if pattern.starts_with("/v1/") => format!("{path}?{query}"),
+        (pattern, None) if pattern.starts_with("/v1/") => path.to_owned(),
+        (_, query) => ui::forwarded_uri(options, path, query),
+    }
+}
+
+/// Reads the body if there is one, and runs the handler here or on another agent.
+async fn handle<B: RequestBody>(
+    api: &Arc<ApiState>,
+    route: &'static Route,
+    forwarded: Option<ForwardedRequest>,
+    mut cx: RequestContext,
+    body: Option<B>,
+) -> Result<Reply, ApiError> {
+    let max_bytes = max_body_size(route.body, &cx.options);
+    if route.body == BodyLimit::File {
+        let agent = api.agent.options();
+        let folder = agent.data_dir.clone().unwrap_or_else(std::env::temp_dir);
+        cx.body_file = match body {
+            Some(body) => Some(Box::pin(body.save_to_temp_file(max_bytes, &folder)).await?),
+            None => None,
+        };
+    } else if let Some(body) = body {
+        cx.body = Box::pin(body.collect(route.body, max_bytes, cx.options.read_timeout)).await?;
+    }
+    let metrics = api.metrics.clone();
+    let started = Instant::now();
+    // Boxed: the rare paths must not enlarge the future of every blocking query.
+    let result = match forwarded {
+        Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
+        None => run_handler(api, route, cx).await,
+    };
+    metrics.record_request(route.method, route.pattern, started.elapsed());
+    result
+}
+
+/// Limit of a body in bytes. A transaction may be at least as large as a single value.
+fn max_body_size(limit: BodyLimit, options: &Options) -> usize {
+    let own = limit.max_bytes(options);
+    if limit == BodyLimit::Transaction { own.max(options.kv_max_value_size) } else { own }
+}
+
+/// Runs the request on the agent that can answer it.
+async fn forward_or_run(
+    api: &Arc<ApiState>,
+    route: &'static Route,
+    forwarded: ForwardedRequest,
+    mut cx: RequestContext,
+) -> Result<Reply, ApiError> {
+    let datacenter = forward::requested_datacenter(route, &cx.params, &cx.path_param).to_owned();
+    if api.agent.is_remote_datacenter(&datacenter) {
+        return match forward::forward_to_datacenter(api, &mut cx, forwarded, &datacenter).await? {
+            Some(reply) => Ok(reply),
+            // The datacenter is unreachable; the handler reports that in its own format.
+            None => run_handler(api, route, cx).await,
+        };
+    }
+    match forward::decide(route, &api.agent, &cx).await? {
+        ForwardDecision::ForwardTo(destination) => {
+            let own_page = (route.pattern == UI_PATH).then(|| ui::redirect_to_agent_page(&cx));
+            let is_cut_off = || api.agent.server_outage().is_some();
+            return match own_page {
+                Some(page) if is_cut_off() => Ok(page),
+                Some(page) => forward::forward_to_agent(api, cx, forwarded, destination).await.or(Ok(page)),
+                None => forward::forward_to_agent(api, cx, forwarded, destination).await,
+            };
+        }
+        ForwardDecision::AnswerFromSubscription(subscription) => cx.subscription = Some(subscription),
+        ForwardDecision::AnswerLocally => {}
+    }
+    run_handler(api, route, cx).await
+}
+
+async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
+    if api.agent.is_server() && is_limited(route) {
+        let (reads, leader_only) = (route.method == "GET", matches!(route.answered_by, AnsweredBy::Leader));
+        api.request_limiter.take(&cx.options.rate_limits, &client_name(&cx), reads, leader_only, Instant::now())?;
+    } else if route.method != "GET" && is_limited(route) {
+        // The server that gets the write counts it.
+        let client = client_name(&cx);
+        cx.datacenter = cx.datacenter.map(|datacenter| datacenter.for_client(&client));
+    }
+    let (filtered, authorizer, access) = (cx.filtered_by_acls.clone(), cx.authorizer.clone(), cx.access.clone());
+    let response = match route.handler {
+        RouteHandler::Agent(handler) => handler(AgentContext { cx, api: Arc::clone(api), internal_get }),
+        RouteHandler::Datacenter(handler) => handler(cx),
+    };
+    let result = AssertUnwindSafe(response).catch_unwind().await;
+    let result = result.unwrap_or_else(|_| {
+        tracing::error!(path = route.pattern, "a request handler panicked");
+        Err(ApiError::internal("internal error: the request could not be handled"))
+    });
+    // Callers without a token do not learn that there is more.
+    let reports_filtering =
+        filtered.load(Ordering::Relaxed) && authorizer.accessor().is_some_and(|it| it != AclToken::ANONYMOUS);
+    let reply = end_when_revoked(result?, access);
+    Ok(if reports_filtering { reply.with_header(FILTERED_BY_ACLS, "true") } else { reply })
+}
+
+/// Ends an endless response once the caller has lost the permission for it.
+fn end_when_revoked(reply: Reply, access: Arc<GrantedAccess>) -> Reply {
+    let body = match reply.body {
+        ReplyBody::Endless(content) => {
+            let revoked = async move { access.revoked().await };
+            ReplyBody::Endless(content.take_until(Box::pin(revoked)).boxed())
+        }
+        body => body,
+    };
+    Reply { body, ..reply }
+}
+
+/// Whether requests to the route count towards `limits.request_limits`: those for catalog data, except for endpoints
+/// that operators need in an emergency, and for renewals, whose refusal would end sessions and leases.
+fn is_limited(route: &Route) -> bool {
+    let is_operators =
+        matches!(route.auth, Auth::Public | Auth::OperatorRead | Auth::OperatorWrite | Auth::AclRead | Auth::AclWrite);
+    let is_renewal = route.method == "PUT" && [eureka::PATH, "/v1/session/renew/"].contains(&route.pattern);
+    let is_emergency = route.pattern.starts_with("/v1/catalog/fail-open");
+    matches!(route.handler, RouteHandler::Datacenter(_)) && !is_operators && !is_renewal && !is_emergency
+}
+
+/// The client as rate limits tell it from others: its address, at the agent that it uses.
+fn client_name(cx: &RequestContext) -> String {
+    cx.client_ip.map_or_else(|| cx.source_node.clone(), |address| format!("{} {address}", cx.source_node))
+}
+
+/// Checks the permission that a route requires. `node` is the name of this agent's node.
+fn authorize_route(cx: &RequestContext, required: Auth, node: &str) -> Result<(), ApiError> {
+    let permission = match required {
+        Auth::Public => return Ok(()),
+        Auth::Filtered | Auth::InHandler => return Ok(cx.authorizer.require_known_token()?),
+        Auth::AclRead => Permission::read(Resource::Acl, ""),
+        Auth::AclWrite => Permission::write(Resource::Acl, ""),
+        Auth::AgentRead => Permission::read(Resource::Agent, node),
+        Auth::AgentWrite => Permission::write(Resource::Agent, node),
+        Auth::KeyringRead => Permission::read(Resource::Keyring, ""),
+        Auth::KeyringWrite => Permission::write(Resource::Keyring, ""),
+        Auth::OperatorRead => Permission::read(Resource::Operator, ""),
+        Auth::OperatorWrite => Permission::write(Resource::Operator, ""),
+    };
+    cx.authorize(&permission)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use tokio_util::sync::CancellationToken;
+
+    use usher_catalog::authz::{Authorizer, EntryPoint};
+
+    use super::handle;
+    use crate::{
+        Options,
+        handler::{
+            access::GrantedAccess,
+            body_limit::BodyLimit,
+            context::RequestContext,
+            params::QueryParams,
+            route::{AnsweredBy, Auth, Route, RouteHandler},
+        },
+        tests::start_server,
+    };
+
+    #[tokio::test]
+    async fn a_handler_that_panics_costs_its_own_request() {
+        static ROUTE: Route = Route {
+            pattern: "/v1/broken",
+            method: "GET",
+            auth: Auth::Public,
+            answered_by: AnsweredBy::ThisAgent,
+            body: BodyLimit::Plain,
+            handler: RouteHandler::Datacenter(|_| Box::pin(async { panic!("on purpose") })),
+        };
+        let server = start_server(Options::default(), None).await;
+        let cx = RequestContext {
+            options: server.api.options.load_full(),
+            params: QueryParams::default(),
+            path_param: String::new(),
+            source_node: String::new(),
+            client_ip: None,
+            datacenter: server.api.agent.datacenter("", &Authorizer::allow_all()),
+            dns: None,
+            access: GrantedAccess::new(server.api.agent.clone(), Authorizer::allow_all(), EntryPoint::Http),
+            authorizer: Authorizer::allow_all(),
+            filtered_by_acls: Arc::default(),
+            wants_text: false,
+            wants_json: false,
+            login: String::new(),
+            has_https_origin: false,
+            cache_control: String::new(),
+            body: Bytes::new(),
+            body_file: None,
+            subscription: None,
+            shutdown: CancellationToken::new(),
+        };
+        let failure = handle::<Bytes>(&server.api, &ROUTE, None, cx, None).await.err().unwrap();
+        assert_eq!(failure.status.as_u16(), 500);
+    }
+}

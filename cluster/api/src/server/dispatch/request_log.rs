@@ -1,0 +1,85 @@
+//! The log lines of a request, without secrets.
+
+use std::{sync::Once, time::Duration};
+
+use http::{Method, Request, uri::PathAndQuery};
+
+use crate::handler::{
+    params,
+    reply::{ApiError, Reply, RequestSource},
+};
+use usher_syntax::duration;
+
+/// The log lines of a request.
+pub(super) struct RequestLog {
+    method: Method,
+    pub(super) url: String,
+    peer: RequestSource,
+}
+
+impl RequestLog {
+    pub(super) fn of<B>(request: &Request<B>, peer: RequestSource) -> Self {
+        let url = request.uri().path_and_query().map(PathAndQuery::as_str).unwrap_or_default();
+        Self { method: request.method().clone(), url: url.to_owned(), peer }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        self.url.split('?').next().unwrap_or_default()
+    }
+
+    pub(super) fn log(&self, outcome: &Result<Reply, ApiError>, latency: Duration) {
+        let (method, url) = (&self.method, || redact_token(&self.url));
+        match outcome {
+            Err(failure) if failure.status.is_server_error() => {
+                tracing::error!(method = %method, url = url(), from = %self.peer, error = failure.message, "Request error");
+            }
+            Err(failure) if !failure.message.is_empty() => {
+                tracing::debug!(method = %method, url = url(), from = %self.peer, error = failure.message, "Request error");
+            }
+            _ => {}
+        }
+        tracing::debug!(
+            method = %method,
+            url = url(),
+            from = %self.peer,
+            latency = duration::format(latency),
+            "Request finished"
+        );
+    }
+}
+
+/// The path and query for the log, without the token.
+pub(super) fn redact_token(url: &str) -> String {
+    let Some((path, query)) = url.split_once('?') else { return url.to_owned() };
+    let is_token = |name: &str| params::decode_path(name).is_none_or(|name| name.trim() == "token");
+    let hidden = |pair: &'_ str| match pair.split_once('=') {
+        Some((name, _)) if is_token(name) => "token=<hidden>".to_owned(),
+        _ => pair.to_owned(),
+    };
+    let query: Vec<String> = query.split('&').map(hidden).collect();
+    format!("{path}?{}", query.join("&"))
+}
+
+/// Logs a warning once per process: a client that does this does it always.
+pub(super) fn warn_about_token_param(path: &str) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        tracing::warn!(path, "A token in ?token= is visible in logs and proxies: send it in the header X-Consul-Token");
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::redact_token;
+
+    #[test]
+    fn secrets_stay_out_of_the_log() {
+        for (uri, expected) in [
+            ("/v1/agent/self", "/v1/agent/self"),
+            ("/v1/agent/self?pretty&token=abc&wait=5s", "/v1/agent/self?pretty&token=<hidden>&wait=5s"),
+            ("/v1/agent/self?token=abc", "/v1/agent/self?token=<hidden>"),
+        ] {
+            assert_eq!(redact_token(uri), expected);
+        }
+    }
+}

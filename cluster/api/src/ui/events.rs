@@ -1,0 +1,44 @@
+//! Page with the newest user events that this agent received.
+
+use maud::html;
+use usher_model::permission::{Permission, Resource};
+
+use super::{
+    frame::{self, UiSection},
+    site_for,
+};
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
+
+/// Characters of a payload that are shown.
+const MAX_CHARACTERS: usize = 200;
+
+/// `GET /ui/events`.
+pub(crate) async fn events(cx: AgentContext) -> Result<Reply, ApiError> {
+    let site = site_for(&cx, cx.api.agent.own_datacenter());
+    let events = cx.api.events.snapshot();
+    let shown: Vec<_> =
+        events.iter().rev().filter(|it| cx.may_see(&Permission::read(Resource::Event, &it.event.name))).collect();
+    let head = html! { th scope="col" { "Event" } th scope="col" { "Payload" } th scope="col" { "For" } };
+    let body = html! {
+        @for it in &shown {
+            @let event = &it.event;
+            tr data-key=(it.id) {
+                th scope="row" { (event.name) }
+                td { (String::from_utf8_lossy(&event.payload).chars().take(MAX_CHARACTERS).collect::<String>()) }
+                td {
+                    @for (kind, filter) in [("node ", &event.node_filter), ("service ", &event.service_filter), ("tag ", &event.tag_filter)] {
+                        @if !filter.is_empty() { (kind) code { (filter) } " " }
+                    }
+                }
+            }
+        }
+    };
+    let content = html! {
+        p { "The events that this agent has received recently, newest first. Send one with " code { "usher event -name=deploy" } "." }
+        @if !shown.is_empty() { (frame::table("Events", &head, &body)) }
+    };
+    Ok(site.page(UiSection::Events, "Events", &content))
+}

@@ -1,0 +1,91 @@
+//! Page with the forwarded ports of this agent: their instances, traffic and clients.
+
+use maud::{Markup, html};
+use usher_forward::ForwardStatus;
+
+use super::{
+    frame::{self, Site, UiSection},
+    site_for,
+};
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
+
+/// `GET /ui/forwards`.
+pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
+    let site = site_for(&cx, cx.api.agent.own_datacenter());
+    let forwards = cx.api.forwarder.status();
+    let content = html! {
+        @if forwards.is_empty() {
+            p {
+                "This agent forwards no ports. With " code { "forward { \"127.0.0.1:5432\" = \"db\" }" }
+                " in its configuration, a port of its host leads to the healthy instances of a service."
+            }
+        } @else {
+            p { "Ports of this agent's host that lead to services. UDP sessions count as connections." }
+        }
+        @for forward in &forwards { (section(&site, forward, &cx.options.ui.domain)) }
+    };
+    Ok(site.page(UiSection::Forwards, "Forwards", &content))
+}
+
+fn section(site: &Site<'_>, forward: &ForwardStatus, domain: &str) -> Markup {
+    let ForwardStatus { listen, target, .. } = forward;
+    let name = if target.contains('.') { target.clone() } else { format!("{target}.service.{domain}") };
+    html! {
+        h2 { (listen) " → " a href=(site.link_to_name(&name, "SRV")) { (target) } }
+        @if !forward.instances.iter().any(|instance| instance.is_listed) {
+            p.warning { "No instance" @if !forward.reason.is_empty() { ": " (forward.reason) } "." }
+        }
+        @if !forward.instances.is_empty() { (instances_table(forward)) }
+        @if forward.refused > 0 { p { (forward.refused) " refused; the last because " (forward.last_refusal) "." } }
+        @if !forward.clients.is_empty() { (clients_table(forward)) }
+    }
+}
+
+fn instances_table(forward: &ForwardStatus) -> Markup {
+    let head = head(&["Instance", "State", "Open", "Connections", "Errors", "To it", "Back"]);
+    let rows = html! {
+        @for it in &forward.instances {
+            tr {
+                th scope="row" { code { (it.name) } } td { (frame::status(it.state())) }
+                td { (it.open) } td { (it.connections) } td { (it.errors) }
+                td { (byte_size(it.traffic.to_instance)) } td { (byte_size(it.traffic.to_client)) }
+            }
+        }
+    };
+    frame::table(&format!("Instances of {}", forward.listen), &head, &rows)
+}
+
+fn clients_table(forward: &ForwardStatus) -> Markup {
+    let rows = html! {
+        @for it in &forward.clients {
+            tr { th scope="row" { code { (it.name()) } } td { (it.open) } td { (it.connections) } }
+        }
+    };
+    frame::table(&format!("Clients of {}", forward.listen), &head(&["Client", "Open", "Connections"]), &rows)
+}
+
+fn head(titles: &[&str]) -> Markup {
+    html! { @for title in titles { th scope="col" { (title) } } }
+}
+
+/// A number of bytes in the largest unit that it fills.
+fn byte_size(bytes: u64) -> String {
+    let units = [("TiB", 1_u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    match units.into_iter().find(|(_, size)| bytes >= *size) {
+        Some((unit, size)) => format!("{:.1} {unit}", bytes as f64 / size as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_units() {
+        assert_eq!([0, 1023, 1536, 5 << 30].map(byte_size), ["0 B", "1023 B", "1.5 KiB", "5.0 GiB"]);
+    }
+}

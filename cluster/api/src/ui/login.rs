@@ -1,0 +1,137 @@
+//! Login to the web page: the user enters a token, and the browser gets a cookie with the ID of the login
+//! ([`crate::handler::logins`]) until it is closed. Scripts cannot read the cookie, other sites cannot cause it to be sent,
+//! and it is sent to the paths of this page alone.
+
+use std::time::Instant;
+
+use http::StatusCode;
+use maud::{Markup, html};
+use usher_catalog::{
+    acl::AclToken,
+    authz::{Authorizer, EntryPoint},
+};
+
+use super::{PATH, frame::UiSection, is_ui_view, link_root, site_for};
+use crate::handler::{
+    context::AgentContext,
+    options::Options,
+    params::QueryParams,
+    reply::{ApiError, Reply, ReplyBody},
+};
+use usher_telemetry::audit::AuditCaller;
+
+/// Label of the link to the login: the token's description or ID, or an invitation. `None` if ACLs are disabled.
+pub(super) fn user_label(authorizer: &Authorizer) -> Option<String> {
+    authorizer.settings().enabled.then(|| match authorizer.compiled_rules() {
+        Some(rules) if rules.token_rules().accessor != AclToken::ANONYMOUS => {
+            let token = rules.token_rules();
+            let id = token.accessor.to_string();
+            if token.description.is_empty() { id } else { token.description.clone() }
+        }
+        _ => "Log in".to_owned(),
+    })
+}
+
+/// Whether the caller sees only what everybody may see, in a cluster that hides the rest.
+pub(super) fn is_logged_out(authorizer: &Authorizer) -> bool {
+    let settings = authorizer.settings();
+    let is_nobody = authorizer.accessor().is_none_or(|accessor| accessor == AclToken::ANONYMOUS);
+    settings.enabled && !settings.allow_by_default && is_nobody
+}
+
+/// `GET /ui/login`.
+pub(crate) async fn login(cx: AgentContext) -> Result<Reply, ApiError> {
+    Ok(page(&cx, None).await)
+}
+
+/// `POST /ui/login` with `token=SECRET`. An empty token logs out.
+pub(crate) async fn submit_login(cx: AgentContext) -> Result<Reply, ApiError> {
+    let form = QueryParams::parse(&String::from_utf8_lossy(&cx.body)).map_err(ApiError::bad_request)?;
+    let secret = form.value("token").trim();
+    if !secret.is_empty() {
+        let authorizer = cx.api.agent.resolve_token(secret, EntryPoint::Http).await;
+        if let Err(denied) = authorizer.require_known_token() {
+            return Ok(page(&cx, Some(&denied.to_string())).await.with_status(StatusCode::FORBIDDEN));
+        }
+        if let Some(rules) = authorizer.compiled_rules() {
+            let token = rules.token_rules();
+            cx.access.log_in(AuditCaller { accessor: token.accessor, description: token.description.clone() });
+        }
+    }
+    let logins = &cx.api.live_pages.logins;
+    logins.close(&cx.login);
+    let (id, end) = match secret {
+        "" => (String::new(), "; Max-Age=0"),
+        secret => (logins.open(secret, Instant::now()), ""),
+    };
+    let secure = if cx.has_https_origin { "; Secure" } else { "" };
+    let (name, path) = (logins.cookie(), link_root(&cx));
+    let cookie = format!("{name}={id}; Path={path}; HttpOnly; SameSite=Strict{secure}{end}");
+    Ok(Reply::empty()
+        .with_status(StatusCode::SEE_OTHER)
+        .with_header("location", path)
+        .with_header("set-cookie", &cookie))
+}
+
+async fn page(cx: &AgentContext, error: Option<&str>) -> Reply {
+    // The route is public, so the token is not resolved yet. A user with an unknown token must be able to open this
+    // page.
+    let authorizer = cx.api.agent.resolve_token(cx.authorizer.secret(), EntryPoint::Http).await;
+    let site = site_for(cx, cx.api.agent.own_datacenter()).with_user(user_label(&authorizer));
+    let login_path = format!("{}login", link_root(cx));
+    let content = match user_label(&authorizer) {
+        None => html! { p { "Access control is disabled: everyone can read and change everything." } },
+        Some(_) => html! {
+            @if let Some(error) = error { p role="alert" { (error) "." } }
+            (token_notice(&authorizer))
+            form method="post" action=(login_path) {
+                label { "Token " input type="password" name="token" size="40" autocomplete="current-password" required; }
+                button { "Log in" }
+            }
+            form method="post" action=(login_path) { button { "Log out" } }
+            p.quiet { "Enter the secret of a token. You stay logged in until the browser is closed." }
+        },
+    };
+    site.page(UiSection::Login, "Access", &content)
+}
+
+/// Describes the current token.
+fn token_notice(authorizer: &Authorizer) -> Markup {
+    let rules = authorizer.compiled_rules();
+    html! {
+        @match rules.as_ref().map(|rules| rules.token_rules()) {
+            None => p { "There is no such token." },
+            Some(token) if token.accessor == AclToken::ANONYMOUS => p { "Not logged in: pages show only public data." },
+            Some(token) => p { "Logged in: pages show what this token may read: " code { (token.accessor) } " " (token.description) },
+        }
+    }
+}
+
+/// Renders a 403 for a page as a page with a link to the login. Other outcomes stay as they are.
+pub(crate) fn explain_refusal(
+    options: &Options,
+    datacenter: &str,
+    path: &str,
+    outcome: Result<Reply, ApiError>,
+) -> Result<Reply, ApiError> {
+    let reason = match &outcome {
+        Err(failure) if failure.status == StatusCode::FORBIDDEN => failure.message.clone(),
+        // Another agent refused it.
+        Ok(Reply { status: StatusCode::FORBIDDEN, body: ReplyBody::Text(kind, text), .. })
+            if kind.starts_with("text/plain") =>
+        {
+            String::from_utf8_lossy(text).into_owned()
+        }
+        _ => return outcome,
+    };
+    if !is_ui_view(options, path) {
+        return outcome;
+    }
+    let at = options.ui.path.as_deref().unwrap_or(PATH);
+    let site = super::frame::Site::new(at, datacenter).with_user(Some("Log in".to_owned()));
+    let content = html! {
+        p { (reason.trim_end()) "." }
+        p { a href={ (at) "login" } { "Log in" } " with a token that has this permission." }
+    };
+    Ok(site.page(UiSection::None, "Not allowed", &content).with_status(StatusCode::FORBIDDEN))
+}

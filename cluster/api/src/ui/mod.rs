@@ -1,0 +1,226 @@
+//! The web page: the catalog, and how DNS answers. The HTML is rendered here and works without the script, which keeps
+//! it current ([`live`]) and saves keys.
+//!
+//! ```text
+//!   /ui/DATACENTER/services, nodes, kv, overview ─► a server ─► one version of its catalog ─► a view
+//!   /ui/names?name=…                             ─► the agent that receives the request ─► its own DNS
+//!   /ui/agent                                    ─► the same ─► what it knows without a server
+//! ```
+//!
+//! The paths are those of Consul's page, so that bookmarks keep working. Registered data remains text: the templates
+//! escape it, and links encode it ([`frame::Site::link`]).
+
+mod chart;
+mod dashboard;
+mod events;
+mod forwards;
+mod frame;
+mod kv;
+mod live;
+mod login;
+mod names;
+mod nodes;
+mod overview;
+mod problems;
+mod queries;
+mod services;
+mod sessions;
+mod this_agent;
+mod time;
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use self::frame::Site;
+pub(crate) use self::{
+    events::events,
+    forwards::forwards,
+    live::stream_changes,
+    login::{explain_refusal, login, submit_login},
+    names::names,
+    this_agent::{redirect_to_agent_page, this_agent},
+};
+use crate::handler::{
+    context::{AgentContext, RequestContext},
+    options::Options,
+    query,
+    reply::{ApiError, Consistency, Reply, RequestSource},
+    response,
+    route::UI_PATH,
+};
+
+/// Path of the page in the routing table.
+const PATH: &str = UI_PATH;
+/// The API, below the page's path. No datacenter has this name.
+const API: &str = "~/v1/";
+/// Query parameter of a forwarded request: the path of the page on the agent that forwards it.
+const ROOT_PARAM: &str = "at";
+
+/// The target of a request that may be for the page.
+pub(crate) enum UiRoute<'p> {
+    Path(Cow<'p, str>),
+    Redirect(String),
+    NotFound,
+}
+
+/// Maps a path from the configured location of the page to [`PATH`]. Below it at `~/v1/` is the API, for the page's
+/// script: the browser sends the cookie of the login to the page's paths alone.
+pub(crate) fn resolve_path<'p>(options: &Options, peer: RequestSource, path: &'p str) -> UiRoute<'p> {
+    let is_within = path.starts_with(PATH) || path == PATH.trim_end_matches('/');
+    let Some(own) = options.ui.path.as_deref().filter(|_| peer != RequestSource::Agent) else {
+        // The agent that received the request from the client has checked whether the page is enabled.
+        return if is_within && peer != RequestSource::Agent { UiRoute::NotFound } else { UiRoute::Path(path.into()) };
+    };
+    if path == "/" || path == own.trim_end_matches('/') {
+        return UiRoute::Redirect(own.to_owned());
+    }
+    match path.strip_prefix(own) {
+        Some(rest) if rest.starts_with(API) => UiRoute::Path(rest.trim_start_matches('~').into()),
+        Some(_) if own == PATH => UiRoute::Path(path.into()),
+        Some(rest) => UiRoute::Path(format!("{PATH}{rest}").into()),
+        None if is_within => UiRoute::NotFound,
+        None => UiRoute::Path(path.into()),
+    }
+}
+
+/// The path of the page on the agent that received the request from the client, for links.
+fn link_root(cx: &RequestContext) -> &str {
+    match &cx.options.ui.path {
+        _ if is_ui_path(cx.params.value(ROOT_PARAM)) => cx.params.value(ROOT_PARAM),
+        Some(path) => path,
+        None => PATH,
+    }
+}
+
+/// The context of a page, with the login label of the caller.
+fn site_for<'a>(cx: &'a RequestContext, datacenter: &'a str) -> Site<'a> {
+    Site::new(link_root(cx), datacenter)
+        .with_user(login::user_label(&cx.authorizer))
+        .with_login_notice(login::is_logged_out(&cx.authorizer))
+}
+
+/// Whether a path is that of a page, rather than of an asset, a stream or the API.
+fn is_ui_view(options: &Options, path: &str) -> bool {
+    let own = options.ui.path.as_deref().unwrap_or(PATH);
+    path.strip_prefix(own).is_some_and(|rest| !["live", "assets", "~"].iter().any(|other| rest.starts_with(other)))
+}
+
+/// Whether a path is a valid location of the page. Anybody can set the query parameter, so it must not be able to lead
+/// to another site.
+pub fn is_ui_path(path: &str) -> bool {
+    path.len() > 1
+        && path.starts_with('/')
+        && path.ends_with('/')
+        && !path.contains("//")
+        && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_/".contains(&byte))
+}
+
+/// The URI of a forwarded request.
+pub(crate) fn forwarded_uri(options: &Options, path: &str, query: Option<&str>) -> String {
+    let query = query.map(|query| format!("{query}&")).unwrap_or_default();
+    format!("{path}?{query}{ROOT_PARAM}={}", options.ui.path.as_deref().unwrap_or(PATH))
+}
+
+/// `GET /ui/…`, for a page about a datacenter.
+pub(crate) async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (name, rest) = cx.path_param.split_once('/').unwrap_or((&cx.path_param, ""));
+    let datacenter = match cx.datacenter() {
+        Ok(datacenter) => datacenter,
+        // The datacenter is another one, and unreachable.
+        Err(no_path) => return Ok(site_for(&cx, name).not_found(&format!("{no_path}."))),
+    };
+    if name.is_empty() {
+        let site = site_for(&cx, datacenter.name());
+        return Ok(response::redirect(&site.link(&["services"]), true));
+    }
+    if !datacenter.matches_name(name) {
+        let site = site_for(&cx, datacenter.name());
+        return Ok(site.not_found(&format!("There is no datacenter {name}.")));
+    }
+    query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
+    let site = site_for(&cx, datacenter.name())
+        .with_leadership(datacenter.leadership())
+        .with_hold_back(datacenter.is_held_back())
+        .with_datacenters(datacenter.other_datacenters());
+    let state = Arc::clone(&datacenter.catalog().known(Duration::MAX).state);
+    let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
+    Ok(match (section, rest) {
+        ("" | "services", "") => services::list(&cx, &site, &state, datacenter),
+        ("services", name) => services::show(&cx, &site, &state, name, datacenter.history()),
+        ("nodes", "") => nodes::list(&cx, &site, &state, datacenter),
+        ("nodes", name) => nodes::show(&cx, &site, &state, name),
+        ("queries", _) => queries::list(&cx, &site, &state),
+        ("sessions", _) => sessions::list(&cx, &site, &state),
+        ("kv", key) => kv::view(&cx, &site, &state, key),
+        ("overview", _) => overview::view(&cx, &site, &state, datacenter)?,
+        _ => site.not_found("There is no such page."),
+    })
+}
+
+/// `GET /ui/assets/…`: the style sheet and the script.
+pub(crate) async fn asset(cx: AgentContext) -> Result<Reply, ApiError> {
+    match cx.path_param.as_str() {
+        "style.css" => Ok(cacheable("text/css; charset=utf-8", frame::STYLE)),
+        "page.js" => Ok(cacheable("text/javascript; charset=utf-8", frame::SCRIPT)),
+        _ => Err(ApiError::not_found()),
+    }
+}
+
+/// A reply that browsers may cache for an hour.
+fn cacheable(kind: &'static str, text: &str) -> Reply {
+    Reply::text(kind, text.to_owned()).with_header("cache-control", "max-age=3600")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::handler::options::UiOptions;
+
+    fn options(path: Option<&str>) -> Options {
+        Options { ui: UiOptions { path: path.map(str::to_owned), ..UiOptions::default() }, ..Options::default() }
+    }
+
+    fn describe_route(path: Option<&str>, peer: RequestSource, requested: &str) -> String {
+        match resolve_path(&options(path), peer, requested) {
+            UiRoute::Path(path) => path.into_owned(),
+            UiRoute::Redirect(path) => format!("to {path}"),
+            UiRoute::NotFound => "nothing".to_owned(),
+        }
+    }
+
+    #[test]
+    fn links_lead_nowhere_else() {
+        assert!(is_ui_path("/ui/") && is_ui_path("/tools/usher_2/"));
+        for path in ["", "/", "ui/", "/ui", "//evil/", "/\\evil.example/", "/a//b/", "/a.b/", "/%2F/", "/a b/"] {
+            assert!(!is_ui_path(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn the_page_is_where_it_is_configured_to_be() {
+        let client = RequestSource::Unix;
+        for (path, requested, expected) in [
+            (None, "/", "/"),
+            (None, "/ui/", "nothing"),
+            (None, "/ui", "nothing"),
+            (None, "/v1/kv/ui/", "/v1/kv/ui/"),
+            (Some("/ui/"), "/", "to /ui/"),
+            (Some("/ui/"), "/ui", "to /ui/"),
+            (Some("/ui/"), "/ui/dc1/nodes", "/ui/dc1/nodes"),
+            (Some("/tools/usher/"), "/", "to /tools/usher/"),
+            (Some("/tools/usher/"), "/tools/usher/dc1/nodes", "/ui/dc1/nodes"),
+            (Some("/tools/usher/"), "/ui/dc1/nodes", "nothing"),
+            (Some("/tools/usher/"), "/v1/agent/self", "/v1/agent/self"),
+            (Some("/tools/usher/"), "/tools/usher/~/v1/kv/a%2Fb", "/v1/kv/a%2Fb"),
+            (Some("/ui/"), "/ui/~/v1/kv/", "/v1/kv/"),
+            (Some("/ui/"), "/ui/~/ui/", "/ui/~/ui/"),
+        ] {
+            assert_eq!(describe_route(path, client, requested), expected, "{path:?} {requested}");
+        }
+        assert_eq!(
+            describe_route(None, RequestSource::Agent, "/ui/dc1/nodes"),
+            "/ui/dc1/nodes",
+            "another agent has the page"
+        );
+        assert_eq!(forwarded_uri(&options(Some("/a/")), "/ui/dc1/kv/", Some("x=1")), "/ui/dc1/kv/?x=1&at=/a/");
+    }
+}

@@ -1,0 +1,59 @@
+//! Formats times in words, with the exact time as a tooltip.
+
+use std::time::{Duration, SystemTime};
+
+use maud::{Markup, html};
+
+use crate::v1::catalog::history::{format_time, parse_time};
+
+/// A duration in words. The coarse units keep a live page from changing all the time.
+pub(super) fn words(time: Duration) -> String {
+    let count = |number: u64, unit: &str| format!("{number} {unit}{}", if number == 1 { "" } else { "s" });
+    match time.as_secs() {
+        0..60 => "less than a minute".to_owned(),
+        seconds @ 60..3_600 => count(seconds / 60, "minute"),
+        seconds @ 3_600..86_400 => count(seconds / 3_600, "hour"),
+        seconds => count(seconds / 86_400, "day"),
+    }
+}
+
+/// The time since a timestamp of the API. Invalid text is shown as it is.
+pub(super) fn ago(timestamp: &str) -> Markup {
+    html! {
+        @match parse_time(timestamp) {
+            Some(time) => { (since(time, " ago")) }
+            None => { (timestamp) }
+        }
+    }
+}
+
+/// The time since `time`, followed by the text `suffix`.
+pub(super) fn since(time: SystemTime, suffix: &str) -> Markup {
+    let exact = format_time(time);
+    let passed = SystemTime::now().duration_since(time).unwrap_or_default();
+    html! { time datetime=(exact) title=(exact) { (words(passed)) (suffix) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_as_people_say_them() {
+        for (seconds, expected) in
+            [(59, "less than a minute"), (60, "1 minute"), (3_599, "59 minutes"), (7_200, "2 hours"), (90_000, "1 day")]
+        {
+            assert_eq!(words(Duration::from_secs(seconds)), expected);
+        }
+    }
+
+    #[test]
+    fn the_exact_time_is_at_hand() {
+        let timestamp = ago("2026-01-02T03:04:05.678Z").into_string();
+        assert!(
+            timestamp.starts_with("<time datetime=\"2026-01-02T03:04:05.678Z\" title=\"2026-01-02T03:04:05.678Z\">"),
+            "{timestamp}"
+        );
+        assert_eq!(ago("<never>").into_string(), "&lt;never&gt;");
+    }
+}

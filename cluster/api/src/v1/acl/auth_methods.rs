@@ -1,0 +1,216 @@
+//! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: whose JSON web tokens a login accepts, and the permissions it
+//! gets for them. Both belong to their datacenter.
+
+use serde_json::{Map, Value};
+use usher_catalog::acl::{AclChange, AuthMethod, BindType, BindingRule};
+use uuid::Uuid;
+
+use super::{
+    check_name, issuer_keys, milliseconds, not_found, parse_id, require_existing,
+    views::{AuthMethodView, BindingRuleView},
+    write,
+};
+use crate::{
+    handler::{
+        body::{self, BodyError, BodyFields},
+        context::RequestContext,
+        reply::{ApiError, Reply},
+    },
+    jwt::{self, JwtConfig},
+};
+use usher_syntax::duration;
+
+/// The limit of `MaxTokenTTL`.
+const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
+
+/// `GET /v1/acl/auth-methods`.
+pub(crate) async fn list_methods(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (methods, meta) = super::read(&cx, |state| state.auth_methods()).await?;
+    let views: Vec<_> = methods.iter().map(|method| AuthMethodView::of(method, false)).collect();
+    Ok(Reply::json(&views)?.with_meta(meta))
+}
+
+/// `GET /v1/acl/auth-method/:name`.
+pub(crate) async fn read_method(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (method, meta) = super::read(&cx, |state| state.auth_method(&cx.path_param)).await?;
+    let method = method.ok_or_else(|| not_found("auth method", &cx.path_param))?;
+    Ok(Reply::json(&AuthMethodView::of(&method, true))?.with_meta(meta))
+}
+
+/// `PUT /v1/acl/auth-method` creates a method; with a name in the path it replaces that one.
+pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (mut method, locality, ttl) = decode_method(&cx.body)
+        .map_err(|error| ApiError::bad_request(format!("AuthMethod decoding failed: {error}")))?;
+    if !cx.path_param.is_empty() {
+        if !method.name.is_empty() && method.name != cx.path_param {
+            return Err(ApiError::bad_request("AuthMethod Name in URL and payload do not match"));
+        }
+        method.name.clone_from(&cx.path_param);
+    }
+    let datacenter = cx.datacenter()?;
+    check_name(&method.name, "Auth Method")?;
+    let invalid = |problem: String| ApiError::internal(format!("Invalid Auth Method: {problem}"));
+    let known = datacenter.catalog().load().auth_method(&method.name).value;
+    if known.as_ref().is_some_and(|known| known.kind != method.kind) {
+        return Err(ApiError::internal("the Type field of an Auth Method is immutable"));
+    }
+    if known.is_none() && !cx.path_param.is_empty() {
+        return Err(ApiError::internal(format!("cannot find auth method with name {:?}", method.name)));
+    }
+    if known.is_some() && cx.path_param.is_empty() {
+        return Err(invalid(format!("An Auth Method with Name {:?} already exists", method.name)));
+    }
+    let ttl = duration::from_nanos(ttl);
+    if ttl > MAX_TOKEN_TTL {
+        let (ttl, limit) = (duration::format(ttl), duration::format(MAX_TOKEN_TTL));
+        return Err(ApiError::internal(format!("MaxTokenTTL {ttl} cannot be more than {limit}")));
+    }
+    method.max_ttl = milliseconds(ttl);
+    method.global = match locality.as_str() {
+        "" | "local" => false,
+        "global" if datacenter.remote_primary().is_none() => true,
+        "global" => {
+            return Err(invalid("TokenLocality \"global\" is only valid in the primary datacenter".to_owned()));
+        }
+        other => return Err(invalid(format!("TokenLocality {other:?} should be one of 'local' or 'global'"))),
+    };
+    let config = parse_config(&method.config);
+    match method.kind.as_str() {
+        "jwt" => {
+            let config = JwtConfig::read(&config).map_err(invalid)?;
+            Box::pin(issuer_keys::check_server(&config)).await.map_err(invalid)?;
+        }
+        "kubernetes" if !config.contains_key("Host") => return Err(invalid("Config.Host is required".to_owned())),
+        "" => return Err(invalid("no Type is set: expected \"jwt\"".to_owned())),
+        other => return Err(invalid(format!("Type {other:?} is not supported: expected \"jwt\""))),
+    }
+    let name = method.name.clone();
+    write(datacenter, AclChange::PutMethod(Box::new(method))).await?;
+    let written = datacenter.catalog().load().auth_method(&name).value;
+    Reply::json(&AuthMethodView::of(&*written.ok_or_else(|| not_found("auth method", &name))?, true))
+}
+
+/// Parses the configuration of a method.
+pub(super) fn parse_config(config: &str) -> Map<String, Value> {
+    serde_json::from_str(config).unwrap_or_default()
+}
+
+/// `DELETE /v1/acl/auth-method/:name`. Deletes the method's binding rules and tokens, too.
+pub(crate) async fn delete_method(cx: RequestContext) -> Result<Reply, ApiError> {
+    if cx.path_param.is_empty() {
+        return Err(ApiError::bad_request("Missing auth method name"));
+    }
+    require_existing(&cx, "auth method", |state| state.auth_method(&cx.path_param)).await?;
+    write(cx.datacenter()?, AclChange::DeleteMethod(cx.path_param.clone())).await?;
+    Reply::json(&true)
+}
+
+/// Returns the method, its `TokenLocality`, and its `MaxTokenTTL` in nanoseconds.
+fn decode_method(bytes: &[u8]) -> Result<(AuthMethod, String, i64), BodyError> {
+    let mut fields = BodyFields::of(body::parse(bytes)?, "AuthMethod")?;
+    let method = AuthMethod {
+        name: fields.string("Name")?,
+        kind: fields.string("Type")?,
+        display_name: fields.string("DisplayName")?,
+        description: fields.string("Description")?,
+        config: Value::Object(fields.map("Config")?).to_string(),
+        ..AuthMethod::default()
+    };
+    let (locality, ttl) = (fields.string("TokenLocality")?, fields.duration("MaxTokenTTL")?);
+    fields.ignore(&["CreateIndex", "ModifyIndex"]);
+    fields.finish()?;
+    Ok((method, locality, ttl))
+}
+
+/// `GET /v1/acl/binding-rules`. `?authmethod=` selects those of a method.
+pub(crate) async fn list_bindings(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (mut rules, meta) = super::read(&cx, |state| state.binding_rules()).await?;
+    if cx.params.has("authmethod") {
+        rules.retain(|rule| rule.method == cx.params.value("authmethod"));
+    }
+    Ok(Reply::json(&rules.iter().map(|rule| BindingRuleView::of(rule)).collect::<Vec<_>>())?.with_meta(meta))
+}
+
+/// `GET /v1/acl/binding-rule/:id`.
+pub(crate) async fn read_binding(cx: RequestContext) -> Result<Reply, ApiError> {
+    let id = parse_id(&cx.path_param)?;
+    let (rule, meta) = super::read(&cx, |state| state.binding_rule(&id)).await?;
+    let rule = rule.ok_or_else(|| not_found("binding rule", &cx.path_param))?;
+    Ok(Reply::json(&BindingRuleView::of(&rule))?.with_meta(meta))
+}
+
+/// `PUT /v1/acl/binding-rule` creates a rule; with an ID in the path it replaces that one.
+pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (given, kind, mut rule) = decode_binding(&cx.body)
+        .map_err(|error| ApiError::bad_request(format!("BindingRule decoding failed: {error}")))?;
+    let datacenter = cx.datacenter()?;
+    let state = datacenter.catalog().state();
+    let invalid = |problem: String| ApiError::internal(format!("Invalid Binding Rule: {problem}"));
+    if cx.path_param.is_empty() {
+        if !given.is_empty() {
+            return Err(ApiError::bad_request("Cannot specify the ID when creating a new binding rule"));
+        }
+        rule.id = Uuid::new_v4();
+    } else {
+        if !given.is_empty() && !given.eq_ignore_ascii_case(&cx.path_param) {
+            return Err(ApiError::bad_request("BindingRule ID in URL and payload do not match"));
+        }
+        rule.id = parse_id(&cx.path_param)?;
+        let unknown = || ApiError::internal(format!("cannot find binding rule {}", rule.id));
+        let known = state.binding_rule(&rule.id).value.ok_or_else(unknown)?;
+        if rule.method.is_empty() {
+            rule.method.clone_from(&known.method);
+        }
+        if rule.method != known.method {
+            return Err(ApiError::internal("the AuthMethod field of an Binding Rule is immutable"));
+        }
+    }
+    if rule.method.is_empty() {
+        return Err(invalid("no AuthMethod is set".to_owned()));
+    }
+    let method = state.auth_method(&rule.method).value;
+    let method =
+        method.ok_or_else(|| ApiError::internal(format!("cannot find auth method with name {:?}", rule.method)))?;
+    rule.kind = BindType::parse(&kind).ok_or_else(|| invalid(format!("unknown BindType {kind:?}")))?;
+    if rule.bind_name.is_empty() {
+        return Err(invalid("no BindName is set".to_owned()));
+    }
+    jwt::check_binding(&parse_config(&method.config), &rule.bind_name, &rule.selector).map_err(invalid)?;
+    if !rule.bind_vars_name.is_empty() {
+        jwt::check_binding(&parse_config(&method.config), &rule.bind_vars_name, "").map_err(invalid)?;
+    }
+    let id = rule.id;
+    write(datacenter, AclChange::PutBinding(Box::new(rule))).await?;
+    let written = datacenter.catalog().load().binding_rule(&id).value;
+    Reply::json(&BindingRuleView::of(&*written.ok_or_else(|| not_found("binding rule", &id.to_string()))?))
+}
+
+/// `DELETE /v1/acl/binding-rule/:id`.
+pub(crate) async fn delete_binding(cx: RequestContext) -> Result<Reply, ApiError> {
+    if cx.path_param.is_empty() {
+        return Err(ApiError::bad_request("Missing binding rule ID"));
+    }
+    let id = parse_id(&cx.path_param)?;
+    require_existing(&cx, "binding rule", |state| state.binding_rule(&id)).await?;
+    write(cx.datacenter()?, AclChange::DeleteBinding(id)).await?;
+    Reply::json(&true)
+}
+
+/// Returns the ID, the `BindType` and the rule that a body has.
+fn decode_binding(bytes: &[u8]) -> Result<(String, String, BindingRule), BodyError> {
+    let mut fields = BodyFields::of(body::parse(bytes)?, "BindingRule")?;
+    let (id, kind) = (fields.string("ID")?, fields.string("BindType")?);
+    let mut variables = fields.object("BindVars")?.unwrap_or_default();
+    let rule = BindingRule {
+        description: fields.string("Description")?,
+        method: fields.string("AuthMethod")?,
+        selector: fields.string("Selector")?,
+        bind_name: fields.string("BindName")?,
+        bind_vars_name: variables.string("Name")?,
+        ..BindingRule::default()
+    };
+    variables.finish()?;
+    fields.ignore(&["CreateIndex", "ModifyIndex"]);
+    fields.finish()?;
+    Ok((id, kind, rule))
+}

@@ -1,0 +1,149 @@
+//! `POST /v1/acl/login` and `/v1/acl/logout`: exchanges a JSON web token of an identity provider for an ACL token.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use usher_catalog::{
+    CatalogState,
+    acl::{
+        AclChange, AclTemplatedPolicy, AclToken, AuthMethod, BindType, BindingRule, NodeIdentity, Secret,
+        ServiceIdentity,
+    },
+};
+use usher_model::permission::PermissionDenied;
+use uuid::Uuid;
+
+use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, refusal_error, views::TokenView};
+use crate::{
+    handler::{
+        body::{self, BodyError, BodyFields},
+        context::RequestContext,
+        reply::{ApiError, Reply},
+    },
+    jwt::{self, Claims, JwtConfig},
+};
+use usher_telemetry::audit::AuditCaller;
+
+/// `POST /v1/acl/login`.
+pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (name, bearer, meta) =
+        decode(&cx.body).map_err(|error| ApiError::bad_request(format!("Failed to decode request body: {error}")))?;
+    let datacenter = cx.datacenter()?;
+    let state = datacenter.catalog().state();
+    let method = state.auth_method(&name).value.ok_or_else(|| not_found("auth method", &name))?;
+    if bearer.is_empty() {
+        return Err(ApiError::internal("missing jwt"));
+    }
+    let refused = |problem: String| ApiError::internal(format!("the token is not accepted: {problem}"));
+    let config = JwtConfig::read(&parse_config(&method.config)).map_err(refused)?;
+    let claims = Box::pin(issuer_keys::verify(&config, &bearer)).await.map_err(|error| refused(error.to_string()))?;
+    let token = apply_binding_rules(&state, &method, &claims, datacenter.name())?;
+    let created = now();
+    let description = match meta.is_empty() {
+        true => "token created via login".to_owned(),
+        false => format!("token created via login: {}", serde_json::json!(meta)),
+    };
+    let token = AclToken {
+        accessor: Uuid::new_v4(),
+        secret: Secret::new(Uuid::new_v4().to_string()),
+        description,
+        local: !method.global,
+        method: method.name.clone(),
+        created,
+        until: (method.max_ttl > 0).then(|| created + method.max_ttl),
+        ..token
+    };
+    let accessor = token.accessor;
+    datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(refusal_error)?;
+    let state = datacenter.catalog().state();
+    let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
+    cx.access.log_in(AuditCaller { accessor, description: token.description.clone() });
+    Reply::json(&TokenView::of(&token, &state, true))
+}
+
+/// Applies the method's binding rules to the claims. Returns a token without IDs.
+fn apply_binding_rules(
+    state: &CatalogState,
+    method: &AuthMethod,
+    claims: &Claims,
+    datacenter: &str,
+) -> Result<AclToken, ApiError> {
+    let mut token = AclToken::default();
+    let rules = state.binding_rules().value;
+    for rule in rules.iter().filter(|rule| rule.method == method.name) {
+        if jwt::selector_matches(&rule.selector, claims).unwrap_or(false) {
+            apply_binding_rule(state, rule, claims, datacenter, &mut token).map_err(ApiError::internal)?;
+        }
+    }
+    let AclToken { policies, roles, services, nodes, templates, .. } = &token;
+    if policies.is_empty() && roles.is_empty() && services.is_empty() && nodes.is_empty() && templates.is_empty() {
+        return Err(PermissionDenied::with_reason("no binding rule matches this token").into());
+    }
+    Ok(token)
+}
+
+fn apply_binding_rule(
+    state: &CatalogState,
+    rule: &BindingRule,
+    claims: &Claims,
+    datacenter: &str,
+    token: &mut AclToken,
+) -> Result<(), String> {
+    let name = jwt::bind_name(&rule.bind_name, claims)?;
+    let problem = |failure: ApiError| failure.message;
+    match rule.kind {
+        BindType::Service => {
+            let identity = ServiceIdentity { name, datacenters: Vec::new() };
+            links::validate_service_identity(&identity, "token").map_err(problem)?;
+            if !token.services.contains(&identity) {
+                token.services.push(identity);
+            }
+        }
+        BindType::Node => {
+            let identity = NodeIdentity { name, datacenter: datacenter.to_owned() };
+            links::validate_node_identity(&identity, "token").map_err(problem)?;
+            if !token.nodes.contains(&identity) {
+                token.nodes.push(identity);
+            }
+        }
+        BindType::Role => token.roles.extend(state.role_named(&name).value.map(|role| role.id)),
+        BindType::Policy => token.policies.extend(state.policy_named(&name).value.map(|policy| policy.id)),
+        BindType::TemplatedPolicy => {
+            let templated = AclTemplatedPolicy {
+                template: name,
+                name: jwt::bind_name(&rule.bind_vars_name, claims)?,
+                datacenters: Vec::new(),
+            };
+            links::validate_templated_policy(&templated).map_err(problem)?;
+            if !token.templates.contains(&templated) {
+                token.templates.push(templated);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// `POST /v1/acl/logout` deletes the caller's token, if a login created it.
+pub(crate) async fn logout(cx: RequestContext) -> Result<Reply, ApiError> {
+    let datacenter = cx.datacenter()?;
+    let token = datacenter.catalog().load().token_by_secret(&cx.authorizer.secret().into());
+    let Some(token) = token else {
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, "Supplied token does not exist"));
+    };
+    if token.method.is_empty() {
+        return Err(PermissionDenied::with_reason("the token was not created by a login").into());
+    }
+    let change = AclChange::DeleteTokens(vec![token.accessor]);
+    datacenter.change_acl(change).await?.outcome.map_err(refusal_error)?;
+    Reply::json(&true)
+}
+
+/// Returns the auth method, the JSON web token, and the metadata of the login.
+fn decode(bytes: &[u8]) -> Result<(String, String, BTreeMap<String, String>), BodyError> {
+    let mut fields = BodyFields::of(body::parse(bytes)?, "LoginRequest")?;
+    let (method, bearer, meta) =
+        (fields.string("AuthMethod")?, fields.string("BearerToken")?, fields.string_map("Meta")?);
+    fields.ignore(&["Datacenter"]);
+    fields.finish()?;
+    Ok((method, bearer, meta))
+}

@@ -1,0 +1,382 @@
+//! `/v1/acl/token…`, and `/v1/acl/bootstrap` for the first token.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use usher_catalog::{
+    Indexed,
+    acl::{AclChange, AclToken, Secret},
+    command::CommandRefusal,
+};
+use usher_cluster::agent::Datacenter;
+use usher_model::permission::{Permission, Resource};
+use uuid::Uuid;
+
+use super::{
+    forward_to_primary,
+    links::{AclLinks, ResolvedLinks},
+    milliseconds, not_found, now, parse_id, refusal_error, require_existing,
+    views::{BootstrapTokenView, ExpandedTokenView, TokenView},
+    write,
+};
+use crate::handler::{
+    body::{self, BodyError, BodyFields},
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
+use usher_syntax::duration;
+
+/// The shortest lifetime of a token that expires.
+const MIN_LIFETIME: Duration = Duration::from_secs(60);
+/// The longest lifetime of a token that expires.
+const MAX_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// `GET /v1/acl/tokens`. `?policy=`, `?role=`, `?authmethod=` and `?servicename=` select tokens that have these.
+pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
+    let given = |name| Some(cx.params.value(name)).filter(|value| !value.is_empty());
+    let policy = given("policy").map(parse_id).transpose()?;
+    let role = given("role").map(parse_id).transpose()?;
+    let (method, service) = (given("authmethod"), given("servicename"));
+    let with_secret = may_see_secrets(&cx);
+    let is_wanted = |token: &AclToken| {
+        policy.is_none_or(|policy| token.policies.contains(&policy))
+            && role.is_none_or(|role| token.roles.contains(&role))
+            && method.is_none_or(|method| token.method == method)
+            && service.is_none_or(|service| token.services.iter().any(|it| it.name.eq_ignore_ascii_case(service)))
+    };
+    let (views, meta) = super::read(&cx, |state| {
+        let Indexed { index, value } = state.tokens();
+        let views = value.iter().filter(|token| is_wanted(token)).map(|token| TokenView::of(token, state, with_secret));
+        Indexed { index, value: views.collect::<Vec<_>>() }
+    })
+    .await?;
+    Ok(Reply::json(&views)?.with_meta(meta))
+}
+
+fn may_see_secrets(cx: &RequestContext) -> bool {
+    cx.authorizer.may(&Permission::write(Resource::Acl, ""))
+}
+
+/// `GET /v1/acl/token/self`. Every token may read itself, its secret included.
+pub(crate) async fn read_own(cx: RequestContext) -> Result<Reply, ApiError> {
+    let accessor = cx.authorizer.accessor().unwrap_or(AclToken::ANONYMOUS);
+    token_reply(&cx, accessor, true).await
+}
+
+/// `GET /v1/acl/token/:accessor`. `?expanded` adds the policies and roles behind its links.
+pub(crate) async fn read(cx: RequestContext) -> Result<Reply, ApiError> {
+    if cx.path_param.is_empty() {
+        return Err(ApiError::bad_request("Missing token ID"));
+    }
+    token_reply(&cx, parse_id(&cx.path_param)?, may_see_secrets(&cx)).await
+}
+
+async fn token_reply(cx: &RequestContext, accessor: Uuid, with_secret: bool) -> Result<Reply, ApiError> {
+    let settings = cx.authorizer.settings().clone();
+    let expanded = cx.params.has("expanded");
+    let (reply, meta) = super::read(cx, |state| {
+        let Indexed { index, value } = state.token(&accessor);
+        let reply = value.map(|token| match expanded {
+            true => Reply::json(&ExpandedTokenView::of(&token, state, with_secret, &settings)),
+            false => Reply::json(&TokenView::of(&token, state, with_secret)),
+        });
+        Indexed { index, value: reply }
+    })
+    .await?;
+    Ok(reply.ok_or_else(|| not_found("token", &accessor.to_string()))??.with_meta(meta))
+}
+
+/// The body of a token request.
+struct TokenBody {
+    accessor: String,
+    secret: String,
+    description: Option<String>,
+    links: AclLinks,
+    local: Option<bool>,
+    /// In nanoseconds.
+    ttl: i64,
+    /// In milliseconds since 1970.
+    expiration_time: Option<i64>,
+}
+
+fn decode(bytes: &[u8]) -> Result<TokenBody, BodyError> {
+    let mut fields = BodyFields::of(body::parse(bytes)?, "Token")?;
+    let (accessor, secret) = (fields.string("AccessorID")?, fields.string("SecretID")?);
+    let description = fields.take("Description");
+    let description = match description {
+        None => None,
+        Some(serde_json::Value::String(text)) => Some(text),
+        Some(other) => return Err(fields.mismatch("Description", &other, "string")),
+    };
+    let links = AclLinks::of_token(&mut fields)?;
+    let local = match fields.take("Local") {
+        None => None,
+        Some(serde_json::Value::Bool(local)) => Some(local),
+        Some(other) => return Err(fields.mismatch("Local", &other, "bool")),
+    };
+    let until = match fields.string("ExpirationTime")?.as_str() {
+        "" | "0001-01-01T00:00:00Z" => None,
+        text => {
+            let time = text.parse::<jiff::Timestamp>();
+            Some(time.map_err(|error| BodyError::Syntax(format!("ExpirationTime {text:?}: {error}")))?.as_millisecond())
+        }
+    };
+    let ttl = fields.duration("ExpirationTTL")?;
+    // Fields of a GET reply that clients send back.
+    fields.ignore(&["ID", "AuthMethod", "CreateTime", "Hash", "CreateIndex", "ModifyIndex"]);
+    fields.finish()?;
+    Ok(TokenBody { accessor, secret, description, links, local, ttl, expiration_time: until })
+}
+
+fn parse_body(cx: &RequestContext) -> Result<TokenBody, ApiError> {
+    decode(&cx.body).map_err(|error| ApiError::bad_request(format!("Token decoding failed: {error}")))
+}
+
+/// The ID that the caller chose, or a random one if `text` is empty. IDs up to `0xFFFF` are refused: built-in objects
+/// have such.
+fn parse_or_new_id(text: &str, field: &str) -> Result<Uuid, ApiError> {
+    if text.is_empty() {
+        return Ok(Uuid::new_v4());
+    }
+    let wrong = || ApiError::internal(format!("Invalid Token: {field} is not a valid UUID"));
+    Uuid::try_parse(text).ok().filter(|id| text.len() == 36 && id.as_u128() > 0xFFFF).ok_or_else(wrong)
+}
+
+/// Validates `ExpirationTTL` and `ExpirationTime`. Returns the time of expiry, or `None` if the token has none.
+fn expiration(ttl: i64, until: Option<i64>, now: u64) -> Result<Option<u64>, ApiError> {
+    let wrong = |text: String| Err(ApiError::internal(text));
+    if ttl != 0 && until.is_some() {
+        return wrong("Token Expiration TTL and Expiration Time cannot both be set".to_owned());
+    }
+    if ttl < 0 {
+        let ttl = duration::format(duration::from_nanos(ttl.saturating_neg()));
+        return wrong(format!("Token Expiration TTL '-{ttl}' should be > 0"));
+    }
+    let from_now = match (ttl, until) {
+        (0, None) => return Ok(None),
+        (0, Some(until)) => match u64::try_from(until).ok().and_then(|until| until.checked_sub(now)) {
+            Some(left) => Duration::from_millis(left),
+            None => return wrong("ExpirationTime cannot be before CreateTime".to_owned()),
+        },
+        (ttl, _) => duration::from_nanos(ttl),
+    };
+    let format_duration = duration::format;
+    if from_now < MIN_LIFETIME {
+        return wrong(format!(
+            "ExpirationTime cannot be less than {} in the future (was {})",
+            format_duration(MIN_LIFETIME),
+            format_duration(from_now)
+        ));
+    }
+    if from_now > MAX_LIFETIME {
+        return wrong(format!(
+            "ExpirationTime cannot be more than {} in the future (was {})",
+            format_duration(MAX_LIFETIME),
+            format_duration(from_now)
+        ));
+    }
+    Ok(Some(now + milliseconds(from_now)))
+}
+
+/// `PUT /v1/acl/token`.
+pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
+    let given = parse_body(&cx)?;
+    let local = given.local.unwrap_or_default();
+    if !local && let Some(reply) = forward_to_primary(&cx, "PUT", "/v1/acl/token").await? {
+        return Ok(reply);
+    }
+    let datacenter = cx.datacenter()?;
+    let created = now();
+    let accessor = parse_or_new_id(&given.accessor, "AccessorID")?;
+    let secret = Secret::new(parse_or_new_id(&given.secret, "SecretID")?.to_string());
+    let until = expiration(given.ttl, given.expiration_time, created)?;
+    let ResolvedLinks { policies, roles, services, nodes, templates } =
+        given.links.resolve(&datacenter.catalog().state(), "token")?;
+    let description = given.description.unwrap_or_default();
+    let token = AclToken {
+        accessor,
+        secret,
+        description,
+        policies,
+        roles,
+        services,
+        nodes,
+        templates,
+        local,
+        created,
+        until,
+        ..AclToken::default()
+    };
+    write(datacenter, AclChange::CreateToken(Box::new(token))).await?;
+    written_token_reply(datacenter, accessor)
+}
+
+fn written_token_reply(datacenter: &Datacenter, accessor: Uuid) -> Result<Reply, ApiError> {
+    let state = datacenter.catalog().state();
+    let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
+    Reply::json(&TokenView::of(&token, &state, true))
+}
+
+/// `PUT /v1/acl/token/:accessor` changes the token; `…/clone` creates a copy.
+pub(crate) async fn update(cx: RequestContext) -> Result<Reply, ApiError> {
+    match cx.path_param.strip_suffix("/clone") {
+        Some(accessor) => clone_token(&cx, parse_id(accessor)?).await,
+        None => replace_token(&cx, parse_id(&cx.path_param)?).await,
+    }
+}
+
+/// Finds a token to change. If it is not local and the primary is another datacenter, returns the primary's reply
+/// instead.
+async fn find_or_forward(
+    cx: &RequestContext,
+    method: &str,
+    path: &str,
+    accessor: Uuid,
+) -> Result<Result<std::sync::Arc<AclToken>, Reply>, ApiError> {
+    let found = cx.datacenter()?.catalog().load().token(&accessor).value;
+    if !found.as_ref().is_some_and(|token| token.local)
+        && let Some(reply) = forward_to_primary(cx, method, path).await?
+    {
+        return Ok(Err(reply));
+    }
+    found.map(Ok).ok_or_else(|| ApiError::internal(format!("Cannot find token {:?}", accessor.to_string())))
+}
+
+async fn replace_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, ApiError> {
+    let given = parse_body(cx)?;
+    if !given.accessor.is_empty() && !given.accessor.eq_ignore_ascii_case(&cx.path_param) {
+        return Err(ApiError::bad_request("Token Accessor ID in URL and payload do not match"));
+    }
+    let known = match find_or_forward(cx, "PUT", &format!("/v1/acl/token/{accessor}"), accessor).await? {
+        Ok(known) => known,
+        Err(reply) => return Ok(reply),
+    };
+    if !given.secret.is_empty() && given.secret != known.secret.reveal() {
+        return Err(ApiError::internal("Changing a tokens SecretID is not permitted"));
+    }
+    if given.local.is_some_and(|local| local != known.local) {
+        return Err(ApiError::internal(format!("cannot toggle local mode of {accessor}")));
+    }
+    let until = known.until.and_then(|until| i64::try_from(until).ok());
+    if given.ttl != 0 || given.expiration_time.is_some() && given.expiration_time != until {
+        return Err(ApiError::internal(format!("Cannot change expiration time of {accessor}")));
+    }
+    let datacenter = cx.datacenter()?;
+    let ResolvedLinks { policies, roles, services, nodes, templates } =
+        given.links.resolve(&datacenter.catalog().state(), "token")?;
+    let description = given.description.unwrap_or_default();
+    let next = AclToken { description, policies, roles, services, nodes, templates, ..AclToken::clone(&known) };
+    write(datacenter, AclChange::UpdateToken(Box::new(next))).await?;
+    written_token_reply(datacenter, accessor)
+}
+
+async fn clone_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, ApiError> {
+    let description = match cx.body.is_empty() {
+        true => None,
+        false => parse_body(cx)?.description,
+    };
+    let known = match find_or_forward(cx, "PUT", &format!("/v1/acl/token/{accessor}/clone"), accessor).await? {
+        Ok(known) => known,
+        Err(reply) => return Ok(reply),
+    };
+    if !known.method.is_empty() {
+        return Err(ApiError::internal("Cannot clone a token created from an auth method"));
+    }
+    let description = description.filter(|text| !text.is_empty()).unwrap_or_else(|| known.description.clone());
+    let copy = AclToken {
+        accessor: Uuid::new_v4(),
+        secret: Secret::new(Uuid::new_v4().to_string()),
+        description,
+        created: now(),
+        ..AclToken::clone(&known)
+    };
+    let accessor = copy.accessor;
+    write(cx.datacenter()?, AclChange::CreateToken(Box::new(copy))).await?;
+    written_token_reply(cx.datacenter()?, accessor)
+}
+
+/// `DELETE /v1/acl/token/:accessor`.
+pub(crate) async fn delete(cx: RequestContext) -> Result<Reply, ApiError> {
+    if cx.path_param.is_empty() {
+        return Err(ApiError::bad_request("Missing token ID"));
+    }
+    let accessor = parse_id(&cx.path_param)?;
+    if accessor == AclToken::ANONYMOUS {
+        return Err(ApiError::internal("Delete operation not permitted on the anonymous token"));
+    }
+    if cx.authorizer.accessor() == Some(accessor) {
+        return Err(ApiError::internal("Deletion of the request's authorization token is not permitted"));
+    }
+    let is_local = cx.datacenter()?.catalog().load().token(&accessor).value.is_some_and(|token| token.local);
+    if !is_local && let Some(reply) = forward_to_primary(&cx, "DELETE", &format!("/v1/acl/token/{accessor}")).await? {
+        return Ok(reply);
+    }
+    require_existing(&cx, "token", |state| state.token(&accessor)).await?;
+    write(cx.datacenter()?, AclChange::DeleteTokens(vec![accessor])).await?;
+    Reply::json(&true)
+}
+
+/// `PUT /v1/acl/bootstrap` creates the first token, which has all permissions. The caller may choose its secret.
+pub(crate) async fn bootstrap(cx: RequestContext) -> Result<Reply, ApiError> {
+    let datacenter = cx.datacenter()?;
+    if let Some(primary) = datacenter.remote_primary() {
+        return Err(ApiError::internal(format!(
+            "The first token must be created in the primary datacenter, {primary:?}"
+        )));
+    }
+    let decode = |error: BodyError| ApiError::bad_request(format!("failed to decode body: {error}"));
+    let secret = match cx.body.is_empty() {
+        true => String::new(),
+        false => {
+            let mut fields = BodyFields::of(body::parse(&cx.body).map_err(decode)?, "body").map_err(decode)?;
+            let secret = fields.string("BootstrapSecret").map_err(decode)?;
+            fields.finish().map_err(decode)?;
+            secret
+        }
+    };
+    let token = AclToken {
+        accessor: Uuid::new_v4(),
+        secret: Secret::new(parse_or_new_id(&secret, "BootstrapSecret")?.to_string()),
+        description: "Bootstrap Token (Global Management)".to_owned(),
+        policies: vec![usher_catalog::acl::AclPolicy::MANAGEMENT],
+        created: now(),
+        ..AclToken::default()
+    };
+    let accessor = token.accessor;
+    match datacenter.bootstrap_acl(token).await?.outcome {
+        Ok(_) => {}
+        Err(CommandRefusal::Invalid(text)) if text.starts_with("Permission denied") => {
+            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+        }
+        Err(refusal) => return Err(refusal_error(refusal)),
+    }
+    let state = datacenter.catalog().state();
+    let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
+    Reply::json(&BootstrapTokenView::of(&token, &state))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::expiration;
+
+    #[test]
+    fn tokens_end_between_a_minute_and_a_day_from_now() {
+        const SECOND: i64 = 1_000_000_000;
+        let now = 1_800_000_000_000;
+        let expires = |ttl, until| expiration(ttl, until, now).map_err(|failure| failure.message);
+        assert_eq!(expires(0, None), Ok(None));
+        assert_eq!(expires(90 * SECOND, None), Ok(Some(now + 90_000)));
+        assert_eq!(expires(0, Some(1_800_000_060_000)), Ok(Some(now + 60_000)));
+        for (ttl, until, problem) in [
+            (5 * SECOND, None, "ExpirationTime cannot be less than 1m0s in the future (was 5s)"),
+            (25 * 3600 * SECOND, None, "ExpirationTime cannot be more than 24h0m0s in the future (was 25h0m0s)"),
+            (-60 * SECOND, None, "Token Expiration TTL '-1m0s' should be > 0"),
+            (i64::MIN, None, "Token Expiration TTL '-2562047h47m16.854775807s' should be > 0"),
+            (0, Some(-5), "ExpirationTime cannot be before CreateTime"),
+            (0, Some(1_700_000_000_000), "ExpirationTime cannot be before CreateTime"),
+            (SECOND, Some(1), "Token Expiration TTL and Expiration Time cannot both be set"),
+        ] {
+            assert_eq!(expires(ttl, until), Err(problem.to_owned()));
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Maintenance mode: takes a service of this agent, or the whole node, out of DNS and health results, and back.
+
+use usher_local::LocalError;
+use usher_model::permission::{Permission, Resource};
+
+use super::{require_service, unknown_service};
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+    warnings,
+};
+use usher_syntax::values::go_bool;
+
+/// `PUT /v1/agent/service/maintenance/:id?enable=&reason=`.
+pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
+    let id = cx.require_path_param("Missing service ID")?;
+    let enable = enable(&cx)?;
+    let service = require_service(&cx, id)?;
+    cx.authorize(&Permission::write(Resource::Service, &service.name))?;
+    set(&cx, Some(&service.id), enable).await
+}
+
+/// `PUT /v1/agent/maintenance?enable=&reason=`.
+pub(crate) async fn node(cx: AgentContext) -> Result<Reply, ApiError> {
+    let enable = enable(&cx)?;
+    cx.authorize(&Permission::write(Resource::Node, &cx.api.agent.options().node_name))?;
+    set(&cx, None, enable).await
+}
+
+/// Parses `?enable=`, which is required.
+fn enable(cx: &AgentContext) -> Result<bool, ApiError> {
+    if !cx.params.has("enable") {
+        return Err(ApiError::plain_bad_request("Missing value for enable"));
+    }
+    let value = cx.params.value("enable");
+    go_bool(value).ok_or_else(|| ApiError::plain_bad_request(format!("Invalid value for enable: {value:?}")))
+}
+
+async fn set(cx: &AgentContext, service_id: Option<&str>, enable: bool) -> Result<Reply, ApiError> {
+    let (reason, token) = (cx.params.value("reason"), cx.registration_token());
+    let set = cx.api.agent.local().set_maintenance(service_id, enable, reason, &token).await;
+    set.map_err(|error| match error {
+        // Deregistered since the lookup above.
+        LocalError::UnknownService(id) => unknown_service(&id),
+        error => error.into(),
+    })?;
+    Ok(warnings::report_unsent(&cx.api.agent))
+}

@@ -1,0 +1,78 @@
+//! `GET /v1/agent/metrics`, and the same as a stream.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use metrics::Label;
+use usher_cluster::agent::ClusterHealth;
+use usher_gossip::membership::API_VERSION;
+use usher_model::HealthStatus;
+
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply, ReplyBody},
+    state::ApiState,
+};
+use usher_telemetry::metrics::{AgentMetrics, wait_for_interval_end};
+
+/// `GET /v1/agent/metrics`: JSON, or Prometheus' text format with `?format=prometheus` or if the client accepts only
+/// text.
+pub(crate) async fn metrics(cx: AgentContext) -> Result<Reply, ApiError> {
+    if cx.params.value("format") == "prometheus" || (cx.wants_text && !cx.params.has("format")) {
+        return Ok(Reply::text(
+            "text/plain; version=0.0.4; charset=utf-8",
+            current_metrics(&cx.api).render_prometheus(),
+        ));
+    }
+    Reply::json(&current_metrics(&cx.api).summary())
+}
+
+/// `GET /v1/agent/metrics/stream`: a line of JSON at the end of each interval of ten seconds, until the client
+/// disconnects.
+pub(crate) async fn stream(cx: AgentContext) -> Result<Reply, ApiError> {
+    let lines = stream::unfold(Arc::clone(&cx.api), async |api| {
+        wait_for_interval_end().await;
+        let mut line = serde_json::to_vec(&current_metrics(&api).summary()).ok()?;
+        line.push(b'\n');
+        Some((Bytes::from(line), api))
+    });
+    Ok(Reply { body: ReplyBody::Endless(lines.boxed()), ..Reply::empty() })
+}
+
+/// The metrics, after the gauges that are computed on demand have been updated.
+pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
+    let ApiState { agent, metrics, .. } = api;
+    let set = |name, value| metrics.set_gauge(name, Vec::new(), value);
+    metrics.set_gauge("version", vec![Label::new("version", API_VERSION), Label::new("pre_release", "")], 1.0);
+    let status = agent.status();
+    set("raft.applied_index", status.applied_index as f64);
+    set("raft.last_index", status.last_log_index as f64);
+    if agent.is_server() {
+        set("server.isLeader", f64::from(u8::from(status.is_leader)));
+        // Only the leader knows the health of servers; elsewhere these gauges are NaN.
+        let health = agent.server_health();
+        let value_of = |figure: fn(&ClusterHealth) -> f64| health.as_ref().map_or(f64::NAN, figure);
+        set("autopilot.healthy", value_of(|health| f64::from(u8::from(health.healthy))));
+        set("autopilot.failure_tolerance", value_of(|health| health.failure_tolerance as f64));
+        let state = agent.catalog().state();
+        let services = state.node_dump().value.iter().map(|entry| entry.services.len()).sum::<usize>();
+        set("state.nodes", state.nodes().value.len() as f64);
+        set("state.services", state.services(&[]).value.len() as f64);
+        set("state.service_instances", services as f64);
+        set("state.kv_entries", state.key_count() as f64);
+        let (servers, clients): (Vec<_>, Vec<_>) = agent
+            .members_lan()
+            .into_iter()
+            .partition(|member| member.tags.get("role").is_some_and(|role| role == "consul"));
+        set("members.servers", servers.len() as f64);
+        set("members.clients", clients.len() as f64);
+    }
+    let local = agent.local().state();
+    set("agent.services", local.services.len() as f64);
+    let in_state = |status: &HealthStatus| local.checks.values().filter(|check| check.status == *status).count() as f64;
+    set("agent.checks.passing", in_state(&HealthStatus::Passing));
+    set("agent.checks.warning", in_state(&HealthStatus::Warning));
+    set("agent.checks.critical", in_state(&HealthStatus::Critical));
+    metrics
+}

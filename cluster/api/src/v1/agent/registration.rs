@@ -1,0 +1,114 @@
+//! Registration and deregistration of services and checks on this agent.
+//!
+//! A body becomes the same definition as a configuration file's. The store of local registrations validates it, writes
+//! it to disk, and syncs it to the catalog before the reply is sent.
+
+use http::StatusCode;
+use serde_json::{Map, Value};
+use usher_local::{LocalError, service_warnings};
+
+use super::{find_check, find_service};
+use crate::handler::{
+    body,
+    context::AgentContext,
+    reply::{ApiError, Reply},
+    warnings,
+};
+use usher_model::{
+    permission::{Permission, Resource},
+    schema::{self as definition, InputSource},
+};
+
+/// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks.
+pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError> {
+    let value = null_to_object(body::parse(&cx.body).map_err(ApiError::decode_failed)?);
+    let mut definition = definition::service_from_json(&value, InputSource::Api).map_err(ApiError::decode_failed)?;
+    let replace = cx
+        .params
+        .flag("replace-existing-checks")
+        .ok_or_else(|| ApiError::plain_bad_request("Invalid value for \"replace-existing-checks\""))?;
+    cx.authorize(&Permission::write(Resource::Service, &definition.name))?;
+    let id = if definition.id.is_empty() { &definition.name } else { &definition.id };
+    if let Some(known) = find_service(&cx.api.agent.local().state(), id).filter(|known| known.name != definition.name) {
+        cx.authorize(&Permission::write(Resource::Service, &known.name)).map_err(|failure| {
+            let text = format!("{}, which has the ID that is requested for {:?}", failure.message, definition.name);
+            ApiError { message: text, ..failure }
+        })?;
+    }
+    if definition.token.is_empty() {
+        definition.token = cx.registration_token();
+    }
+    let warnings = service_warnings(&definition, cx.options.dotted_names);
+    cx.api.agent.register_service(definition, replace).await?;
+    Ok(warnings::report(Reply::empty(), &warnings))
+}
+
+/// `PUT /v1/agent/service/deregister/:id`. An unknown ID is an error only with ACLs enabled.
+pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiError> {
+    if cx.path_param.is_empty() {
+        return Err(ApiError::internal("ServiceID missing"));
+    }
+    let local = cx.api.agent.local();
+    match find_service(&local.state(), &cx.path_param) {
+        Some(service) => cx.authorize(&Permission::write(Resource::Service, &service.name))?,
+        None => reject_unknown_id(&cx, StatusCode::INTERNAL_SERVER_ERROR, "service")?,
+    }
+    local.deregister_service(&cx.path_param).await?;
+    Ok(warnings::report_unsent(&cx.api.agent))
+}
+
+/// `PUT /v1/agent/check/register`.
+pub(crate) async fn register_check(cx: AgentContext) -> Result<Reply, ApiError> {
+    let value = null_to_object(body::parse(&cx.body).map_err(ApiError::decode_failed)?);
+    let mut check = definition::check_from_json(&value, InputSource::Api).map_err(ApiError::decode_failed)?;
+    authorize_check(&cx, &check.service_id)?;
+    if check.token.is_empty() {
+        check.token = cx.registration_token();
+    }
+    cx.api.agent.register_check(check).await?;
+    Ok(Reply::empty())
+}
+
+/// `PUT /v1/agent/check/deregister/:id`. An unknown ID is an error only with ACLs enabled.
+pub(crate) async fn deregister_check(cx: AgentContext) -> Result<Reply, ApiError> {
+    if cx.path_param.is_empty() {
+        return Err(ApiError::internal("CheckID missing"));
+    }
+    let local = cx.api.agent.local();
+    match find_check(&local.state(), &cx.path_param) {
+        Some(check) => authorize_check(&cx, &check.service_id)?,
+        None => reject_unknown_id(&cx, StatusCode::NOT_FOUND, "check")?,
+    }
+    local.deregister_check(&cx.path_param).await?;
+    Ok(warnings::report_unsent(&cx.api.agent))
+}
+
+/// With ACLs enabled, an unknown ID is an error: the permission it needs depends on the service.
+fn reject_unknown_id(cx: &AgentContext, status: StatusCode, kind: &str) -> Result<(), ApiError> {
+    cx.authorizer.require_known_token()?;
+    let message =
+        || format!("Unknown {kind} ID {:?}. Ensure that the {kind} ID is passed, not the {kind} name.", cx.path_param);
+    match cx.api.agent.acl_resolver().settings().enabled {
+        true => Err(ApiError::new(status, message())),
+        false => Ok(()),
+    }
+}
+
+/// Requires write permission for the check's service, or for the node if it has none.
+pub(super) fn authorize_check(cx: &AgentContext, service_id: &str) -> Result<(), ApiError> {
+    let on_node = || cx.authorize(&Permission::write(Resource::Node, &cx.api.agent.options().node_name));
+    if service_id.is_empty() {
+        return on_node();
+    }
+    let state = cx.api.agent.local().state();
+    let Some(service) = find_service(&state, service_id) else {
+        on_node()?;
+        return Err(LocalError::UnknownService(service_id.to_owned()).into());
+    };
+    cx.authorize(&Permission::write(Resource::Service, &service.name))
+}
+
+/// A `null` body counts as an empty object.
+fn null_to_object(value: Value) -> Value {
+    if value.is_null() { Value::Object(Map::new()) } else { value }
+}

@@ -1,0 +1,39 @@
+//! `PUT /v1/agent/token/:name`: sets the tokens that the agent itself uses.
+
+use http::StatusCode;
+use usher_cluster::agent::acl::AgentTokenKind;
+
+use crate::handler::{
+    body::{self, BodyFields},
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
+
+/// Maps the configuration's names of the tokens, and older names, to their kind.
+fn token_by_name(name: &str) -> Option<AgentTokenKind> {
+    Some(match name {
+        "default" | "acl_token" => AgentTokenKind::Default,
+        "agent" | "acl_agent_token" => AgentTokenKind::Agent,
+        "agent_recovery" | "recovery" | "agent_master" | "master" | "acl_agent_master_token" => {
+            AgentTokenKind::Recovery
+        }
+        "replication" | "acl_replication_token" => AgentTokenKind::Replication,
+        "dns" => AgentTokenKind::Dns,
+        "config_file_service_registration" | "config_file_registration" => AgentTokenKind::ConfigFileRegistration,
+        _ => return None,
+    })
+}
+
+/// `PUT /v1/agent/token/:name`. An empty token removes the current one.
+pub(crate) async fn set(cx: AgentContext) -> Result<Reply, ApiError> {
+    let decode = |error| ApiError::bad_request(format!("Request decode failed: {error}"));
+    let mut fields = body::parse(&cx.body).and_then(|value| BodyFields::of(value, "body")).map_err(decode)?;
+    let secret = fields.string("Token").map_err(decode)?;
+    fields.finish().map_err(decode)?;
+    let unknown = || ApiError::new(StatusCode::NOT_FOUND, format!("Token {:?} is unknown", cx.path_param));
+    let kind = token_by_name(&cx.path_param).ok_or_else(unknown)?;
+    let set = cx.api.agent.set_agent_token(kind, secret.as_str().into()).await;
+    set.map_err(|error| ApiError::internal(error.to_string()))?;
+    tracing::info!(target: "agent", token = %kind, "Updated agent's ACL token");
+    Ok(Reply::empty())
+}

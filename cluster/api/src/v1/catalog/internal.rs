@@ -1,0 +1,125 @@
+//! `/v1/internal/ui/…`: data for Consul's web page, which custom dashboards read, too.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use usher_catalog::{Indexed, NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_model::HealthStatus;
+
+use super::views::{CheckView, NodeServiceView, map_or_null, node_meta};
+use crate::handler::{
+    context::{ItemPermission, RequestContext},
+    query,
+    reply::{ApiError, Reply},
+};
+
+/// Service metadata key for the program that registered an instance.
+const SOURCE: &str = "external-source";
+
+/// `GET /v1/internal/ui/services`: each service with its number of checks per status.
+pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (entries, meta) = query::read(&cx, Topic::Catalog, |state| {
+        let entry = |name: &str| state.service_entry(&name.to_ascii_lowercase()).cloned();
+        let listed = state.services(&[]).value;
+        let value = listed.iter().filter_map(|(name, _)| entry(name)).collect::<Vec<_>>();
+        Indexed { index: state.node_dump().index, value }
+    })
+    .await?;
+    let may = |entry: &&ServiceEntry| cx.may_read_item(&ItemPermission::service(entry.name()));
+    let readable = entries.iter().map(AsRef::as_ref).filter(may);
+    let views: Vec<_> = readable.filter_map(|entry| ServiceSummary::new(&cx, entry)).collect();
+    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+}
+
+/// `GET /v1/internal/ui/nodes`: each node with its services and checks.
+pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
+    let (entries, meta) = query::read(&cx, Topic::Catalog, |state| state.node_dump()).await?;
+    let may = |entry: &&NodeEntry| cx.may_read_item(&ItemPermission::node(&entry.node.name));
+    let views: Vec<_> = entries.iter().map(AsRef::as_ref).filter(may).map(|entry| NodeInfo::new(&cx, entry)).collect();
+    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+}
+
+/// `GET /v1/internal/ui/node/:node`: one node with its services and checks.
+pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
+    let name: std::sync::Arc<str> = cx.require_path_param("Missing node name")?.into();
+    let (entry, meta) = query::read(&cx, Topic::Node(name.clone()), |state| state.node(&name)).await?;
+    match entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))) {
+        Some(entry) => Ok(Reply::json(&NodeInfo::new(&cx, &entry))?.with_meta(meta.without_cache())),
+        None => Err(ApiError::not_found()),
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServiceSummary<'a> {
+    name: &'a str,
+    tags: Option<Vec<&'a str>>,
+    nodes: Vec<&'a str>,
+    instance_count: usize,
+    checks_passing: usize,
+    checks_warning: usize,
+    checks_critical: usize,
+    external_sources: Option<BTreeSet<&'a str>>,
+    gateway_config: EmptyObjectView,
+}
+
+/// An empty object, in place of the configuration of a mesh gateway.
+#[derive(Serialize)]
+struct EmptyObjectView {}
+
+impl<'a> ServiceSummary<'a> {
+    /// Summarises the instances on nodes that the caller may read. `None` if there are none.
+    fn new(cx: &RequestContext, entry: &'a ServiceEntry) -> Option<Self> {
+        let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).collect();
+        cx.retain_readable(&mut instances, |instance| ItemPermission::node(&instance.node.name));
+        if instances.is_empty() {
+            return None;
+        }
+        let checks = || instances.iter().flat_map(|instance| instance.checks.iter());
+        let count = |status: &HealthStatus| checks().filter(|check| check.status == *status).count();
+        let sources = instances.iter().filter_map(|it| it.service.meta.get(SOURCE).map(String::as_str));
+        let (tags, sources): (Vec<_>, BTreeSet<_>) = (entry.tags().collect(), sources.collect());
+        Some(Self {
+            name: entry.name(),
+            tags: (!tags.is_empty()).then_some(tags),
+            nodes: instances.iter().map(|instance| instance.node.name.as_str()).collect(),
+            instance_count: instances.len(),
+            checks_passing: count(&HealthStatus::Passing),
+            checks_warning: count(&HealthStatus::Warning),
+            checks_critical: count(&HealthStatus::Critical),
+            external_sources: (!sources.is_empty()).then_some(sources),
+            gateway_config: EmptyObjectView {},
+        })
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeInfo<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    node: &'a str,
+    address: &'a str,
+    tagged_addresses: Option<&'a std::collections::BTreeMap<String, String>>,
+    meta: Option<&'a std::collections::BTreeMap<String, String>>,
+    services: Vec<NodeServiceView<'a>>,
+    checks: Vec<CheckView<'a>>,
+}
+
+impl<'a> NodeInfo<'a> {
+    fn new(cx: &RequestContext, entry: &'a NodeEntry) -> Self {
+        let node = &*entry.node;
+        let services =
+            entry.services.iter().filter(|service| cx.may_read_item(&ItemPermission::service(&service.name)));
+        let checks = entry.checks.iter().filter(|check| cx.may_read_item(&ItemPermission::check(check)));
+        Self {
+            id: &node.id,
+            node: &node.name,
+            address: &node.address,
+            tagged_addresses: map_or_null(&node.tagged_addresses),
+            meta: node_meta(node),
+            services: services.map(|service| NodeServiceView::with_nulls(service)).collect(),
+            checks: checks.map(|check| CheckView::with_nulls(check)).collect(),
+        }
+    }
+}

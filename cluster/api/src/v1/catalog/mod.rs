@@ -1,0 +1,171 @@
+//! `/v1/catalog/…`: nodes and services. Each read uses a single version of the catalog.
+//!
+//! Here and in all other lists, items that the caller may not read are left out before filters apply. Filters would
+//! otherwise tell whether a hidden item matches.
+
+pub(crate) mod check_definition;
+pub(crate) mod fail_open;
+pub(crate) mod health;
+pub(crate) mod history;
+pub(crate) mod internal;
+pub(crate) mod maintenance;
+pub(crate) mod selectors;
+pub(crate) mod views;
+pub(crate) mod write;
+
+use std::sync::Arc;
+
+use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_model::Node;
+
+use crate::handler::{
+    context::{AgentContext, ItemPermission, RequestContext},
+    query,
+    reply::{ApiError, Reply},
+};
+use usher_syntax::filter::Filter;
+
+/// `GET /v1/catalog/datacenters`: all known datacenters, the nearest first.
+pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
+    let reply = Reply::json(&cx.api.agent.datacenters().await)?;
+    Ok(if cx.params.has("cached") { reply.with_header("x-cache", "HIT").with_header("age", "0") } else { reply })
+}
+
+/// `GET /v1/catalog/nodes`.
+pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
+    let filter = cx.compile_read_filter(selectors::NODE)?;
+    let (mut nodes, meta) = query::read(&cx, Topic::Nodes, |state| state.nodes()).await?;
+    let wanted = cx.params.node_meta();
+    cx.retain_readable(&mut nodes, |node| ItemPermission::node(&node.name));
+    nodes.retain(|node| has_meta(node, &wanted));
+    filter.retain(&mut nodes, |node| node);
+    cx.sort_by_distance(&mut nodes, |node| &node.name);
+    let views: Vec<_> = nodes.iter().map(|node| views::NodeView::from(&**node)).collect();
+    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+}
+
+/// `GET /v1/catalog/services`: names and tags. `?filter=` applies to the instances.
+pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
+    let wanted = cx.params.node_meta();
+    let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
+    let is_filtered = !cx.params.value("filter").is_empty();
+    let topic = if wanted.is_empty() && !is_filtered { Topic::Services } else { Topic::ServicesByNodeMeta };
+    let (mut services, meta) = query::read(&cx, topic, |state| match is_filtered {
+        true => state.services_where(|instance| {
+            has_meta(&instance.node, &wanted)
+                && cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
+                && filter.matches(instance)
+        }),
+        false => state.services(&wanted),
+    })
+    .await?;
+    cx.retain_readable(&mut services, |(name, _)| ItemPermission::service(name));
+    Ok(Reply::json(&views::ServicesView(&services))?.with_meta(meta))
+}
+
+/// `GET /v1/catalog/service/:service`.
+pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
+    let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
+    let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
+    let (entry, meta) = query::read(&cx, Topic::Service(Arc::clone(&name)), |state| state.service(&name)).await?;
+    let instances = instances(&cx, entry.as_deref(), &filter);
+    let views: Vec<_> = instances.iter().map(|instance| views::ServiceNodeView::from(&***instance)).collect();
+    Ok(Reply::json(&views)?.with_meta(meta))
+}
+
+/// The instances that have every `?tag=`, whose node has every `?node-meta=`, that match the filter and that the caller
+/// may read, in the order of `?near=`.
+pub(crate) fn instances<'a>(
+    cx: &RequestContext,
+    entry: Option<&'a ServiceEntry>,
+    filter: &Filter<ServiceInstance>,
+) -> Vec<&'a Arc<ServiceInstance>> {
+    let tags: Vec<&str> = cx.params.all("tag").collect();
+    let wanted = cx.params.node_meta();
+    let mut instances: Vec<_> = entry.map(|entry| entry.instances.as_slice()).unwrap_or_default().iter().collect();
+    cx.retain_readable(&mut instances, |instance| {
+        ItemPermission::instance(&instance.node.name, &instance.service.name)
+    });
+    instances.retain(|instance| {
+        tags.iter().all(|tag| has_tag(&instance.service.tags, tag))
+            && has_meta(&instance.node, &wanted)
+            && filter.matches(instance)
+    });
+    cx.sort_by_distance(&mut instances, |instance| &instance.node.name);
+    instances
+}
+
+/// `GET /v1/catalog/node/:node`: the node and its services by ID; `null` if unknown.
+pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
+    let filter = cx.compile_read_filter(selectors::SERVICE)?;
+    let (entry, meta) = node_entry(&cx).await?;
+    let Some(entry) = entry else { return Ok(Reply::json(&())?.with_meta(meta)) };
+    let mut services: Vec<_> = entry.services.iter().cloned().collect();
+    cx.retain_readable(&mut services, |service| ItemPermission::service(&service.name));
+    filter.retain(&mut services, |service| service);
+    Ok(Reply::json(&views::NodeServicesView::new(&entry, &services))?.with_meta(meta))
+}
+
+/// `GET /v1/catalog/node-services/:node`: the node and its services as a list.
+pub(crate) async fn node_services(cx: RequestContext) -> Result<Reply, ApiError> {
+    let filter = cx.compile_read_filter(selectors::SERVICE)?;
+    let (entry, meta) = node_entry(&cx).await?;
+    let mut services: Vec<_> = entry.iter().flat_map(|entry| entry.services.iter().cloned()).collect();
+    cx.retain_readable(&mut services, |service| ItemPermission::service(&service.name));
+    filter.retain(&mut services, |service| service);
+    let found = entry.as_deref().map(|entry| (entry, services.as_slice()));
+    Ok(Reply::json(&views::NodeServiceListView::new(found))?.with_meta(meta))
+}
+
+/// Returns the node that the path names, if the caller may read it.
+async fn node_entry(
+    cx: &RequestContext,
+) -> Result<(Option<Arc<NodeEntry>>, crate::handler::reply::QueryMeta), ApiError> {
+    let name: Arc<str> = cx.require_path_param("Missing node name")?.into();
+    let (entry, meta) =
+        query::read(cx, Topic::NodeServices(Arc::clone(&name)), |state| state.node_services(&name)).await?;
+    Ok((entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))), meta.without_cache()))
+}
+
+/// Whether the node has all of the metadata pairs.
+pub(crate) fn has_meta(node: &Node, wanted: &[(String, String)]) -> bool {
+    wanted.iter().all(|(key, value)| node.meta.get(key) == Some(value))
+}
+
+/// Whether `tags` contains the tag, ignoring case.
+fn has_tag(tags: &[String], tag: &str) -> bool {
+    if tag.is_ascii() {
+        return tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
+    }
+    let folded = tag.to_lowercase();
+    tags.iter().any(|own| own.to_lowercase() == folded)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use usher_model::Node;
+
+    use super::{has_meta, has_tag};
+
+    #[test]
+    fn tags_in_any_case() {
+        let tags = ["V1".to_owned(), "grün".to_owned()];
+        assert!(has_tag(&tags, "v1"));
+        assert!(has_tag(&tags, "GRÜN"));
+        assert!(!has_tag(&tags, "v2"));
+        assert!(!has_tag(&tags, ""));
+    }
+
+    #[test]
+    fn meta_pairs_all() {
+        let meta = BTreeMap::from([("rack".to_owned(), "r1".to_owned()), ("os".to_owned(), "linux".to_owned())]);
+        let node = Node { meta, ..Node::default() };
+        let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        assert!(has_meta(&node, &[]));
+        assert!(has_meta(&node, &[pair("rack", "r1"), pair("os", "linux")]));
+        assert!(!has_meta(&node, &[pair("rack", "r1"), pair("os", "bsd")]));
+        assert!(!has_meta(&node, &[pair("none", "")]));
+    }
+}

@@ -1,0 +1,169 @@
+//! `/v1/coordinate/…`: the network coordinates of nodes. Clients compute round-trip times from them.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde::Serialize;
+use usher_catalog::{CatalogState, CoordinateEntry, Indexed, Topic};
+use usher_model::{
+    coordinate::{Coordinate, DIMENSIONS},
+    permission::{Permission, Resource},
+};
+
+use crate::handler::{
+    body::{self, BodyError, BodyFields},
+    context::{AgentContext, ItemPermission, RequestContext},
+    query,
+    reply::{ApiError, Reply, ReplyBody},
+};
+
+/// `GET /v1/coordinate/nodes`.
+pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
+    list(&cx, CatalogState::coordinates).await.map(|(reply, _)| reply)
+}
+
+/// `GET /v1/coordinate/node/:node`. Returns 404 for a node without coordinates, which a client can block on.
+pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
+    cx.authorize(&Permission::read(Resource::Node, &cx.path_param))?;
+    match list(&cx, |state| state.node_coordinates(&cx.path_param)).await? {
+        (reply, 0) => Ok(Reply { body: ReplyBody::Empty, ..reply.with_status(StatusCode::NOT_FOUND) }),
+        (reply, _) => Ok(reply),
+    }
+}
+
+/// Lists the coordinates that match `?segment=` and that the caller may read, and returns their number, too.
+async fn list(
+    cx: &RequestContext,
+    read: impl Fn(&CatalogState) -> Indexed<Vec<Arc<CoordinateEntry>>>,
+) -> Result<(Reply, usize), ApiError> {
+    let (mut located, meta) = query::read(cx, Topic::Coordinates, read).await?;
+    if cx.params.has("segment") {
+        located.retain(|located| located.segment == cx.params.value("segment"));
+    }
+    cx.retain_readable(&mut located, |located| ItemPermission::node(&located.node));
+    let views: Vec<_> = located.iter().map(|located| NodeCoordinateView::from(&**located)).collect();
+    Ok((Reply::json(&views)?.with_meta(meta.without_cache()), views.len()))
+}
+
+/// `GET /v1/coordinate/datacenters`: the servers' coordinates in the WAN pool.
+pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
+    let datacenters = cx.api.agent.coordinates_wan().await;
+    let nearest_first = cx.api.agent.datacenters().await;
+    let views: Vec<_> = nearest_first
+        .iter()
+        .filter_map(|name| datacenters.get_key_value(name))
+        .map(|(datacenter, servers)| DatacenterCoordinatesView {
+            datacenter,
+            area_id: "wan",
+            coordinates: servers.iter().map(NodeCoordinateView::from).collect(),
+        })
+        .collect();
+    Reply::json(&views)
+}
+
+/// `PUT /v1/coordinate/update`, for nodes without an agent. The catalog has the coordinate some seconds later.
+pub(crate) async fn update(cx: RequestContext) -> Result<Reply, ApiError> {
+    let update = parse_update(&cx.body).map_err(ApiError::decode_failed)?;
+    cx.authorize(&Permission::write(Resource::Node, &update.node))?;
+    let datacenter = cx.datacenter()?;
+    let Some(coordinate) = update.coordinate.filter(Coordinate::is_valid) else {
+        return Err(ApiError::internal("incompatible coordinate"));
+    };
+    let update = CoordinateEntry { node: update.node, segment: update.segment, coordinate };
+    datacenter.update_coordinate(update).await?;
+    Ok(Reply::empty())
+}
+
+/// The body of an update. `coordinate` is `None` if its vector has the wrong number of dimensions.
+#[derive(Debug, PartialEq)]
+struct CoordinateUpdateBody {
+    node: String,
+    segment: String,
+    coordinate: Option<Coordinate>,
+}
+
+fn parse_update(bytes: &[u8]) -> Result<CoordinateUpdateBody, BodyError> {
+    let mut fields = BodyFields::of(body::parse(bytes)?, "CoordinateUpdateRequest")?;
+    let (node, segment) = (fields.string("Node")?, fields.string("Segment")?);
+    let coordinate = fields.object("Coord")?.map(coordinate).transpose()?.flatten();
+    // `?dc=` selects the datacenter, and the token comes in a header.
+    fields.ignore(&["Datacenter", "WriteRequest"]);
+    fields.finish()?;
+    Ok(CoordinateUpdateBody { node, segment, coordinate })
+}
+
+fn coordinate(mut fields: BodyFields) -> Result<Option<Coordinate>, BodyError> {
+    let vec: Result<[f64; DIMENSIONS], _> = fields.floats("Vec")?.try_into();
+    let (error, adjustment, height) = (fields.float("Error")?, fields.float("Adjustment")?, fields.float("Height")?);
+    fields.finish()?;
+    Ok(vec.ok().map(|vec| Coordinate { vec, error, adjustment, height }))
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DatacenterCoordinatesView<'a> {
+    datacenter: &'a str,
+    #[serde(rename = "AreaID")]
+    area_id: &'static str,
+    coordinates: Vec<NodeCoordinateView<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeCoordinateView<'a> {
+    node: &'a str,
+    segment: &'a str,
+    coord: CoordinateView,
+}
+
+impl<'a> From<&'a CoordinateEntry> for NodeCoordinateView<'a> {
+    fn from(located: &'a CoordinateEntry) -> Self {
+        Self { node: &located.node, segment: &located.segment, coord: located.coordinate.into() }
+    }
+}
+
+/// A coordinate in Consul's JSON.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct CoordinateView {
+    vec: [f64; DIMENSIONS],
+    error: f64,
+    adjustment: f64,
+    height: f64,
+}
+
+impl From<Coordinate> for CoordinateView {
+    fn from(Coordinate { vec, error, adjustment, height }: Coordinate) -> Self {
+        Self { vec, error, adjustment, height }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bodies() {
+        let read = |text: &str| parse_update(text.as_bytes()).map_err(|error| error.to_string());
+        let update = read(r#"{"node":"a","coord":{"vec":[1,0,0,0,0,0,0,0.5],"error":0.1,"height":1e-5}}"#).unwrap();
+        let expected =
+            Coordinate { vec: [1.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.5], error: 0.1, adjustment: 0.0, height: 1e-5 };
+        assert_eq!(
+            update,
+            CoordinateUpdateBody { node: "a".into(), segment: String::new(), coordinate: Some(expected) }
+        );
+        for other in [r#"{"Coord":{"Vec":[1,2]}}"#, r#"{"Node":"a"}"#, "{}"] {
+            assert_eq!(read(other).unwrap().coordinate, None, "{other}");
+        }
+        for (text, problem) in [
+            ("", "EOF"),
+            (r#"{"Nope":1}"#, "json: unknown field \"Nope\""),
+            (
+                r#"{"Coord":{"Vec":["x"]}}"#,
+                "json: cannot unmarshal string into field CoordinateUpdateRequest.Coord.Vec of type float64",
+            ),
+        ] {
+            assert_eq!(read(text), Err(problem.to_owned()), "{text}");
+        }
+    }
+}

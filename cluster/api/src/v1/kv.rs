@@ -1,0 +1,192 @@
+//! `/v1/kv/…`: the key/value store.
+//!
+//! A read uses a single version of the store, and blocks on its key or prefix alone. A write is a single command.
+
+use std::sync::Arc;
+
+use base64::{display::Base64Display, engine::general_purpose::STANDARD};
+use http::StatusCode;
+use serde::{Serialize, Serializer};
+use usher_catalog::{
+    Topic,
+    command::{Command, CommandRefusal},
+    kv::{KvOperation, KvPair, KvVerb},
+};
+use usher_model::permission::{AccessLevel, Permission, Resource};
+use uuid::Uuid;
+
+use crate::handler::{
+    context::RequestContext,
+    query,
+    reply::{ApiError, QueryMeta, Reply},
+};
+
+const NO_KEY: &str = "Missing key name";
+
+/// `GET /v1/kv/:key`. `?raw` returns the value alone, `?recurse` all pairs with the prefix, `?keys` their keys.
+pub(crate) async fn get(cx: RequestContext) -> Result<Reply, ApiError> {
+    if cx.params.has("keys") {
+        return list_keys(&cx).await;
+    }
+    if cx.params.has("recurse") {
+        return read_recursive(&cx).await;
+    }
+    let key: Arc<str> = cx.require_path_param(NO_KEY)?.into();
+    cx.authorize(&Permission::read(Resource::Key, &key))?;
+    let (pair, meta) = query::read(&cx, Topic::Key(Arc::clone(&key)), |state| state.key(&key)).await?;
+    let Some(pair) = pair else { return Ok(not_found(meta)) };
+    let reply = match cx.params.has("raw") {
+        // Keeps a browser from rendering a value as a page.
+        true => Reply::bytes("text/plain", pair.value.to_vec())
+            .with_header("x-content-type-options", "nosniff")
+            .with_header("content-security-policy", "sandbox"),
+        false => Reply::json(&[KvPairView(&pair)])?,
+    };
+    Ok(reply.with_meta(meta.without_cache()))
+}
+
+async fn read_recursive(cx: &RequestContext) -> Result<Reply, ApiError> {
+    authorize_listing(cx, &cx.path_param)?;
+    let prefix: Arc<str> = cx.path_param.as_str().into();
+    let topic = Topic::KeyPrefix(Arc::clone(&prefix));
+    let (mut pairs, meta) = query::read(cx, topic, |state| state.keys_with_prefix(&prefix)).await?;
+    pairs.retain(|pair| cx.may_see(&Permission::read(Resource::Key, &pair.key)));
+    if pairs.is_empty() {
+        return Ok(not_found(meta));
+    }
+    let size = |pair: &Arc<KvPair>| 128 + pair.key.len() + pair.value.len() / 3 * 4;
+    let reply = Reply::list(pairs, size, |pair, into| serde_json::to_writer(into, &KvPairView(pair)))?;
+    Ok(reply.with_meta(meta.without_cache()))
+}
+
+async fn list_keys(cx: &RequestContext) -> Result<Reply, ApiError> {
+    authorize_listing(cx, &cx.path_param)?;
+    let prefix: Arc<str> = cx.path_param.as_str().into();
+    let separator = cx.params.value("separator");
+    let topic = Topic::KeyPrefix(Arc::clone(&prefix));
+    let sees = |key: &str| cx.may_see(&Permission::read(Resource::Key, key));
+    let (names, meta) = query::read(cx, topic, |state| state.key_names(&prefix, separator, sees)).await?;
+    // Consul's rule: without a prefix the list may be empty, with one it is 404.
+    if names.is_empty() && !prefix.is_empty() {
+        return Ok(not_found(meta));
+    }
+    Ok(Reply::json(&names)?.with_meta(meta.without_cache()))
+}
+
+/// Whoever lists the keys with a prefix needs the `list` permission where that is enforced
+/// (`acl.enable_key_list_policy`).
+pub(crate) fn authorize_listing(cx: &RequestContext, prefix: &str) -> Result<(), ApiError> {
+    match cx.authorizer.has_key_list_policy() {
+        true => cx.authorize(&Permission::new(Resource::Key, AccessLevel::List, prefix)),
+        false => Ok(()),
+    }
+}
+
+/// A 404 with an index, on which a client can block.
+fn not_found(meta: QueryMeta) -> Reply {
+    Reply::empty().with_status(StatusCode::NOT_FOUND).with_meta(meta.without_cache())
+}
+
+/// `PUT /v1/kv/:key`. `?cas=` writes only if the key has that `ModifyIndex`; `?acquire=` and `?release=` lock and
+/// unlock it. Replies whether the write took place.
+pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
+    let key = cx.require_path_param(NO_KEY)?.to_owned();
+    refuse_conflicts(&cx, &["cas", "acquire", "release"])?;
+    let flags = number(&cx, "flags")?;
+    let (verb, index, session) = if cx.params.has("cas") {
+        (KvVerb::Cas, number(&cx, "cas")?, None)
+    } else if cx.params.has("acquire") {
+        (KvVerb::Lock, 0, Some(session(cx.params.value("acquire"))?))
+    } else if cx.params.has("release") {
+        let Ok(session) = session(cx.params.value("release")) else { return Reply::json(&false) };
+        (KvVerb::Unlock, 0, Some(session))
+    } else {
+        (KvVerb::Set, 0, None)
+    };
+    let value = cx.body.to_vec();
+    write(&cx, KvOperation { verb, key, value, flags, index, session }).await
+}
+
+/// `DELETE /v1/kv/:key`. `?cas=` deletes only if the key has that `ModifyIndex`; `?recurse` deletes all keys with the
+/// prefix.
+pub(crate) async fn delete(cx: RequestContext) -> Result<Reply, ApiError> {
+    refuse_conflicts(&cx, &["recurse", "cas"])?;
+    let (verb, index) = match (cx.params.has("recurse"), cx.params.has("cas")) {
+        (true, _) => (KvVerb::DeleteTree, 0),
+        (false, true) => (KvVerb::DeleteCas, number(&cx, "cas")?),
+        (false, false) => (KvVerb::Delete, 0),
+    };
+    let key =
+        if verb == KvVerb::DeleteTree { cx.path_param.clone() } else { cx.require_path_param(NO_KEY)?.to_owned() };
+    write(&cx, KvOperation { verb, key, index, ..KvOperation::default() }).await
+}
+
+async fn write(cx: &RequestContext, operation: KvOperation) -> Result<Reply, ApiError> {
+    match cx.datacenter()?.write(Command::Key(operation)).await?.outcome {
+        Ok(_) => Reply::json(&true),
+        Err(CommandRefusal::Unmet(_)) => Reply::json(&false),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Returns 400 if more than one of the parameters is given.
+fn refuse_conflicts(cx: &RequestContext, names: &[&str]) -> Result<(), ApiError> {
+    if names.iter().filter(|name| cx.params.has(name)).count() < 2 {
+        return Ok(());
+    }
+    Err(ApiError::plain_bad_request(format!("Conflicting flags: {}", cx.params.encoded())))
+}
+
+fn number(cx: &RequestContext, name: &str) -> Result<u64, ApiError> {
+    match cx.params.value(name) {
+        "" if !cx.params.has(name) => Ok(0),
+        // Consul's status for this error is 500, too.
+        text => {
+            text.parse().map_err(|_| ApiError::internal(format!("Invalid {name}: {text:?} is not a number from 0")))
+        }
+    }
+}
+
+fn session(text: &str) -> Result<Uuid, ApiError> {
+    Uuid::try_parse(text).map_err(|_| ApiError::internal(format!("invalid session {text:?}")))
+}
+
+/// A key/value pair in Consul's JSON.
+pub(crate) struct KvPairView<'a>(pub(super) &'a KvPair);
+
+impl Serialize for KvPairView<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct KvPairFields<'a> {
+            lock_index: u64,
+            key: &'a str,
+            flags: u64,
+            value: Option<Base64Value<'a>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            session: Option<Uuid>,
+            create_index: u64,
+            modify_index: u64,
+        }
+        let pair = self.0;
+        let fields = KvPairFields {
+            lock_index: pair.lock_index,
+            key: &pair.key,
+            flags: pair.flags,
+            value: (!pair.value.is_empty()).then_some(Base64Value(&pair.value)),
+            session: pair.session,
+            create_index: pair.create_index,
+            modify_index: pair.modify_index,
+        };
+        fields.serialize(serializer)
+    }
+}
+
+/// Serialises bytes as base64.
+struct Base64Value<'a>(&'a [u8]);
+
+impl Serialize for Base64Value<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&Base64Display::new(self.0, &STANDARD))
+    }
+}

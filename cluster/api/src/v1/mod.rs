@@ -1,0 +1,14 @@
+//! The handlers below `/v1`, a module for each area.
+
+pub(crate) mod acl;
+pub(crate) mod agent;
+pub(crate) mod catalog;
+pub(crate) mod coordinate;
+pub(crate) mod event;
+pub(crate) mod kv;
+pub(crate) mod operator;
+pub(crate) mod prepared;
+pub(crate) mod session;
+pub(crate) mod snapshot;
+pub(crate) mod status;
+pub(crate) mod txn;

@@ -1,0 +1,248 @@
+//! `/v1/operator/security`: how each agent is secured, and in what it differs from the rest of the cluster.
+//!
+//! Most servers agree on the right value. A client agent needs fewer settings of TLS than a server.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use jiff::Timestamp;
+use serde::Serialize;
+use usher_cluster::agent::security::{MemberSecurity, SecuritySettings};
+
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
+
+/// Difference between clocks that is reported, in milliseconds.
+const MAX_CLOCK_DIFFERENCE: i64 = 1000;
+/// Time before a certificate's end from which on it is reported.
+const EXPIRY_NOTICE: Duration = Duration::from_secs(28 * 24 * 3600);
+/// Setting that only servers need.
+const SERVERS_SETTING: &str = "verify_incoming";
+
+/// `GET /v1/operator/security`.
+pub(crate) async fn security(cx: AgentContext) -> Result<Reply, ApiError> {
+    let members = cx.api.agent.security_of_members().await;
+    let differences = differences(&members, SystemTime::now());
+    let views: Vec<AgentSecurityView<'_>> = members
+        .iter()
+        .zip(&differences)
+        .map(|(member, differences)| AgentSecurityView {
+            node: &member.name,
+            server: member.is_server,
+            settings: member.settings.as_ref().ok(),
+            clock_ahead_ms: member.clock_ahead,
+            differences,
+        })
+        .collect();
+    Reply::json(&views)
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AgentSecurityView<'a> {
+    node: &'a str,
+    server: bool,
+    /// Missing if the agent does not tell them.
+    settings: Option<&'a SecuritySettings>,
+    #[serde(rename = "ClockAheadMs")]
+    clock_ahead_ms: i64,
+    differences: &'a [Difference],
+}
+
+/// A difference between an agent and the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Difference {
+    subject: &'static str,
+    problem: String,
+    /// How to end it.
+    advice: String,
+}
+
+/// The value that most have; of several the first in their order.
+fn most_common<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut counts: BTreeMap<T, usize> = BTreeMap::new();
+    values.for_each(|value| *counts.entry(value).or_default() += 1);
+    let most = counts.values().copied().max()?;
+    counts.into_iter().find(|(_, count)| *count == most).map(|(value, _)| value)
+}
+
+/// The differences of each member, in the order of `members`.
+fn differences(members: &[MemberSecurity], now: SystemTime) -> Vec<Vec<Difference>> {
+    let known = || members.iter().filter_map(|member| Some((member, member.settings.as_ref().ok()?)));
+    let has_server = known().any(|(member, _)| member.is_server);
+    let servers: Vec<&SecuritySettings> =
+        known().filter(|(member, _)| member.is_server || !has_server).map(|(_, settings)| settings).collect();
+    let Some(expected) = ExpectedSettings::of(&servers, &clocks(known().map(|(member, _)| member))) else {
+        return members.iter().map(|member| vec![silence(member)]).collect();
+    };
+    let differences = |member: &MemberSecurity| match &member.settings {
+        Ok(settings) => expected.compare(member, settings, now),
+        Err(_) => vec![silence(member)],
+    };
+    members.iter().map(differences).collect()
+}
+
+fn silence(member: &MemberSecurity) -> Difference {
+    let reason = member.settings.as_ref().err().cloned().unwrap_or_default();
+    Difference {
+        subject: "agent",
+        problem: format!("it does not report its settings: {reason}"),
+        advice: "start it, set the cluster's gossip key there (encrypt), or update it if its version is older"
+            .to_owned(),
+    }
+}
+
+fn clocks<'a>(members: impl Iterator<Item = &'a MemberSecurity>) -> Vec<i64> {
+    let mut clocks: Vec<i64> = members.map(|member| member.clock_ahead).collect();
+    clocks.sort_unstable();
+    clocks
+}
+
+/// The settings that agents are compared with.
+struct ExpectedSettings<'a> {
+    access_control: &'a str,
+    tls: &'a BTreeSet<String>,
+    authorities: &'a str,
+    gossip_key: &'a str,
+    gossip_keys: usize,
+    /// The middle one of all clocks.
+    clock_ahead: i64,
+}
+
+impl<'a> ExpectedSettings<'a> {
+    fn of(servers: &[&'a SecuritySettings], clocks: &[i64]) -> Option<Self> {
+        let all = || servers.iter().copied();
+        Some(Self {
+            access_control: most_common(all().map(|it| it.access_control.as_str()))?,
+            tls: most_common(all().map(|it| &it.tls))?,
+            authorities: most_common(all().map(|it| it.authorities.as_str()))?,
+            gossip_key: most_common(all().map(|it| it.gossip_key.as_str()))?,
+            gossip_keys: most_common(all().map(|it| it.gossip_keys))?,
+            clock_ahead: *clocks.get(clocks.len() / 2)?,
+        })
+    }
+
+    fn compare(&self, member: &MemberSecurity, settings: &SecuritySettings, now: SystemTime) -> Vec<Difference> {
+        let mut found = Vec::new();
+        let mut add = |subject, problem: String, advice: &str| {
+            found.push(Difference { subject, problem, advice: advice.to_owned() });
+        };
+        if settings.access_control != self.access_control {
+            let (own, others) = (&settings.access_control, self.access_control);
+            add(
+                "access control",
+                format!("{own}, in the cluster {others}"),
+                "give it the settings acl.enabled, acl.default_policy and acl.enforce of the others, and restart it",
+            );
+        }
+        let is_needed = |name: &&String| member.is_server || *name != SERVERS_SETTING;
+        let switches = |all: &BTreeSet<String>| all.iter().filter(is_needed).cloned().collect::<Vec<_>>();
+        let (own, others) = (switches(&settings.tls), switches(self.tls));
+        if own != others {
+            let name = |switches: &[String]| if switches.is_empty() { "off".to_owned() } else { switches.join(", ") };
+            add(
+                "TLS",
+                format!("{}, in the cluster {}", name(&own), name(&others)),
+                "give it the TLS settings of the others (docs/tls.md), and reload it",
+            );
+        }
+        if settings.authorities != self.authorities {
+            add("TLS", "it trusts other authorities".to_owned(), "give it the ca_file of the others");
+        }
+        let ends = settings.certificate_ends.and_then(|ends| UNIX_EPOCH.checked_add(Duration::from_secs(ends)));
+        if let Some(ends) = ends.filter(|ends| *ends <= now + EXPIRY_NOTICE) {
+            let date = Timestamp::try_from(ends).map(|date| date.to_string()).unwrap_or_default();
+            add("TLS", format!("its certificate ends on {date}"), "replace it");
+        }
+        if settings.gossip_key != self.gossip_key {
+            let problem = match (settings.gossip_key.is_empty(), self.gossip_key.is_empty()) {
+                (true, _) => "its gossip is not encrypted",
+                (false, true) => "its gossip is encrypted, that of the cluster is not",
+                (false, false) => "it encrypts gossip with another key",
+            };
+            add("gossip", problem.to_owned(), "run usher keyring -use with the cluster's key, or set encrypt there");
+        } else if settings.gossip_keys != self.gossip_keys {
+            let (own, others) = (settings.gossip_keys, self.gossip_keys);
+            add(
+                "gossip",
+                format!("it has {own} keys, the cluster {others}"),
+                "repeat usher keyring -install or -remove with the key in question",
+            );
+        }
+        let ahead = member.clock_ahead.saturating_sub(self.clock_ahead);
+        if ahead.saturating_abs() >= MAX_CLOCK_DIFFERENCE {
+            let seconds = Duration::from_millis(ahead.unsigned_abs()).as_secs_f64();
+            let direction = if ahead > 0 { "ahead" } else { "behind" };
+            add("clock", format!("{seconds:.1} s {direction}"), "synchronise it by NTP, for example with chrony");
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use usher_gossip::membership::MemberStatus;
+
+    use super::*;
+
+    fn member(name: &str, is_server: bool, change: impl FnOnce(&mut MemberSecurity)) -> MemberSecurity {
+        let switches = ["verify_outgoing", SERVERS_SETTING];
+        let settings = SecuritySettings {
+            access_control: "deny".to_owned(),
+            tls: switches.into_iter().filter(|it| is_server || *it != SERVERS_SETTING).map(str::to_owned).collect(),
+            authorities: "a".to_owned(),
+            gossip_key: "k".to_owned(),
+            gossip_keys: 1,
+            ..SecuritySettings::default()
+        };
+        let (name, status) = (name.to_owned(), MemberStatus::Alive);
+        let mut member = MemberSecurity { name, is_server, status, settings: Ok(settings), clock_ahead: 0 };
+        change(&mut member);
+        member
+    }
+
+    fn found(members: &[MemberSecurity]) -> Vec<String> {
+        let name = |(member, differences): (&MemberSecurity, Vec<Difference>)| {
+            let one = |it: &Difference| format!("{}: {}: {}", member.name, it.subject, it.problem);
+            differences.iter().map(one).collect::<Vec<_>>()
+        };
+        members.iter().zip(differences(members, UNIX_EPOCH)).flat_map(name).collect()
+    }
+
+    #[test]
+    fn each_difference_is_named_with_its_agent() {
+        let same = || vec![member("s1", true, |_| ()), member("s2", true, |_| ()), member("c1", false, |_| ())];
+        assert!(found(&same()).is_empty());
+        type Change = fn(&mut SecuritySettings);
+        let table: [(Change, &str); 7] = [
+            (|it| it.access_control = "off".into(), "access control: off, in the cluster deny"),
+            (|it| it.tls.clear(), "TLS: off, in the cluster verify_outgoing"),
+            (|it| it.authorities = "b".into(), "TLS: it trusts other authorities"),
+            (|it| it.certificate_ends = Some(0), "TLS: its certificate ends on 1970-01-01T00:00:00Z"),
+            (|it| it.gossip_key = "l".into(), "gossip: it encrypts gossip with another key"),
+            (|it| it.gossip_key.clear(), "gossip: its gossip is not encrypted"),
+            (|it| it.gossip_keys = 2, "gossip: it has 2 keys, the cluster 1"),
+        ];
+        for (change, expected) in table {
+            let other = member("c2", false, |it| change(it.settings.as_mut().unwrap()));
+            assert_eq!(found(&[same(), vec![other]].concat()), [format!("c2: {expected}")]);
+        }
+    }
+
+    #[test]
+    fn the_agent_that_is_asked_may_have_the_wrong_clock() {
+        let ahead = |name, clock_ahead| member(name, true, |it| it.clock_ahead = clock_ahead);
+        assert_eq!(found(&[ahead("s1", 0), ahead("s2", 4000), ahead("s3", 4500)]), ["s1: clock: 4.0 s behind"]);
+    }
+
+    #[test]
+    fn an_agent_that_says_nothing_is_named() {
+        let silent = member("s1", true, |it| it.settings = Err("it is down".to_owned()));
+        assert_eq!(found(&[silent]), ["s1: agent: it does not report its settings: it is down"]);
+    }
+}

@@ -1,0 +1,58 @@
+//! `/v1/snapshot`: saves the whole catalog to a file, and restores it.
+
+use std::borrow::Cow;
+
+use http::StatusCode;
+use usher_cluster::agent::{SnapshotError, SnapshotRestoreError};
+
+use crate::handler::{
+    context::RequestContext,
+    query::QueryOptions,
+    reply::{ApiError, Consistency, QueryMeta, Reply, ReplyBody, SNAPSHOT},
+};
+
+/// Content type of the reply to a restore.
+const TEXT: &str = "text/plain; charset=utf-8";
+
+/// `GET /v1/snapshot`: the leader's catalog, or with `?stale` that of the agent that answers.
+pub(crate) async fn save(cx: RequestContext) -> Result<Reply, ApiError> {
+    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let saved = cx.datacenter()?.save_snapshot(query.consistency == Consistency::Stale).await?;
+    let meta = QueryMeta {
+        index: saved.freshness.index,
+        known_leader: saved.freshness.known_leader,
+        last_contact: saved.freshness.last_contact,
+        consistency: query.consistency,
+        cache: None,
+    };
+    let body = ReplyBody::Stream(Cow::Borrowed(SNAPSHOT), saved.content);
+    Ok(Reply { body, ..Reply::empty() }.with_meta(meta))
+}
+
+/// `PUT /v1/snapshot` replaces the catalog on all servers or on none. The reply lists the parts of a snapshot from
+/// Consul that Usher does not support.
+pub(crate) async fn restore(cx: RequestContext) -> Result<Reply, ApiError> {
+    let datacenter = cx.datacenter?;
+    let file = cx.body_file.ok_or_else(|| ApiError::plain_bad_request("Missing snapshot"))?;
+    let unsupported = datacenter.restore_snapshot(file).await?;
+    if unsupported.is_empty() {
+        return Ok(Reply::empty());
+    }
+    Ok(Reply::text(TEXT, format!("Not restored, because it is not supported: {unsupported}\n")))
+}
+
+impl From<SnapshotError> for ApiError {
+    fn from(error: SnapshotError) -> Self {
+        let status = match error {
+            SnapshotError::Busy => StatusCode::TOO_MANY_REQUESTS,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+impl From<SnapshotRestoreError> for ApiError {
+    fn from(error: SnapshotRestoreError) -> Self {
+        Self::internal(error.to_string())
+    }
+}

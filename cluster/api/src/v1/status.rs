@@ -1,0 +1,80 @@
+//! `/v1/status/…` and `/v1/operator/raft/configuration`: the leader and the servers.
+
+use serde::Serialize;
+use usher_raft::RaftPeer;
+
+use crate::handler::{
+    context::RequestContext,
+    query::{self, QueryOptions},
+    reply::{ApiError, Reply},
+};
+
+/// Consul's Raft protocol version in which servers identify each other by ID, as Usher's do.
+const PROTOCOL_VERSION: &str = "3";
+
+/// `GET /v1/status/leader`: the leader's address, or an empty string.
+pub(crate) async fn leader(cx: RequestContext) -> Result<Reply, ApiError> {
+    Reply::json(&cx.datacenter()?.status().leader.unwrap_or_default())
+}
+
+/// `GET /v1/status/peers`: the addresses of the servers.
+pub(crate) async fn peers(cx: RequestContext) -> Result<Reply, ApiError> {
+    let status = cx.datacenter()?.status();
+    let addresses: Vec<&str> = status.peers.iter().map(|peer| peer.address.as_str()).collect();
+    Reply::json(&addresses)
+}
+
+/// `GET /v1/operator/raft/configuration`: the servers and their roles.
+pub(crate) async fn raft_configuration(cx: RequestContext) -> Result<Reply, ApiError> {
+    let options = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let datacenter = cx.datacenter()?;
+    query::ensure_consistency(datacenter, options.consistency).await?;
+    let status = datacenter.status();
+    // Without a current leader, the last one may have been replaced.
+    let has_leader = status.leader.is_some();
+    let health = datacenter.server_health();
+    let last_index = |peer: &RaftPeer| {
+        let known = health.iter().flat_map(|health| &health.servers).find(|server| server.id == peer.node_id);
+        known.map_or(0, |server| server.last_index)
+    };
+    let servers = status.peers.iter().map(|peer| {
+        let view = RaftServerView::from(peer);
+        RaftServerView { leader: peer.leader && has_leader, last_index: last_index(peer), ..view }
+    });
+    Reply::json(&RaftConfigurationView { servers: servers.collect(), index: status.configuration_index })
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct RaftConfigurationView<'a> {
+    servers: Vec<RaftServerView<'a>>,
+    index: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct RaftServerView<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    node: &'a str,
+    address: &'a str,
+    leader: bool,
+    protocol_version: &'static str,
+    voter: bool,
+    /// Last index of its log as known to the leader. Newer versions of Consul have this field.
+    last_index: u64,
+}
+
+impl<'a> From<&'a RaftPeer> for RaftServerView<'a> {
+    fn from(peer: &'a RaftPeer) -> Self {
+        Self {
+            id: &peer.node_id,
+            node: &peer.node_name,
+            address: &peer.address,
+            leader: peer.leader,
+            protocol_version: PROTOCOL_VERSION,
+            voter: peer.voter,
+            last_index: 0,
+        }
+    }
+}

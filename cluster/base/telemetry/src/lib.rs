@@ -1,0 +1,9 @@
+//! What an agent tells about itself. Knows nothing of the agent.
+//!
+//! - [`logging`]: log lines and their destinations. [`audit`]: the audit log.
+//! - [`metrics`]: the recorder of metrics, and their formats.
+
+pub mod audit;
+pub mod logging;
+pub mod metrics;
+mod rotating_file;

@@ -1,0 +1,216 @@
+//! The agent's metrics, recorded through the `metrics` crate and served by `/v1/agent/metrics`.
+//!
+//! ```text
+//!   counter! gauge! histogram! ─► Recorder ─┬─► registry of the exporter ─► ?format=prometheus
+//!                                           └─► series of ten seconds    ─► JSON as in go-metrics, StatsD
+//! ```
+//!
+//! Code records metrics without a prefix (`http.GET.v1.agent.self`). The recorder adds `consul.`, which dashboards
+//! expect, or the configured prefix. The number of series is limited.
+
+mod filter;
+mod process;
+mod recorder;
+mod series;
+mod statsd;
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use jiff::Timestamp;
+use metrics::{Histogram, Key, Label, Level, Metadata, Recorder as _};
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use parking_lot::Mutex;
+use serde::Serialize;
+
+pub use self::statsd::SEND_INTERVAL;
+pub use self::{filter::MetricsFilter, statsd::MetricsSinks};
+use self::{
+    recorder::FanoutRecorder,
+    series::{CounterView, GaugeView, SampleView, SeriesRegistry},
+};
+
+/// Quantiles in Prometheus' format.
+const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
+
+/// Interval at which the exporter aggregates recorded values; it stores each one until then.
+pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+const METADATA: Metadata<'static> = Metadata::new("usher", Level::INFO, None);
+
+/// The metrics of this process. Clones share them.
+#[derive(Clone)]
+pub struct AgentMetrics {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    recorder: FanoutRecorder,
+    prometheus: PrometheusHandle,
+    registry: Arc<SeriesRegistry>,
+    /// Durations of requests by method and path.
+    requests: Mutex<HashMap<(String, &'static str), [Histogram; 2]>>,
+}
+
+impl Default for AgentMetrics {
+    fn default() -> Self {
+        Self::new(MetricsFilter::default())
+    }
+}
+
+impl AgentMetrics {
+    /// Creates separate metrics. Other code records to them only after [`AgentMetrics::install`].
+    pub fn new(filter: MetricsFilter) -> Self {
+        // The quantiles are valid constants. If they were refused, the exporter's defaults would apply.
+        let builder = PrometheusBuilder::new().set_quantiles(&QUANTILES).unwrap_or_else(|_| PrometheusBuilder::new());
+        let exporter = builder.build_recorder();
+        let prometheus = exporter.handle();
+        let registry = Arc::new(SeriesRegistry::default());
+        let recorder = FanoutRecorder::new(filter, exporter, Arc::clone(&registry));
+        Self { inner: Arc::new(Inner { recorder, prometheus, registry, requests: Mutex::default() }) }
+    }
+
+    /// Installs these as the metrics of the whole process. Fails if there are some already.
+    pub fn install(&self) -> Result<(), String> {
+        metrics::set_global_recorder(recorder::GlobalRecorder(self.clone())).map_err(|error| error.to_string())
+    }
+
+    /// Aggregates the values recorded since the last call.
+    pub fn upkeep(&self) {
+        self.inner.prometheus.run_upkeep();
+    }
+
+    /// Records the duration of a request. `pattern` is its route, which keeps the number of series small.
+    pub fn record_request(&self, method: &str, pattern: &'static str, duration: Duration) {
+        let mut requests = self.inner.requests.lock();
+        let histograms = requests.entry((method.to_owned(), pattern)).or_insert_with(|| {
+            let name = format!("http.{method}{}", dotted(pattern));
+            let labels = vec![Label::new("method", method.to_owned()), Label::new("path", labelled(pattern))];
+            // The first name is that of Consul up to 1.12, the second that of Consul since 1.9.
+            [Key::from_name(name), Key::from_parts("api.http", labels)]
+                .map(|key| self.inner.recorder.register_histogram(&key, &METADATA))
+        });
+        histograms.iter().for_each(|histogram| histogram.record(duration.as_secs_f64() * 1e3));
+    }
+
+    pub fn set_gauge(&self, name: &'static str, labels: Vec<Label>, value: f64) {
+        self.inner.recorder.register_gauge(&Key::from_parts(name, labels), &METADATA).set(value);
+    }
+
+    fn update_process_gauges(&self) {
+        let set = |name, value| self.set_gauge(name, Vec::new(), value);
+        let memory = memory(&std::fs::read_to_string("/proc/self/status").unwrap_or_default());
+        set("runtime.alloc_bytes", memory.private as f64);
+        set("runtime.sys_bytes", memory.resident as f64);
+        set("runtime.num_tasks", tokio::runtime::Handle::current().metrics().num_alive_tasks() as f64);
+    }
+
+    /// The metrics as go-metrics shows them: the last complete interval of ten seconds.
+    pub fn summary(&self) -> MetricsSummary {
+        self.update_process_gauges();
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let (interval, gauges, counters, samples) = self.inner.registry.snapshot(series::interval_at(now));
+        MetricsSummary { timestamp: timestamp(interval), gauges, points: Vec::new(), counters, samples }
+    }
+
+    /// The metrics in Prometheus' text format.
+    pub fn render_prometheus(&self) -> String {
+        self.update_process_gauges();
+        self.inner.prometheus.render() + &process::render_process_metrics()
+    }
+}
+
+/// Waits until the current interval of ten seconds is complete.
+pub async fn wait_for_interval_end() {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let next = (series::interval_at(now) + 1).saturating_mul(series::INTERVAL_SECONDS);
+    // Some time more, so that the interval is complete whatever the rounding.
+    tokio::time::sleep(Duration::from_secs(next).saturating_sub(now) + Duration::from_millis(2)).await;
+}
+
+/// The response of `/v1/agent/metrics`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct MetricsSummary {
+    timestamp: String,
+    gauges: Vec<GaugeView>,
+    points: Vec<()>,
+    counters: Vec<CounterView>,
+    samples: Vec<SampleView>,
+}
+
+/// The start of an interval in Go's time format.
+fn timestamp(interval: u64) -> String {
+    let seconds = i64::try_from(interval.saturating_mul(series::INTERVAL_SECONDS)).unwrap_or_default();
+    let time = Timestamp::from_second(seconds).unwrap_or(Timestamp::UNIX_EPOCH);
+    time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC").to_string()
+}
+
+/// A route's pattern as part of a metric's name: `/v1/catalog/node/` becomes `.v1.catalog.node._`.
+fn dotted(pattern: &str) -> String {
+    let mut name = pattern.replace('/', ".");
+    if name.ends_with('.') {
+        name.push('_');
+    }
+    name
+}
+
+/// A route's pattern as a label of newer versions of Consul: `/v1/catalog/node/` becomes `v1_catalog_node_`.
+fn labelled(pattern: &str) -> String {
+    pattern.trim_start_matches('/').replace('/', "_")
+}
+
+/// Memory in use, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Memory {
+    /// Anonymous memory of this process.
+    private: u64,
+    /// Resident memory, mapped files included.
+    resident: u64,
+}
+
+/// Parses `/proc/self/status`.
+fn memory(status: &str) -> Memory {
+    let size = |name: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+        let kilobytes: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
+        Some(kilobytes.saturating_mul(1024))
+    };
+    Memory { private: size("RssAnon").unwrap_or_default(), resident: size("VmRSS").unwrap_or_default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{AgentMetrics, Memory, dotted, memory, timestamp};
+
+    #[test]
+    fn requests_are_told_to_prometheus() {
+        let metrics = AgentMetrics::default();
+        metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(2));
+        metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(4));
+        metrics.upkeep();
+        let text = metrics.inner.prometheus.render();
+        assert!(text.contains("consul_http_GET_v1_agent_self_count 2"), "{text}");
+        assert!(text.contains("consul_http_GET_v1_agent_self{quantile=\"0.99\"}"), "{text}");
+        assert!(text.contains("consul_api_http_count{method=\"GET\",path=\"v1_agent_self\"} 2"), "{text}");
+    }
+
+    #[test]
+    fn names() {
+        assert_eq!(dotted("/v1/agent/self"), ".v1.agent.self");
+        assert_eq!(dotted("/v1/catalog/node/"), ".v1.catalog.node._");
+        assert_eq!(timestamp(179_534_337), "2026-11-22 10:29:30 +0000 UTC");
+    }
+
+    #[test]
+    fn memory_of_the_process() {
+        let status = "Name:\tx\nVmRSS:\t   2048 kB\nRssAnon:\t 1024 kB\n";
+        assert_eq!(memory(status), Memory { private: 1_048_576, resident: 2_097_152 });
+        assert_eq!(memory(""), Memory::default());
+    }
+}

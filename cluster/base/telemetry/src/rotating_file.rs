@@ -1,0 +1,231 @@
+//! A log file that is rotated by size and age.
+//!
+//! `log_file = "/var/log/usher/"` writes `/var/log/usher/usher.log`, `"/var/log/a.txt"` that file. Rotated files have
+//! the time in nanoseconds in their names: `usher-1795342828123456789.log`. The time is an argument.
+
+use std::{
+    fs::{self, File, OpenOptions, Permissions},
+    io::{self, Write},
+    os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt as _},
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+/// Permissions of a log file.
+const LOG_MODE: u32 = 0o640;
+/// Names tried for a rotated file before giving up; each is one nanosecond later.
+const NAME_ATTEMPTS: u128 = 1_000;
+
+/// Path and rotation of the log file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogRotation {
+    /// The path as configured: a file, or a folder (ending in `/`).
+    pub path: String,
+    /// Bytes after which the file is rotated; 0 for no limit.
+    pub max_bytes: u64,
+    pub max_age: Duration,
+    /// Number of rotated files to keep; 0 for all, negative for none.
+    pub max_files: i64,
+}
+
+/// An open log file.
+#[derive(Debug)]
+pub(crate) struct RotatingFile {
+    rotation: LogRotation,
+    mode: u32,
+    file: File,
+    written: u64,
+    begun: SystemTime,
+    /// The last line may be incomplete.
+    is_torn: bool,
+}
+
+impl RotatingFile {
+    /// Opens the file. Its previous content stays.
+    pub(crate) fn open(rotation: LogRotation, now: SystemTime) -> io::Result<Self> {
+        Self::open_with_mode(rotation, LOG_MODE, now)
+    }
+
+    /// Like [`Self::open`], with other permissions. A file that exists gets them, too.
+    pub(crate) fn open_private(rotation: LogRotation, mode: u32, now: SystemTime) -> io::Result<Self> {
+        let opened = Self::open_with_mode(rotation, mode, now)?;
+        if opened.file.metadata()?.is_file() {
+            opened.file.set_permissions(Permissions::from_mode(mode))?;
+        }
+        Ok(opened)
+    }
+
+    fn open_with_mode(rotation: LogRotation, mode: u32, now: SystemTime) -> io::Result<Self> {
+        let file = rotation.open(mode)?;
+        let written = file.metadata()?.len();
+        let mut last = [b'\n'];
+        if let Some(at) = written.checked_sub(1) {
+            file.read_exact_at(&mut last, at)?;
+        }
+        Ok(Self { rotation, mode, file, written, begun: now, is_torn: last != [b'\n'] })
+    }
+
+    /// Writes a line, after a rotation if one is due. An error does not prevent writing the next line.
+    pub(crate) fn write_line(&mut self, line: &str, now: SystemTime) -> io::Result<()> {
+        let too_large = self.rotation.max_bytes > 0 && self.written >= self.rotation.max_bytes;
+        let too_old = now.duration_since(self.begun).is_ok_and(|age| age >= self.rotation.max_age);
+        if too_large || too_old {
+            self.rotation.archive_current(now)?;
+            self.file = self.rotation.open(self.mode)?;
+            self.written = 0;
+            self.begun = now;
+            self.is_torn = false;
+            self.rotation.prune()?;
+        }
+        let line = format!("{}{line}\n", if self.is_torn { "\n" } else { "" });
+        self.is_torn = true;
+        self.file.write_all(line.as_bytes())?;
+        self.is_torn = false;
+        self.written += line.len() as u64;
+        Ok(())
+    }
+}
+
+impl LogRotation {
+    /// Returns the folder, the name of the current file, and the prefix and suffix of rotated files.
+    fn file_names(&self) -> (PathBuf, String, String, String) {
+        let (folder, name) = self
+            .path
+            .rsplit_once('/')
+            .map_or((".", self.path.as_str()), |(folder, name)| (if folder.is_empty() { "/" } else { folder }, name));
+        let name = if name.is_empty() { "usher.log" } else { name };
+        let (stem, extension) = match name.rsplit_once('.') {
+            Some((stem, extension)) if !stem.is_empty() => (stem, extension),
+            _ => (name, "log"),
+        };
+        (PathBuf::from(folder), name.to_owned(), format!("{stem}-"), format!(".{extension}"))
+    }
+
+    fn open(&self, mode: u32) -> io::Result<File> {
+        let (folder, name, ..) = self.file_names();
+        fs::create_dir_all(&folder)?;
+        OpenOptions::new().read(true).append(true).create(true).mode(mode).open(folder.join(name))
+    }
+
+    /// Renames the current file to that of a rotated one. Does nothing if it was removed, or is not a regular file
+    /// (`/dev/stdout`).
+    fn archive_current(&self, now: SystemTime) -> io::Result<()> {
+        let (folder, name, before, after) = self.file_names();
+        let written = folder.join(name);
+        if !fs::symlink_metadata(&written).is_ok_and(|it| it.is_file()) {
+            return Ok(());
+        }
+        let stamp = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        let names = (0..NAME_ATTEMPTS).map(|attempt| folder.join(format!("{before}{}{after}", stamp + attempt)));
+        let free = names.into_iter().find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+        fs::rename(written, free)
+    }
+
+    /// Removes the oldest rotated files beyond `max_files`.
+    fn prune(&self) -> io::Result<()> {
+        let keep = match self.max_files {
+            0 => return Ok(()),
+            ..0 => 0,
+            some => usize::try_from(some).unwrap_or(usize::MAX),
+        };
+        let (folder, _, before, after) = self.file_names();
+        let mut stamped: Vec<(u128, PathBuf)> = Vec::new();
+        for entry in fs::read_dir(&folder)? {
+            let path = entry?.path();
+            if let Some(stamp) = stamp_of(&path, &before, &after) {
+                stamped.push((stamp, path));
+            }
+        }
+        stamped.sort_unstable();
+        let excess = stamped.len().saturating_sub(keep);
+        for (_, path) in stamped.into_iter().take(excess) {
+            fs::remove_file(path)?;
+        }
+        Ok(())
+    }
+}
+
+fn stamp_of(path: &Path, before: &str, after: &str) -> Option<u128> {
+    path.file_name()?.to_str()?.strip_prefix(before)?.strip_suffix(after)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rotation(path: String) -> LogRotation {
+        LogRotation { path, max_bytes: 10, max_age: Duration::from_secs(60), max_files: 2 }
+    }
+
+    fn names(folder: &Path) -> Vec<String> {
+        let mut names: Vec<String> =
+            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    fn at(seconds: u64) -> SystemTime {
+        UNIX_EPOCH + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn names_by_path() {
+        for (path, folder, name, before, after) in [
+            ("/var/log/", "/var/log", "usher.log", "usher-", ".log"),
+            ("/var/log/a", "/var/log", "a", "a-", ".log"),
+            ("/var/log/a.b.txt", "/var/log", "a.b.txt", "a.b-", ".txt"),
+            ("a.log", ".", "a.log", "a-", ".log"),
+            ("/a.log", "/", "a.log", "a-", ".log"),
+        ] {
+            let expected = (folder.into(), name.into(), before.into(), after.into());
+            assert_eq!(rotation(path.into()).file_names(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_new_file_when_too_large_or_too_old_and_old_ones_go() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = format!("{}/logs/", folder.path().display());
+        let mut file = RotatingFile::open(rotation(path), at(1)).unwrap();
+        let logs = folder.path().join("logs");
+        file.write_line("0123456789", at(2)).unwrap();
+        assert_eq!(names(&logs), ["usher.log"]);
+        file.write_line("too large", at(3)).unwrap();
+        assert_eq!(names(&logs), ["usher-3000000000.log", "usher.log"]);
+        file.write_line("too old", at(63)).unwrap();
+        file.write_line("x", at(123)).unwrap();
+        assert_eq!(names(&logs), ["usher-123000000000.log", "usher-63000000000.log", "usher.log"]);
+        let text = |name: &str| fs::read_to_string(logs.join(name)).unwrap();
+        assert_eq!((text("usher-63000000000.log"), text("usher.log")), ("too large\n".into(), "x\n".into()));
+    }
+
+    #[test]
+    fn the_next_process_goes_on_where_the_last_one_ended() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.txt");
+        let open = |at| RotatingFile::open(rotation(path.display().to_string()), at).unwrap();
+        open(at(1)).write_line("one", at(1)).unwrap();
+        fs::write(&path, "one\ntw").unwrap();
+        let mut file = open(at(2));
+        file.write_line("three", at(2)).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "one\ntw\nthree\n");
+        // Other programs may remove the file, too.
+        fs::remove_file(&path).unwrap();
+        file.write_line("four", at(3)).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "four\n");
+        let link = folder.path().join("link");
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        let mut linked = RotatingFile::open(rotation(link.display().to_string()), at(4)).unwrap();
+        linked.write_line("0123456789", at(4)).unwrap();
+        linked.write_line("five", at(5)).unwrap();
+        assert_eq!(names(folder.path()), ["a.txt", "link"]);
+    }
+
+    #[test]
+    fn a_path_that_cannot_be_made_is_an_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("file");
+        fs::write(&file, "").unwrap();
+        assert!(RotatingFile::open(rotation(format!("{}/x/", file.display())), at(1)).is_err());
+    }
+}

@@ -1,0 +1,119 @@
+//! Sends check results to the catalog: many together, with their latest state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    CatalogSync,
+    comparison::SyncMode,
+    parts::{split_registration, without_service_tags},
+};
+use crate::registrations::SyncTarget;
+use usher_catalog::{
+    acl::Secret,
+    command::{Command, Registration},
+    proposal::ProposeError,
+};
+use usher_model::{Check, permission::PermissionDenied};
+
+impl CatalogSync {
+    /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting
+    /// would block registrations of these services, and the results are sent later with their latest state.
+    pub(crate) async fn push_results(&self, keys: &[String]) -> Result<(), ProposeError> {
+        let records = self.registrations.load();
+        let mut by_token: BTreeMap<Secret, Vec<String>> = BTreeMap::new();
+        for key in keys {
+            let token = records.target_of_check(key).map(|target| self.token_of(&target)).unwrap_or_default();
+            by_token.entry(token).or_default().push(key.clone());
+        }
+        for (token, keys) in by_token {
+            match self.push_results_with(token.reveal(), &keys).await {
+                Err(ProposeError::Denied(denied)) => self.push_denied_results(&token, &keys, denied).await?,
+                pushed => pushed?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends results that the token of their checks may not write, perhaps because it was deleted, with this agent's own:
+    /// as long as a service is answered, its health has to be known. If that is refused, too, every result goes alone, so
+    /// that one holds up no other.
+    async fn push_denied_results(
+        &self,
+        token: &Secret,
+        keys: &[String],
+        denied: PermissionDenied,
+    ) -> Result<(), ProposeError> {
+        let own_token = self.own_token();
+        if own_token != *token {
+            match self.push_results_with(own_token.reveal(), keys).await {
+                Err(ProposeError::Denied(_)) => {}
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    tracing::warn!(
+                        target: "agent",
+                        error = %denied,
+                        "Results of checks are sent with the agent's own token, because their tokens have no \
+                         permission to write them. Register these checks again with another token: {keys:?}"
+                    );
+                    return Ok(());
+                }
+            }
+        }
+        for key in keys {
+            let alone = match keys.len() {
+                1 => Err(ProposeError::Denied(denied.clone())),
+                _ => self.push_results_with(token.reveal(), std::slice::from_ref(key)).await,
+            };
+            match alone {
+                Err(ProposeError::Denied(denied)) => tracing::warn!(
+                    target: "agent",
+                    error = %denied,
+                    "The result of a check is blocked by access control, and the catalog has an older one: check={key}"
+                ),
+                pushed => pushed?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn push_results_with(&self, token: &str, keys: &[String]) -> Result<(), ProposeError> {
+        let records = self.registrations.load();
+        let targets: BTreeSet<SyncTarget> = keys.iter().filter_map(|key| records.target_of_check(key)).collect();
+        let locks = self.lock_all(&targets).await;
+        let records = self.registrations.load();
+        let checks: Vec<Check> = keys
+            .iter()
+            // A check that moved to another target meanwhile was sent with that move.
+            .filter(|key| records.target_of_check(key).is_some_and(|target| targets.contains(&target)))
+            .filter_map(|key| Some(without_service_tags(records.check(key)?)))
+            .collect();
+        if checks.is_empty() {
+            return Ok(());
+        }
+        let node = self.node.load().registration();
+        let mut is_refused = false;
+        for part in split_registration(Registration { skip_node_update: true, checks, ..node }) {
+            let ids: Vec<String> = part.checks.iter().map(|check| check.id.clone()).collect();
+            let command = Command::Register(part);
+            if let Err(error) = command.check_size() {
+                tracing::warn!(target: "agent", %error, "The catalog refused results of checks: checks={ids:?}");
+                continue;
+            }
+            let applied = self.proposer.try_propose_with_token(token, command).await?;
+            self.writes.record_write(&targets, applied.index);
+            match applied.outcome {
+                Ok(_) => ids.iter().for_each(|id| tracing::debug!(target: "agent", "Synced check: check={id}")),
+                // The catalog has lost the service, or does not have it yet: it is registered completely.
+                Err(refusal) => {
+                    tracing::debug!(target: "agent", error = %refusal, "The catalog refused results of checks");
+                    is_refused = true;
+                }
+            }
+        }
+        drop(locks);
+        match is_refused {
+            true => self.push_targets(targets.into_iter().collect(), SyncMode::AntiEntropy).await,
+            false => Ok(()),
+        }
+    }
+}

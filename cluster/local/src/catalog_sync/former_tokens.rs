@@ -1,0 +1,43 @@
+//! Tokens of removed registrations, until the catalog has removed them, too. Pure.
+//!
+//! The agent's own token removes what is not registered any more. An agent that has none, or whose token may not, can
+//! still use the one that something was registered with.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+
+use crate::registrations::SyncTarget;
+use usher_catalog::acl::Secret;
+
+/// Most tokens that are kept. If more registrations are removed while there is no leader, those of all are forgotten.
+const MAX_TOKENS: usize = 4096;
+
+/// The tokens by what was registered with them.
+#[derive(Debug, Default)]
+pub(super) struct FormerTokens(Mutex<HashMap<SyncTarget, Secret>>);
+
+impl FormerTokens {
+    /// Keeps the token of a registration that was removed.
+    pub(super) fn keep(&self, target: SyncTarget, token: Secret) {
+        let mut tokens = self.0.lock();
+        if tokens.len() >= MAX_TOKENS {
+            tokens.clear();
+        }
+        tokens.insert(target, token);
+    }
+
+    /// Removed objects that may still be in the catalog.
+    pub(super) fn targets(&self) -> Vec<SyncTarget> {
+        self.0.lock().keys().cloned().collect()
+    }
+
+    pub(super) fn get(&self, target: &SyncTarget) -> Option<Secret> {
+        self.0.lock().get(target).cloned()
+    }
+
+    /// Forgets the token of a target that the catalog has as it is here.
+    pub(super) fn forget(&self, target: &SyncTarget) {
+        self.0.lock().remove(target);
+    }
+}

@@ -1,0 +1,576 @@
+//! The way of this agent's registrations to the catalog: proposes what differs, under the locks that serialise the
+//! changes of each service. A single registration is one command, or several if it is large. A full sync combines many
+//! small ones into one transaction.
+//!
+//! ```text
+//!   target ─► own_writes (is our copy of the catalog new enough?) ─► comparison ─► commands ─► parts ─► proposed ─► report
+//! ```
+//!
+//! A registration that the catalog refuses, or that is too large for it, does not hold up the others.
+//!
+//! - `comparison`: what differs, and the commands for it. `parts`: splits large ones. `report`: what was changed.
+//! - `own_writes`: the log indexes of what was sent. `former_tokens`: tokens of removed registrations.
+//! - `check_results`: sends the results of checks.
+
+mod check_results;
+pub mod comparison;
+mod former_tokens;
+mod own_writes;
+mod parts;
+mod report;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use arc_swap::ArcSwap;
+use futures_util::{StreamExt, stream};
+use tokio::sync::{Mutex, MutexGuard, Notify};
+
+use self::{
+    comparison::{SyncComparison, SyncMode, SyncPlan},
+    former_tokens::FormerTokens,
+    own_writes::OwnWrites,
+    parts::split_registration,
+    report::{SyncReport, describe},
+};
+use super::{
+    LocalError, Proposer,
+    check_results::schedule::CheckSchedule,
+    declared_tags::DeclaredTags,
+    from_definition::fold_id,
+    node::OwnNode,
+    registrations::{OperationEffect, RegistrationOperation, SyncTarget},
+    writer::RegistrationEditor,
+};
+use usher_catalog::{
+    Catalog,
+    acl::Secret,
+    authz::AclResolver,
+    command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},
+    proposal::{AppliedCommand, ProposeError},
+    transaction,
+};
+use usher_model::{msgpack::encoded_length, permission::PermissionDenied};
+
+/// Number of locks that serialise changes of one service. Different services rarely share one.
+const LOCKS: usize = 64;
+
+/// Targets per transaction in a full sync.
+const MAX_BATCH_TARGETS: usize = 32;
+/// Transactions proposed at a time.
+const MAX_PUSHES: usize = 4;
+/// Attempts for one target if the catalog changes meanwhile.
+const MAX_PLAN_ATTEMPTS: usize = 4;
+
+/// Reason why the catalog does not have a registration.
+#[derive(Debug)]
+enum PushError {
+    /// There is no leader. This registration and all others are retried later.
+    Unavailable(ProposeError),
+    /// The catalog refuses it for good, or it is too large.
+    Rejected(String),
+    /// Its token lacks permission. Every full sync retries it, since the token may get that permission.
+    Denied(PermissionDenied),
+}
+
+impl From<ProposeError> for PushError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Denied(denied) => Self::Denied(denied),
+            error => Self::Unavailable(error),
+        }
+    }
+}
+
+/// Changes of several targets for one transaction.
+#[derive(Default)]
+struct PushBatch {
+    reports: Vec<SyncReport>,
+    operations: Vec<transaction::TxnOp>,
+    bytes: usize,
+}
+
+/// Keeps the catalog in line with the registrations.
+pub(crate) struct CatalogSync {
+    /// This node. Its name never changes; a reload may change its metadata.
+    node: ArcSwap<OwnNode>,
+    is_server: bool,
+    catalog: Arc<Catalog>,
+    proposer: Arc<dyn Proposer>,
+    acl_resolver: Arc<AclResolver>,
+    registrations: RegistrationEditor,
+    check_schedule: Arc<CheckSchedule>,
+    declared_tags: Arc<DeclaredTags>,
+    former_tokens: FormerTokens,
+    locks: [Mutex<()>; LOCKS],
+    writes: OwnWrites,
+    /// Requests a full sync from the task `anti_entropy`.
+    full_sync_requested: Notify,
+    /// The error of the last change that could not be sent, until one can.
+    unsent_reason: parking_lot::Mutex<Option<String>>,
+}
+
+/// Dependencies of a [`CatalogSync`].
+pub(crate) struct SyncOptions {
+    pub(crate) node: OwnNode,
+    pub(crate) is_server: bool,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) proposer: Arc<dyn Proposer>,
+    pub(crate) acl_resolver: Arc<AclResolver>,
+    pub(crate) registrations: RegistrationEditor,
+    pub(crate) check_schedule: Arc<CheckSchedule>,
+    pub(crate) declared_tags: Arc<DeclaredTags>,
+}
+
+impl CatalogSync {
+    pub(crate) fn new(options: SyncOptions) -> Self {
+        Self {
+            node: ArcSwap::from_pointee(options.node),
+            is_server: options.is_server,
+            catalog: options.catalog,
+            proposer: options.proposer,
+            acl_resolver: options.acl_resolver,
+            registrations: options.registrations,
+            check_schedule: options.check_schedule,
+            declared_tags: options.declared_tags,
+            former_tokens: FormerTokens::default(),
+            locks: [const { Mutex::const_new(()) }; LOCKS],
+            writes: OwnWrites::default(),
+            full_sync_requested: Notify::new(),
+            unsent_reason: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// This agent's node.
+    pub(crate) fn node(&self) -> Arc<OwnNode> {
+        self.node.load_full()
+    }
+
+    /// Changes the node's metadata, and requests a full sync if it differs.
+    pub(crate) fn set_node_meta(&self, change: impl FnOnce(&mut OwnNode)) {
+        let mut node = OwnNode::clone(&self.node.load());
+        change(&mut node);
+        if node != **self.node.load() {
+            self.node.store(Arc::new(node));
+            self.request_full_sync();
+        }
+    }
+
+    /// The error of the last change that could not be sent, until one can.
+    pub(crate) fn unsent_reason(&self) -> Option<String> {
+        self.unsent_reason.lock().clone()
+    }
+
+    pub(crate) fn has_access_control(&self) -> bool {
+        self.acl_resolver.settings().enabled
+    }
+
+    /// Requests a full sync.
+    pub(crate) fn request_full_sync(&self) {
+        self.full_sync_requested.notify_one();
+    }
+
+    /// Waits until a full sync is requested.
+    pub(crate) async fn full_sync_requested(&self) {
+        self.full_sync_requested.notified().await;
+    }
+
+    /// Changes the registrations. When this returns, the change is on disk and published.
+    pub(crate) async fn change(&self, operation: RegistrationOperation) -> Result<OperationEffect, LocalError> {
+        let before = self.registrations.load();
+        let effect = self.registrations.change(operation).await?;
+        if self.has_access_control() {
+            let after = self.registrations.load();
+            for target in effect.targets.iter().filter(|target| after.token_of(target).is_none()) {
+                if let Some(registered) = before.token_of(target) {
+                    self.former_tokens.keep(target.clone(), self.registration_token(registered));
+                }
+            }
+        }
+        Ok(effect)
+    }
+
+    /// Full sync: compares all registrations with the catalog, and sends those that differ.
+    pub(crate) async fn sync_full(&self) -> Result<(), ProposeError> {
+        let written = self.writes.last();
+        self.proposer.refresh_own_node(0).await?;
+        if let Some(index) = written {
+            self.proposer.refresh_own_node(index).await?;
+            self.writes.mark_visible(index);
+        }
+        // If the node belongs to another agent in the catalog, it has to be taken over before anything on it counts.
+        if !self.with_comparison(|comparison| comparison.owns_node()) {
+            self.push_targets(vec![SyncTarget::Node], SyncMode::AntiEntropy).await?;
+            self.await_own_writes([&SyncTarget::Node]).await?;
+        }
+        let mut targets = self.with_comparison(|comparison| comparison.differing_targets());
+        targets.extend(self.former_tokens.targets());
+        targets.sort_unstable();
+        targets.dedup();
+        self.push_targets(targets, SyncMode::AntiEntropy).await?;
+        *self.unsent_reason.lock() = None;
+        Ok(())
+    }
+
+    /// Calls `look` with the current registrations and the catalog's entry of this node.
+    fn with_comparison<T>(&self, look: impl FnOnce(SyncComparison<'_>) -> T) -> T {
+        let state = self.catalog.state();
+        let records = self.registrations.load();
+        let node = self.node.load();
+        let entry = state.node_entry(&fold_id(&node.name)).map(AsRef::as_ref);
+        let is_output_pending = |key: &str| self.check_schedule.is_output_pending(key);
+        let are_tags_pending = |key: &str| self.declared_tags.is_pending(key);
+        look(SyncComparison {
+            node: &node,
+            records: &records,
+            entry,
+            server: self.is_server,
+            is_output_pending: &is_output_pending,
+            are_tags_pending: &are_tags_pending,
+            is_node_separate: self.has_access_control(),
+        })
+    }
+
+    /// Synchronises these targets. An error concerns all of them.
+    pub(crate) async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ProposeError> {
+        let groups: Vec<BTreeSet<SyncTarget>> =
+            targets.chunks(MAX_BATCH_TARGETS).map(|group| group.iter().cloned().collect()).collect();
+        let mut pushes = stream::iter(groups)
+            .map(|group| async move {
+                for target in self.push_batched(group, mode).await? {
+                    let _lock = self.lock(&target).await;
+                    match self.push_locked(&target, mode).await {
+                        Ok(()) => {}
+                        Err(PushError::Rejected(reason)) => log_rejected(&target, &reason),
+                        Err(PushError::Denied(denied)) => log_denied(&target, &denied),
+                        Err(PushError::Unavailable(error)) => return Err(error),
+                    }
+                }
+                Ok(())
+            })
+            .buffer_unordered(MAX_PUSHES);
+        while let Some(pushed) = pushes.next().await {
+            pushed?;
+        }
+        Ok(())
+    }
+
+    /// Synchronises several targets in few transactions. Returns those that have to be handled one by one: services
+    /// that adopt the catalog's tags, large ones, and all of a transaction if the catalog refuses one of them.
+    async fn push_batched(
+        &self,
+        targets: BTreeSet<SyncTarget>,
+        mode: SyncMode,
+    ) -> Result<Vec<SyncTarget>, ProposeError> {
+        // With ACLs enabled, each target has its own token.
+        if targets.len() < 2 || self.has_access_control() {
+            return Ok(Vec::from_iter(targets));
+        }
+        let _locks = self.lock_all(&targets).await;
+        self.await_own_writes(&targets).await?;
+        let (mut batch, mut separate) = (PushBatch::default(), Vec::new());
+        for target in targets {
+            let commands = match self.plan(&target, mode) {
+                SyncPlan::InSync => continue,
+                SyncPlan::AdoptTags(_) => {
+                    separate.push(target);
+                    continue;
+                }
+                SyncPlan::Propose(commands) => commands,
+            };
+            let report = SyncReport::new(&target, mode, &commands);
+            let operations: Vec<_> = commands.into_iter().filter_map(operation).collect();
+            let bytes = encoded_length(&operations);
+            if bytes > MAX_BATCH_BYTES {
+                separate.push(target);
+                continue;
+            }
+            if batch.bytes + bytes > MAX_BATCH_BYTES {
+                separate.extend(self.propose_batch(std::mem::take(&mut batch)).await?);
+            }
+            batch.reports.push(report);
+            batch.operations.extend(operations);
+            batch.bytes += bytes;
+        }
+        separate.extend(self.propose_batch(batch).await?);
+        Ok(separate)
+    }
+
+    /// Proposes a batch. Returns its targets if the catalog refuses it.
+    async fn propose_batch(&self, batch: PushBatch) -> Result<Vec<SyncTarget>, ProposeError> {
+        let PushBatch { reports, operations, .. } = batch;
+        if reports.is_empty() {
+            return Ok(Vec::new());
+        }
+        let applied = self.proposer.propose_with_token("", Command::Transaction(operations)).await?;
+        self.writes.record_write(reports.iter().map(|report| &report.target), applied.index);
+        if applied.outcome.is_err() {
+            return Ok(reports.into_iter().map(|report| report.target).collect());
+        }
+        reports.iter().for_each(|report| report.finish(&self.declared_tags));
+        Ok(Vec::new())
+    }
+
+    /// Sends a change to the catalog; the caller holds its lock. Without a leader it is sent later. An error says why
+    /// the catalog refuses it for good.
+    pub(crate) async fn push_effect(&self, effect: &OperationEffect) -> Result<(), String> {
+        let mut outcome = Ok(());
+        for target in &effect.targets {
+            match self.push_locked(target, SyncMode::Registration).await {
+                Ok(()) => {}
+                Err(PushError::Rejected(reason)) => {
+                    log_rejected(target, &reason);
+                    outcome = outcome.and(Err(reason));
+                }
+                Err(PushError::Denied(denied)) => log_denied(target, &denied),
+                Err(PushError::Unavailable(error)) => {
+                    tracing::warn!(
+                        target: "agent",
+                        error = %error,
+                        "Registration is stored and will be synchronised later: {}",
+                        describe(target)
+                    );
+                    *self.unsent_reason.lock() = Some(error.to_string());
+                    self.request_full_sync();
+                    return outcome;
+                }
+            }
+        }
+        outcome
+    }
+
+    /// The same, but a refusal is only logged.
+    pub(crate) async fn push_or_log(&self, effect: &OperationEffect) {
+        let _ = self.push_effect(effect).await;
+    }
+
+    async fn push_locked(&self, target: &SyncTarget, mode: SyncMode) -> Result<(), PushError> {
+        for _ in 0..MAX_PLAN_ATTEMPTS {
+            self.await_own_writes([target]).await?;
+            self.ensure_node_registered(target).await?;
+            match self.plan(target, mode) {
+                SyncPlan::InSync => {
+                    if let Some(removal) = self.unseen_removal(target) {
+                        // The catalog refuses it if it has no such registration.
+                        let _refusal = self.propose_all(target, mode, vec![removal]).await?;
+                    }
+                    self.former_tokens.forget(target);
+                    return Ok(());
+                }
+                SyncPlan::Propose(commands) => match self.propose_all(target, mode, commands).await? {
+                    None => return Ok(()),
+                    // The catalog has lost the service meanwhile. The next attempt registers it, too.
+                    Some(CommandRefusal::MissingService { .. }) => {}
+                    Some(refusal) => return Err(PushError::Rejected(refusal.to_string())),
+                },
+                SyncPlan::AdoptTags(tags) => {
+                    let SyncTarget::Service(id) = target else { return Ok(()) };
+                    let adopted = self.change(RegistrationOperation::AdoptTags { id: id.clone(), tags }).await;
+                    adopted.map_err(|error| ProposeError::Stopped(error.to_string()))?;
+                }
+            }
+        }
+        // The catalog changes faster than it can be read. The next full sync continues.
+        Ok(())
+    }
+
+    /// With ACLs enabled, the targets on a node are written with other tokens than the node itself, which has to exist
+    /// first. If it differs, the next full sync updates it. An agent without permission to see and write its node relies on
+    /// the leader, which registers all members: its services do not wait for that permission.
+    async fn ensure_node_registered(&self, target: &SyncTarget) -> Result<(), PushError> {
+        if *target == SyncTarget::Node
+            || !self.acl_resolver.settings().enabled
+            || self.with_comparison(|comparison| comparison.entry.is_some() && comparison.owns_node())
+        {
+            return Ok(());
+        }
+        let node = vec![Command::Register(self.node.load().registration())];
+        match self.propose_all(&SyncTarget::Node, SyncMode::Registration, node).await {
+            Ok(None) => Ok(self.await_own_writes([&SyncTarget::Node]).await?),
+            Ok(Some(refusal)) => Err(PushError::Rejected(refusal.to_string())),
+            // If it belongs to another agent, so does everything on it.
+            Err(ProposeError::Denied(denied)) if self.with_comparison(|comparison| comparison.owns_node()) => {
+                tracing::debug!(target: "agent", error = %denied, "The leader manages this node");
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Removal of a target that is not registered here any more, if this agent may not see what the catalog has.
+    fn unseen_removal(&self, target: &SyncTarget) -> Option<Command> {
+        let is_removed =
+            self.former_tokens.get(target).is_some() && self.registrations.load().token_of(target).is_none();
+        let removal = |service_id: &str, check_id: &str| {
+            let node = self.node.load().name.clone();
+            let (service_id, check_id) = (service_id.to_owned(), check_id.to_owned());
+            Some(Command::Deregister(Deregistration { node, service_id, check_id }))
+        };
+        match target {
+            _ if !is_removed || self.with_comparison(|comparison| comparison.entry.is_some()) => None,
+            SyncTarget::Node => None,
+            SyncTarget::Service(key) => removal(key, ""),
+            SyncTarget::Check(key) => removal("", key),
+        }
+    }
+
+    /// Token with which a target is written: its own, or one of the agent's.
+    fn token_of(&self, target: &SyncTarget) -> Secret {
+        // A target that is not registered here any more is removed with the agent token, which may write the node.
+        match self.registrations.load().token_of(target) {
+            None => self.acl_resolver.agent_tokens().agent_token().clone(),
+            Some(registered) => self.registration_token(registered),
+        }
+    }
+
+    /// Token that a registration is written with. `declared` tells whether a configuration file declares it.
+    fn registration_token(&self, (token, declared): (String, bool)) -> Secret {
+        let agent_tokens = self.acl_resolver.agent_tokens();
+        match token.as_str() {
+            "" if declared && !agent_tokens.config_file_registration.is_empty() => {
+                agent_tokens.config_file_registration.clone()
+            }
+            "" if agent_tokens.default.is_empty() => agent_tokens.agent.clone(),
+            "" => agent_tokens.default.clone(),
+            token => token.into(),
+        }
+    }
+
+    /// Waits until this agent's copy of the catalog has the last writes of these targets.
+    async fn await_own_writes<'a>(
+        &self,
+        targets: impl IntoIterator<Item = &'a SyncTarget>,
+    ) -> Result<(), ProposeError> {
+        match self.writes.last_of(targets) {
+            None => Ok(()),
+            Some(index) => {
+                self.proposer.refresh_own_node(index).await?;
+                self.writes.mark_visible(index);
+                Ok(())
+            }
+        }
+    }
+
+    fn plan(&self, target: &SyncTarget, mode: SyncMode) -> SyncPlan {
+        self.with_comparison(|comparison| {
+            let plan = comparison.plan(target, mode);
+            if plan == SyncPlan::InSync
+                && let SyncTarget::Service(key) = target
+                && let Some(service) = comparison.records.service(key)
+            {
+                self.declared_tags.mark_known(key, &service.tags);
+            }
+            plan
+        })
+    }
+
+    /// Proposes all commands, and returns the first refusal.
+    async fn propose_all(
+        &self,
+        target: &SyncTarget,
+        mode: SyncMode,
+        commands: Vec<Command>,
+    ) -> Result<Option<CommandRefusal>, ProposeError> {
+        let (mut refusal, token) = (None, self.token_of(target));
+        let report = SyncReport::new(target, mode, &commands);
+        for command in commands.into_iter().flat_map(in_parts) {
+            if let Err(error) = command.check_size() {
+                refusal = refusal.or(Some(CommandRefusal::Invalid(error.to_string())));
+                continue;
+            }
+            let applied = match &command {
+                Command::Deregister(_) => self.propose_removal(target, mode, &token, command).await?,
+                _ => self.proposer.propose_with_token(token.reveal(), command).await?,
+            };
+            self.writes.record_write([target], applied.index);
+            *self.unsent_reason.lock() = None;
+            refusal = refusal.or(applied.outcome.err());
+        }
+        if refusal.is_none() {
+            report.finish(&self.declared_tags);
+            self.former_tokens.forget(target);
+        }
+        Ok(refusal)
+    }
+
+    /// Proposes a removal with `token`, or with another one that may: the token of a service may be gone, and an agent
+    /// may have none of its own. Who removed the registration here was allowed to.
+    async fn propose_removal(
+        &self,
+        target: &SyncTarget,
+        mode: SyncMode,
+        token: &Secret,
+        removal: Command,
+    ) -> Result<AppliedCommand, ProposeError> {
+        let mut result = self.proposer.propose_with_token(token.reveal(), removal.clone()).await;
+        let own_token = match mode {
+            SyncMode::Registration => self.own_token(),
+            SyncMode::AntiEntropy => self.acl_resolver.agent_tokens().agent_token().clone(),
+        };
+        for other in [Some(own_token), self.former_tokens.get(target)].into_iter().flatten() {
+            if !matches!(result, Err(ProposeError::Denied(_))) {
+                break;
+            }
+            if other != *token {
+                result = self.proposer.propose_with_token(other.reveal(), removal.clone()).await;
+            }
+        }
+        result
+    }
+
+    /// Token of the agent itself. Servers have one in common that may do everything.
+    fn own_token(&self) -> Secret {
+        let of_servers = self.catalog.load().server_secret().clone();
+        if of_servers.is_empty() { self.acl_resolver.agent_tokens().agent_token().clone() } else { of_servers }
+    }
+
+    /// Serialises the changes of a target.
+    pub(crate) async fn lock(&self, target: &SyncTarget) -> MutexGuard<'_, ()> {
+        #[expect(clippy::indexing_slicing, reason = "the position is a remainder of the number of locks")]
+        self.locks[lock_of(target)].lock().await
+    }
+
+    /// The same for several targets, always in the same order, so that two callers cannot deadlock.
+    async fn lock_all(&self, targets: &BTreeSet<SyncTarget>) -> Vec<MutexGuard<'_, ()>> {
+        let positions: BTreeSet<usize> = targets.iter().map(lock_of).collect();
+        let mut guards = Vec::with_capacity(positions.len());
+        for lock in positions.into_iter().filter_map(|position| self.locks.get(position)) {
+            guards.push(lock.lock().await);
+        }
+        guards
+    }
+}
+
+fn lock_of(target: &SyncTarget) -> usize {
+    let key = match target {
+        SyncTarget::Node => "",
+        SyncTarget::Service(key) | SyncTarget::Check(key) => key,
+    };
+    crc32fast::hash(key.as_bytes()) as usize % LOCKS
+}
+
+/// A planned command as operation of a transaction. Plans have only registrations and deregistrations.
+fn operation(command: Command) -> Option<transaction::TxnOp> {
+    match command {
+        Command::Register(registration) => Some(transaction::TxnOp::Register(Box::new(registration))),
+        Command::Deregister(deregistration) => Some(transaction::TxnOp::Deregister(deregistration)),
+        _ => None,
+    }
+}
+
+/// A planned command in parts that fit into the log.
+fn in_parts(command: Command) -> Vec<Command> {
+    match command {
+        Command::Register(registration) => {
+            split_registration(registration).into_iter().map(Command::Register).collect()
+        }
+        other => vec![other],
+    }
+}
+
+fn log_denied(target: &SyncTarget, denied: &PermissionDenied) {
+    tracing::warn!(target: "agent", error = %denied, "Blocked by access control: {}", describe(target));
+}
+
+fn log_rejected(target: &SyncTarget, reason: &str) {
+    tracing::warn!(target: "agent", error = %reason, "The catalog refused {}", describe(target));
+}

@@ -1,0 +1,58 @@
+//! Task that sends check results to the catalog: those that are due go together, one batch at a time.
+//!
+//! While there is no leader it retries. Results that change meanwhile are sent with their latest state.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::LocalRegistry;
+use usher_catalog::proposal::ProposeError;
+use usher_platform::backoff::Backoff;
+
+/// Checks per batch.
+const MAX_BATCH: usize = 256;
+/// Pauses after failed batches.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+
+/// Runs until `stop`.
+pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
+    let schedule = local.check_schedule.clone();
+    let (mut pauses, mut has_failed) = (PAUSES, false);
+    loop {
+        let next = schedule.next_due();
+        let due = async {
+            match next {
+                Some(at) => tokio::time::sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = schedule.changed() => {}
+            () = due => {}
+        }
+        let keys = schedule.take(MAX_BATCH);
+        if keys.is_empty() {
+            continue;
+        }
+        let pushed = tokio::select! {
+            () = stop.cancelled() => return,
+            pushed = local.sync.push_results(&keys) => pushed,
+        };
+        match pushed {
+            Ok(()) => {
+                pauses.reset();
+                has_failed = false;
+            }
+            Err(ProposeError::Stopped(_)) => return,
+            Err(error) => {
+                // Only the first failure is logged. The others would fill the log for as long as there is no leader.
+                if !std::mem::replace(&mut has_failed, true) {
+                    tracing::warn!(target: "agent", %error, "Results of {} checks will be synchronised later", keys.len());
+                }
+                schedule.retry(keys, pauses.next_pause());
+            }
+        }
+    }
+}

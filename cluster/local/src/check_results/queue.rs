@@ -1,0 +1,173 @@
+//! Queue of check results for the writer. Only the newest result of each check waits, so that the queue has at most one
+//! entry per check, and submitting a result never blocks.
+//!
+//! ```text
+//!   submit ─► unchanged results are dropped ─► waiting ─► taken by the writer ─► published ─► done
+//! ```
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::registrations::{CheckResult, RegistrationTable, ResultChange};
+use usher_model::{HealthStatus, definition::CheckSpec};
+
+/// Results that wait for the writer or are being published.
+pub(crate) struct CheckResultQueue {
+    records: Arc<ArcSwap<RegistrationTable>>,
+    state: Mutex<State>,
+    arrived: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// Number of results accepted so far, which is the number of the last one.
+    last: u64,
+    /// Waiting results by folded check id.
+    waiting: BTreeMap<String, CheckResult>,
+    /// Results that the writer has taken and not published yet.
+    taken: BTreeMap<String, CheckResult>,
+}
+
+/// Number of an accepted result, with which its publication is awaited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ResultTicket(u64);
+
+/// Receives the number of the last result that was published.
+pub(crate) type PublishedNumber = watch::Receiver<u64>;
+
+impl CheckResultQueue {
+    pub(crate) fn new(records: Arc<ArcSwap<RegistrationTable>>) -> Self {
+        Self { records, state: Mutex::default(), arrived: Notify::new() }
+    }
+
+    /// Queues a result of the check with this folded id; `None` if it changes nothing.
+    pub(crate) fn submit(
+        &self,
+        key: &str,
+        spec: &Arc<CheckSpec>,
+        status: HealthStatus,
+        output: String,
+    ) -> Option<ResultTicket> {
+        let mut state = self.state.lock();
+        let same =
+            |known: &CheckResult| Arc::ptr_eq(&known.spec, spec) && known.status == status && known.output == output;
+        // Waiting results are newer than taken ones, and those are newer than published ones.
+        let known = match state.waiting.get(key).or_else(|| state.taken.get(key)) {
+            Some(newest) => same(newest),
+            None => {
+                let records = self.records.load();
+                records.check(key).is_some_and(|check| check.status == status && check.output == output)
+            }
+        };
+        if known {
+            return None;
+        }
+        state.last += 1;
+        let ticket = ResultTicket(state.last);
+        state.waiting.insert(key.to_owned(), CheckResult { spec: spec.clone(), status, output });
+        drop(state);
+        self.arrived.notify_one();
+        Some(ticket)
+    }
+
+    /// Newest result of a check, published or not.
+    pub(crate) fn latest(&self, key: &str) -> Option<(HealthStatus, String)> {
+        let state = self.state.lock();
+        if let Some(newest) = state.waiting.get(key).or_else(|| state.taken.get(key)) {
+            return Some((newest.status.clone(), newest.output.clone()));
+        }
+        let records = self.records.load();
+        records.check(key).map(|check| (check.status.clone(), check.output.clone()))
+    }
+
+    /// Waits until there are results to take.
+    pub(crate) async fn arrived(&self) {
+        self.arrived.notified().await;
+    }
+
+    /// Applies all waiting results to `records`. Returns the changed checks, and the number of the last result.
+    pub(crate) fn take(&self, records: &mut RegistrationTable) -> (Vec<ResultChange>, u64) {
+        let mut state = self.state.lock();
+        if state.waiting.is_empty() {
+            return (Vec::new(), state.last);
+        }
+        state.taken = std::mem::take(&mut state.waiting);
+        let (taken, last) = (state.taken.clone(), state.last);
+        drop(state);
+        (records.set_results(taken), last)
+    }
+
+    /// Removes the taken results, which are published now.
+    pub(crate) fn published(&self) {
+        self.state.lock().taken.clear();
+    }
+}
+
+impl ResultTicket {
+    /// Waits until the result is published. An error means that the writer has ended.
+    pub(crate) async fn wait(self, mut done: PublishedNumber) -> Result<(), watch::error::RecvError> {
+        done.wait_for(|done| *done >= self.0).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{RegistrationSource, registrations::RegistrationOperation};
+
+    fn table() -> (Arc<ArcSwap<RegistrationTable>>, Arc<CheckSpec>) {
+        let mut records = RegistrationTable::new("n1");
+        let spec = CheckSpec {
+            id: "c".to_owned(),
+            name: "c".to_owned(),
+            ttl: Some(Duration::from_secs(1)),
+            ..CheckSpec::default()
+        };
+        records
+            .apply(RegistrationOperation::RegisterCheck { spec: Box::new(spec), source: RegistrationSource::Api })
+            .unwrap();
+        let spec = records.specs().get("c").unwrap().clone();
+        (Arc::new(ArcSwap::from_pointee(records)), spec)
+    }
+
+    #[test]
+    fn unchanged_results_are_dropped() {
+        let (records, spec) = table();
+        let queue = CheckResultQueue::new(records.clone());
+        let submit = |status: HealthStatus, output: &str| queue.submit("c", &spec, status, output.to_owned()).is_some();
+        assert!(!submit(HealthStatus::Critical, ""), "what it began with");
+        assert!(submit(HealthStatus::Passing, ""));
+        assert!(!submit(HealthStatus::Passing, ""), "while it waits");
+        let mut next = RegistrationTable::clone(&records.load());
+        let (changes, last) = queue.take(&mut next);
+        assert_eq!((changes, last), (vec![ResultChange { key: "c".to_owned(), is_urgent: true }], 1));
+        assert!(!submit(HealthStatus::Passing, ""), "while it is being published");
+        assert!(submit(HealthStatus::Critical, ""), "although that is what is published still");
+        records.store(Arc::new(next));
+        queue.published();
+        let mut next = RegistrationTable::clone(&records.load());
+        assert_eq!(queue.take(&mut next).0.len(), 1);
+        assert_eq!(next.check("c").unwrap().status, HealthStatus::Critical);
+        assert_eq!(queue.latest("c"), Some((HealthStatus::Critical, String::new())));
+    }
+
+    #[test]
+    fn the_newest_result_of_the_current_definition_counts() {
+        let (records, spec) = table();
+        let queue = CheckResultQueue::new(records.clone());
+        queue.submit("c", &spec, HealthStatus::Passing, "a".to_owned());
+        queue.submit("c", &spec, HealthStatus::Warning, "b".to_owned());
+        let mut next = RegistrationTable::clone(&records.load());
+        queue.take(&mut next);
+        let check = next.check("c").unwrap();
+        assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "b"));
+        let other = Arc::new(CheckSpec { notes: "other".to_owned(), ..CheckSpec::clone(&spec) });
+        queue.submit("c", &other, HealthStatus::Passing, "c".to_owned());
+        assert_eq!(queue.take(&mut next).0, []);
+    }
+}

@@ -1,0 +1,283 @@
+//! Alias checks: derives their status from the checks of a service or node. Pure.
+//!
+//! Where an alias check leads to other alias checks, the checks behind all of them count, each once. So cycles settle,
+//! and no output repeats that of another alias check.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use crate::{RegistrationTable, fold_id};
+use usher_catalog::NodeEntry;
+use usher_model::{Check, HealthStatus, check::CheckKind, definition::CheckSpec};
+use usher_probe::CheckOutcome;
+
+/// Whether an alias check follows a target on this agent's own node, named `own`.
+pub(super) fn is_local(spec: &CheckSpec, own: &str) -> bool {
+    spec.alias_node.is_empty() || spec.alias_node.eq_ignore_ascii_case(own)
+}
+
+/// Status of an alias check with a target on this node. `key` is its folded id, `own` the node's name, and `node` has
+/// the node checks, which count for every service.
+pub(super) fn evaluate_local(
+    table: &RegistrationTable,
+    node: &[Arc<Check>],
+    key: &str,
+    spec: &CheckSpec,
+    own: &str,
+) -> CheckOutcome {
+    let mut walk = AliasWalk {
+        table,
+        own,
+        seen: BTreeSet::from([key.to_owned()]),
+        services: BTreeSet::new(),
+        worst: WorstStatus::default(),
+    };
+    walk.visit_alias(spec);
+    node.iter().for_each(|check| walk.visit_check(check));
+    walk.worst.outcome()
+}
+
+/// Status of an alias check with a target on another node. `entry` is the catalog's entry of that node.
+pub(super) fn evaluate_remote(entry: Option<&NodeEntry>, spec: &CheckSpec) -> CheckOutcome {
+    let Some(entry) = entry else {
+        return CheckOutcome::new(HealthStatus::Critical, format!("Node {} could not be found", spec.alias_node));
+    };
+    let service = spec.alias_service.as_str();
+    if !service.is_empty() && entry.service(service).is_none() {
+        return missing(service, &entry.node.name);
+    }
+    let mut worst = WorstStatus::default();
+    entry.checks_of("").for_each(|check| worst.add(check));
+    if !service.is_empty() {
+        entry.checks_of(service).for_each(|check| worst.add(check));
+    }
+    worst.outcome()
+}
+
+fn missing(service: &str, node: &str) -> CheckOutcome {
+    CheckOutcome::new(HealthStatus::Critical, format!("Service {service} could not be found on node {node}"))
+}
+
+/// Traversal of this agent's checks.
+struct AliasWalk<'a> {
+    table: &'a RegistrationTable,
+    own: &'a str,
+    /// Folded ids of the checks and services visited so far.
+    seen: BTreeSet<String>,
+    services: BTreeSet<String>,
+    worst: WorstStatus,
+}
+
+impl AliasWalk<'_> {
+    /// Visits the target of an alias check. Each service is visited once, so the traversal ends.
+    fn visit_alias(&mut self, spec: &CheckSpec) {
+        let id = spec.alias_service.as_str();
+        if id.is_empty() || !self.services.insert(fold_id(id)) {
+            return;
+        }
+        let key = fold_id(id);
+        if self.table.service(&key).is_none() {
+            let CheckOutcome { status, output, .. } = missing(id, self.own);
+            return self.worst.take(status, output);
+        }
+        let checks: Vec<Arc<Check>> = self.table.checks_of(&key).cloned().collect();
+        checks.iter().for_each(|check| self.visit_check(check));
+    }
+
+    fn visit_check(&mut self, check: &Check) {
+        let key = fold_id(&check.id);
+        let table = self.table;
+        if !self.seen.insert(key.clone()) {
+            return;
+        }
+        match table.specs().get(&key).filter(|spec| spec.kind() == Some(CheckKind::Alias) && is_local(spec, self.own)) {
+            Some(spec) => self.visit_alias(spec),
+            None => self.worst.add(check),
+        }
+    }
+}
+
+/// Worst status of the visited checks, with the output of the first one that has it.
+#[derive(Default)]
+struct WorstStatus {
+    any: bool,
+    found: Option<(HealthStatus, String)>,
+}
+
+impl WorstStatus {
+    fn add(&mut self, check: &Check) {
+        self.any = true;
+        if matches!(check.status, HealthStatus::Critical | HealthStatus::Warning) {
+            // The output of an alias check names the check behind it already.
+            let output = if check.kind == CheckKind::Alias.name() {
+                check.output.clone()
+            } else {
+                format!("Aliased check {:?} failing: {}", check.name, check.output)
+            };
+            self.take(check.status.clone(), output);
+        }
+    }
+
+    fn take(&mut self, status: HealthStatus, output: String) {
+        self.any = true;
+        let is_worse = match &self.found {
+            None => true,
+            Some((known, _)) => *known == HealthStatus::Warning && status == HealthStatus::Critical,
+        };
+        if is_worse {
+            self.found = Some((status, output));
+        }
+    }
+
+    fn outcome(self) -> CheckOutcome {
+        match self.found {
+            Some((status, output)) => CheckOutcome::new(status, output),
+            None if self.any => CheckOutcome::new(HealthStatus::Passing, "All checks passing.".to_owned()),
+            None => CheckOutcome::new(HealthStatus::Passing, "No checks found.".to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        RegistrationSource,
+        registrations::{CheckResult, RegistrationOperation},
+    };
+    use usher_model::{Node, Service, definition::ServiceDefinition};
+
+    fn ttl(id: &str) -> CheckSpec {
+        CheckSpec {
+            id: id.to_owned(),
+            name: id.to_uppercase(),
+            ttl: Some(Duration::from_secs(1)),
+            status: Some(HealthStatus::Passing),
+            ..CheckSpec::default()
+        }
+    }
+
+    fn alias(id: &str, service: &str) -> CheckSpec {
+        CheckSpec {
+            id: id.to_owned(),
+            name: id.to_uppercase(),
+            alias_service: service.to_owned(),
+            ..CheckSpec::default()
+        }
+    }
+
+    fn table(services: &[(&str, &[CheckSpec])], node: &[CheckSpec]) -> RegistrationTable {
+        let mut table = RegistrationTable::new("n1");
+        for (id, checks) in services {
+            let definition = ServiceDefinition {
+                id: (*id).to_owned(),
+                name: "s".to_owned(),
+                checks: checks.to_vec(),
+                ..ServiceDefinition::default()
+            };
+            let definition = Box::new(definition);
+            let operation = RegistrationOperation::RegisterService {
+                definition,
+                source: RegistrationSource::Api,
+                replace_existing_checks: false,
+            };
+            table.apply(operation).unwrap();
+        }
+        for spec in node {
+            table
+                .apply(RegistrationOperation::RegisterCheck {
+                    spec: Box::new(spec.clone()),
+                    source: RegistrationSource::Api,
+                })
+                .unwrap();
+        }
+        table
+    }
+
+    fn set(records: &mut RegistrationTable, key: &str, status: HealthStatus, output: &str) {
+        let spec = records.specs().get(key).unwrap().clone();
+        records.set_results([(key.to_owned(), CheckResult { spec, status, output: output.to_owned() })]);
+    }
+
+    fn shown(records: &RegistrationTable, key: &str) -> String {
+        let node = records.node_checks();
+        let CheckOutcome { status, output, .. } =
+            evaluate_local(records, &node, key, records.specs().get(key).unwrap(), "n1");
+        format!("{}: {output}", status.as_str())
+    }
+
+    #[test]
+    fn the_worst_check_of_the_target_counts() {
+        let mut records =
+            table(&[("web", &[ttl("a"), ttl("b")]), ("x", &[alias("f", "WEB")]), ("e", &[alias("g", "none")])], &[]);
+        assert_eq!(shown(&records, "f"), "passing: All checks passing.");
+        assert_eq!(shown(&records, "g"), "critical: Service none could not be found on node n1");
+        set(&mut records, "a", HealthStatus::Warning, "hm");
+        assert_eq!(shown(&records, "f"), "warning: Aliased check \"A\" failing: hm");
+        set(&mut records, "b", HealthStatus::Critical, "bad");
+        assert_eq!(shown(&records, "f"), "critical: Aliased check \"B\" failing: bad");
+        let empty = table(&[("web", &[]), ("x", &[alias("f", "web")])], &[]);
+        assert_eq!(shown(&empty, "f"), "passing: No checks found.");
+    }
+
+    #[test]
+    fn the_nodes_checks_count_but_not_the_check_itself() {
+        let mut records = table(&[("web", &[ttl("a")])], &[alias("f", "web"), ttl("n")]);
+        assert_eq!(shown(&records, "f"), "passing: All checks passing.");
+        set(&mut records, "n", HealthStatus::Critical, "down");
+        assert_eq!(shown(&records, "f"), "critical: Aliased check \"N\" failing: down");
+    }
+
+    #[test]
+    fn cycles_follow_the_checks_behind_them() {
+        let services: [(&str, &[CheckSpec]); 3] =
+            [("a", &[alias("fb", "b")]), ("b", &[alias("fc", "c")]), ("c", &[alias("fa", "a"), ttl("t")])];
+        let mut records = table(&services, &[]);
+        for key in ["fa", "fb", "fc"] {
+            assert_eq!(shown(&records, key), "passing: All checks passing.", "{key}");
+        }
+        set(&mut records, "t", HealthStatus::Critical, "bad");
+        for key in ["fa", "fb", "fc"] {
+            assert_eq!(shown(&records, key), "critical: Aliased check \"T\" failing: bad", "{key}");
+        }
+        let own = table(&[("a", &[alias("f", "a")])], &[]);
+        assert_eq!(shown(&own, "f"), "passing: No checks found.");
+    }
+
+    #[test]
+    fn another_node_is_followed_through_the_catalog() {
+        let check = |id: &str, service_id: &str, status: HealthStatus, kind: &str| {
+            let (id, service_id, kind) = (id.to_owned(), service_id.to_owned(), kind.to_owned());
+            Arc::new(Check {
+                name: id.clone(),
+                id,
+                service_id,
+                status,
+                kind,
+                output: "o".to_owned(),
+                ..Check::default()
+            })
+        };
+        let node = Arc::new(Node { name: "n2".to_owned(), ..Node::default() });
+        let web = Arc::new(Service { id: "web".to_owned(), name: "web".to_owned(), ..Service::default() });
+        let entry = |checks: Vec<Arc<Check>>| NodeEntry::new(node.clone(), [web.clone()], checks);
+        let follow = |service: &str, entry: Option<&NodeEntry>| {
+            let CheckOutcome { status, output, .. } =
+                evaluate_remote(entry, &CheckSpec { alias_node: "n2".to_owned(), ..alias("f", service) });
+            format!("{}: {output}", status.as_str())
+        };
+        assert_eq!(follow("web", None), "critical: Node n2 could not be found");
+        assert_eq!(follow("db", Some(&entry(vec![]))), "critical: Service db could not be found on node n2");
+        let well = entry(vec![check("serfHealth", "", HealthStatus::Passing, "")]);
+        assert_eq!(follow("web", Some(&well)), "passing: All checks passing.");
+        let ill = entry(vec![
+            check("c", "web", HealthStatus::Critical, "ttl"),
+            check("o", "other", HealthStatus::Critical, ""),
+        ]);
+        assert_eq!(follow("WEB", Some(&ill)), "critical: Aliased check \"c\" failing: o");
+        assert_eq!(follow("", Some(&ill)), "passing: No checks found.");
+        let chain = entry(vec![check("c", "web", HealthStatus::Critical, "alias")]);
+        assert_eq!(follow("web", Some(&chain)), "critical: o");
+    }
+}

@@ -1,0 +1,237 @@
+//! Health checks of this agent: runs them, derives their statuses, and deregisters services that stay critical.
+//!
+//! ```text
+//!   local: specs ─► schedule ─► probe (I/O) ─► CheckOutcome ─► status_thresholds ─┐
+//!          report of a TTL check ─► ttl_deadlines ────────────────────────────────┼─► local: result ─► catalog
+//!          catalog, local state ─► alias ─────────────────────────────────────────┘        │
+//!          deregistration ◄── reaper (critical for too long) ◄─────────────────────────────┘
+//! ```
+//!
+//! `local` owns the check definitions, and this module follows their changes: an unchanged check is not disturbed by a
+//! reload or by another registration. Nothing here knows consensus, DNS or the HTTP API.
+//!
+//! One task (`runner`) keeps the times of all checks and starts the runs that are due. A report of a TTL check touches
+//! two tables in memory and, if it changes nothing, nothing else. Another task (`result_file`) saves the results for
+//! the next start.
+
+mod alias;
+mod alias_runner;
+mod options;
+mod output;
+mod reaper;
+mod result_file;
+mod run_queue;
+mod runner;
+mod schedule;
+mod status_thresholds;
+mod ttl_deadlines;
+
+use std::{
+    collections::HashSet,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::{sync::Notify, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+pub use self::options::Options;
+use self::{
+    reaper::Reaper,
+    result_file::{ResultSaver, SavedResult},
+    ttl_deadlines::TtlDeadlines,
+};
+use crate::{LocalRegistry, ResultTicket, fold_id, lease_check_id};
+use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_platform::tasks::Tasks;
+use usher_probe::CheckOutcome;
+
+/// Reason why the report of a TTL check was refused. Clients match the texts.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReportError {
+    #[error("CheckID \"{0}\" does not have associated TTL")]
+    NoTtl(String),
+    #[error("the agent is stopping")]
+    Stopped,
+}
+
+/// Health checks of an agent. Clones share them.
+#[derive(Clone)]
+pub struct HealthChecks {
+    shared: Arc<HealthShared>,
+}
+
+/// State shared by callers and tasks.
+struct HealthShared {
+    local: Arc<LocalRegistry>,
+    options: Options,
+    /// The only option that a reload changes.
+    discard_output: AtomicBool,
+    timers: Mutex<CheckTimers>,
+    /// Signals that a timer is due earlier than the runner knows.
+    timers_changed: Notify,
+    result_saver: Arc<ResultSaver>,
+}
+
+#[derive(Default)]
+struct CheckTimers {
+    deadlines: TtlDeadlines,
+    reaper: Reaper,
+}
+
+impl HealthChecks {
+    /// Runs the checks of `local` on `tasks` until `stop`. When this returns, checks from before the restart have the
+    /// results that were saved in `data_dir`.
+    pub async fn start(
+        local: Arc<LocalRegistry>,
+        options: Options,
+        data_dir: Option<PathBuf>,
+        tasks: &Tasks,
+        stop: CancellationToken,
+    ) -> Self {
+        let result_saver = Arc::new(if data_dir.is_some() { ResultSaver::default() } else { ResultSaver::disabled() });
+        let shared = HealthShared {
+            local,
+            discard_output: AtomicBool::new(options.discard_output),
+            options,
+            timers: Mutex::default(),
+            timers_changed: Notify::new(),
+            result_saver: result_saver.clone(),
+        };
+        let shared = Arc::new(shared);
+        let mut restored = HashSet::new();
+        if let Some(data_dir) = data_dir {
+            let path = data_dir.clone();
+            let saved = usher_platform::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
+            restored = shared.restore(saved).await;
+            tasks.spawn(result_saver.run(shared.clone(), data_dir, stop.clone()));
+        }
+        tasks.spawn(alias_runner::run(shared.clone(), tasks.clone(), stop.clone()));
+        tasks.spawn(runner::run(shared.clone(), restored, stop));
+        Self { shared }
+    }
+
+    /// Applies a reload: whether output is discarded from now on (known output stays), and the contents of certificate
+    /// files.
+    pub fn reload(&self, discard_output: bool) {
+        self.shared.discard_output.store(discard_output, Ordering::Relaxed);
+        usher_probe::reload_files();
+    }
+
+    /// Sets the status of the TTL check with this id, which holds until the TTL has passed. Returns once the agent
+    /// shows the status and, if it is new, a restart would not lose it. No leader is needed.
+    pub async fn report(&self, id: &str, status: HealthStatus, output: String) -> Result<(), ReportError> {
+        let shared = &self.shared;
+        let key = fold_id(id);
+        let spec = shared.local.spec(&key).filter(|spec| spec.ttl.is_some());
+        let spec = spec.ok_or_else(|| ReportError::NoTtl(id.to_owned()))?;
+        tracing::debug!(target: "agent", "Check status updated: check={} status={}", spec.id, status.as_str());
+        let output = output::limit(output, shared.options.probe.output_max(&spec));
+        let (ticket, is_new) = {
+            // One lock for the report and its deadline: an expiry comes either before or after both.
+            let mut timers = shared.timers.lock();
+            timers.deadlines.renew(&key, &spec, Instant::now());
+            let is_new = shared.local.latest(&key).is_none_or(|(known, _)| known != status);
+            (shared.submit(&mut timers, &key, &spec, CheckOutcome::new(status, output)), is_new)
+        };
+        let Some(ticket) = ticket else { return Ok(()) };
+        shared.local.wait_published(ticket).await.map_err(|_| ReportError::Stopped)?;
+        if is_new {
+            shared.result_saver.wait_saved(shared.result_saver.mark_changed(&key)).await;
+        }
+        Ok(())
+    }
+}
+
+impl HealthChecks {
+    /// Renews the TTLs of checks whose service was registered again, as Consul does, and its lease. `checks` are folded
+    /// ids.
+    pub async fn renew_ttls(&self, checks: &[String]) {
+        for key in checks {
+            let Some(spec) = self.shared.local.spec(key).filter(|spec| spec.ttl.is_some()) else { continue };
+            self.shared.timers.lock().deadlines.renew(key, &spec, Instant::now());
+            if *key == fold_id(&lease_check_id(&spec.service_id)) {
+                // A check that was removed just now needs no renewal.
+                let _gone = self.report(&spec.id, HealthStatus::Passing, String::new()).await;
+            }
+        }
+    }
+}
+
+impl HealthShared {
+    /// Records and submits the result of a check.
+    fn submit(
+        &self,
+        timers: &mut CheckTimers,
+        key: &str,
+        spec: &Arc<CheckSpec>,
+        outcome: CheckOutcome,
+    ) -> Option<ResultTicket> {
+        let CheckOutcome { status, output, .. } = outcome;
+        self.track_critical(timers, key, spec, &status);
+        let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
+        let ticket = self.local.submit(key, spec, status, output)?;
+        self.result_saver.mark_changed(key);
+        Some(ticket)
+    }
+
+    /// Restores the results that checks had before this agent started. Returns the folded ids of these checks.
+    async fn restore(&self, saved: result_file::SavedResults) -> HashSet<String> {
+        // Shortest possible downtime; zero if the clock was set back.
+        let downtime = saved.heard.map_or(Duration::ZERO, |heard| {
+            usher_platform::clock::now()
+                .duration_since(heard)
+                .unwrap_or_default()
+                .saturating_sub(result_file::MAX_HEARD_ERROR)
+        });
+        let specs = self.local.watch_specs().borrow().clone();
+        let mut restored = HashSet::new();
+        let mut last = None;
+        for (key, SavedResult { status, output }) in saved.results {
+            let Some(spec) = specs.get(&key) else { continue };
+            // The program may have ended meanwhile, as in a reboot. The check starts as a new one.
+            if spec.interval.is_some_and(|interval| downtime > (interval * MAX_MISSED_RUNS).max(MIN_LONG_DOWNTIME)) {
+                continue;
+            }
+            // A program that could not report for longer than its TTL has missed the deadline, as if this agent had
+            // run.
+            let has_expired = spec.ttl.is_some_and(|ttl| downtime > ttl);
+            let result =
+                if has_expired { (HealthStatus::Critical, output::expired(&output)) } else { (status, output) };
+            last = self.local.submit(&key, spec, result.0, result.1).or(last);
+            restored.insert(key);
+        }
+        if let Some(last) = last {
+            // This fails only if the agent is stopping already.
+            let _stopped = self.local.wait_published(last).await;
+            self.local.discard_pending_updates();
+        }
+        restored
+    }
+
+    /// Records since when a check is critical.
+    fn track_critical(&self, timers: &mut CheckTimers, key: &str, spec: &CheckSpec, status: &HealthStatus) {
+        let first = timers.reaper.next_due();
+        timers.reaper.on_status(key, spec, status, self.options.deregister_min, Instant::now());
+        if timers.reaper.next_due() != first {
+            self.timers_changed.notify_one();
+        }
+    }
+}
+
+/// Runs of a check that an agent may miss while it is down, before the last result counts for nothing.
+const MAX_MISSED_RUNS: u32 = 3;
+/// A shorter downtime is a restart, however short the interval of a check is.
+const MIN_LONG_DOWNTIME: Duration = Duration::from_secs(10);
+
+/// Shortest pause of this process for which deadlines are extended.
+const STALL: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,454 @@
+//! Task that runs the checks: follows their definitions, starts runs that are due, evaluates the outcomes, and lets TTL
+//! checks expire.
+//!
+//! ```text
+//!   specs ─► added, changed, removed ─► schedule ─► due ─► run_queue (limits the runs) ─► status_thresholds ─► local
+//! ```
+//!
+//! While runs or TTLs are pending it wakes at least every [`LOOK`], and so notices when this process was paused
+//! (stopped, starved). A run that failed during such a pause is repeated, and TTLs are extended by it.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::FutureExt;
+use imbl::ordmap::DiffItem;
+use tokio::{sync::watch, task::JoinSet, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    HealthShared, STALL, output,
+    run_queue::{CheckSpeed, RunQueue},
+    schedule::{CheckSchedule, LATE},
+    status_thresholds::StatusThresholds,
+};
+use crate::CheckSpecs;
+use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_platform::deadline_queue::DeadlineQueue;
+use usher_probe::{CheckOutcome, Probe};
+
+/// Longest sleep of this task while runs or TTLs are pending.
+const LOOK: Duration = Duration::from_millis(500);
+/// Limit of network checks running at a time, if the process may have twice as many files open. Further ones wait in
+/// order, with one entry per check.
+const MAX_NETWORK_RUNS: usize = 2048;
+/// Limit of checks running at a time that start a process.
+const MAX_PROCESS_RUNS: usize = 256;
+/// Pauses of the process from this length on are logged.
+const LONG: Duration = Duration::from_secs(1);
+/// Pause before a failed deregistration is repeated.
+const REAP_AGAIN: Duration = Duration::from_secs(1);
+
+/// Runs until `stop`. Checks in `restored` have results from before the start.
+pub(crate) async fn run(shared: Arc<HealthShared>, restored: HashSet<String>, stop: CancellationToken) {
+    let specs = shared.local.watch_specs();
+    let runner = CheckRunner {
+        shared,
+        specs,
+        seen: CheckSpecs::new(),
+        checks: HashMap::new(),
+        due: DeadlineQueue::default(),
+        origin: Instant::now(),
+        queues: [RunQueue::new(network_max()), RunQueue::new(MAX_PROCESS_RUNS)],
+        runs: JoinSet::new(),
+        ids: HashMap::new(),
+        reaping: JoinSet::new(),
+        stalls: 0,
+        restored,
+    };
+    // Runs in progress end with this task.
+    stop.run_until_cancelled_owned(runner.run()).await;
+}
+
+struct CheckRunner {
+    shared: Arc<HealthShared>,
+    specs: watch::Receiver<CheckSpecs>,
+    /// Check definitions that this task knows.
+    seen: CheckSpecs,
+    /// Those of them that have a probe.
+    checks: HashMap<String, ActiveCheck>,
+    due: DeadlineQueue,
+    /// Start of this task, and first of the common ticks.
+    origin: Instant,
+    /// Network checks, and checks that start a process.
+    queues: [RunQueue<tokio::task::Id>; 2],
+    runs: JoinSet<CheckOutcome>,
+    /// Runs in progress by task id.
+    ids: HashMap<tokio::task::Id, CheckRun>,
+    reaping: JoinSet<()>,
+    /// Number of times that this process was paused.
+    stalls: u64,
+    /// Checks with a result from before the start, until their definitions are applied.
+    restored: HashSet<String>,
+}
+
+/// A check with a probe.
+struct ActiveCheck {
+    spec: Arc<CheckSpec>,
+    probe: Arc<Probe>,
+    schedule: CheckSchedule,
+    thresholds: StatusThresholds,
+    run: Option<ActiveRun>,
+    /// Whether its status is the result of a run.
+    has_run: bool,
+    /// Speed of its last run.
+    speed: CheckSpeed,
+}
+
+enum ActiveRun {
+    Waiting { since: Instant },
+    Running(tokio::task::AbortHandle),
+}
+
+struct CheckRun {
+    key: String,
+    spec: Arc<CheckSpec>,
+    began: Instant,
+    /// Lane in which it occupies a slot.
+    speed: CheckSpeed,
+    stalls: u64,
+    repeated: bool,
+}
+
+impl CheckRunner {
+    async fn run(mut self) {
+        // Registered at the start: to an alert, 0 and a missing metric differ.
+        for name in ["late", "skipped", "inconclusive", "stalls"] {
+            metrics::counter!(format!("usher.health.{name}")).increment(0);
+        }
+        loop {
+            self.apply_spec_changes();
+            self.expire();
+            self.reap();
+            self.queue_due();
+            self.reclassify_slow_runs();
+            self.start_waiting();
+            let wake = self.next_wake();
+            let ended = tokio::select! {
+                changed = self.specs.changed() => match changed {
+                    Ok(()) => None,
+                    Err(_) => return,
+                },
+                Some(ended) = self.runs.join_next_with_id() => Some(ended),
+                () = self.shared.timers_changed.notified() => None,
+                () = sleep_until(wake) => None,
+                Some(_) = self.reaping.join_next() => None,
+            };
+            // Comes before the evaluation of a run that the pause may have affected.
+            self.notice_stall(wake);
+            if let Some(ended) = ended {
+                self.ended(ended);
+            }
+        }
+    }
+
+    /// Time at which there is something to do, or a pause to detect.
+    fn next_wake(&self) -> Option<Instant> {
+        let timers = self.shared.timers.lock();
+        let [network, process] = &self.queues;
+        let times = [
+            self.due.next_due(),
+            timers.deadlines.next_due(),
+            timers.reaper.next_due(),
+            network.next_due(),
+            process.next_due(),
+        ];
+        let idle = self.runs.is_empty() && timers.deadlines.is_empty();
+        drop(timers);
+        let next_look = (!idle).then(|| Instant::now() + LOOK);
+        times.into_iter().flatten().chain(next_look).min()
+    }
+
+    /// Extends deadlines if this task woke up late.
+    fn notice_stall(&mut self, wake: Option<Instant>) {
+        let Some(late) = wake.map(|wake| wake.elapsed()).filter(|late| *late >= STALL) else { return };
+        self.stalls += 1;
+        metrics::counter!("usher.health.stalls").increment(1);
+        let mut timers = self.shared.timers.lock();
+        timers.deadlines.stalled(late);
+        timers.reaper.stalled(late);
+        drop(timers);
+        if late >= LONG {
+            tracing::warn!(
+                target: "agent",
+                "This process was suspended for {late:?}: the deadlines of checks are extended"
+            );
+        }
+    }
+
+    /// Applies changes of the check definitions.
+    fn apply_spec_changes(&mut self) {
+        let next = self.specs.borrow_and_update().clone();
+        if next.ptr_eq(&self.seen) {
+            return;
+        }
+        let now = Instant::now();
+        let before = std::mem::replace(&mut self.seen, next.clone());
+        for item in before.diff(&next) {
+            match item {
+                DiffItem::Add(key, spec) => {
+                    let known = self.restored.contains(key);
+                    self.add(key, spec, now, known);
+                }
+                DiffItem::Remove(key, spec) => {
+                    self.remove(key, spec);
+                    self.shared.result_saver.mark_changed(key);
+                }
+                DiffItem::Update { old: (key, old), new: (_, new) } => {
+                    if !Arc::ptr_eq(old, new) {
+                        let known = self.checks.get(key).is_some_and(|active| active.has_run);
+                        self.remove(key, old);
+                        self.add(key, new, now, known);
+                    }
+                }
+            }
+        }
+        // Only the first definitions can have restored results.
+        self.restored = HashSet::new();
+    }
+
+    /// Starts to run a check. `known` tells whether its status is a result.
+    fn add(&mut self, key: &str, spec: &Arc<CheckSpec>, now: Instant, known: bool) {
+        let (status, _) = self.shared.local.latest(key).unwrap_or_default();
+        let mut timers = self.shared.timers.lock();
+        self.shared.track_critical(&mut timers, key, spec, &status);
+        if spec.ttl.is_some() {
+            timers.deadlines.add(key, spec, now);
+            // Saved even if its program never reports a new status, so that a TTL missed during a restart is noticed.
+            self.shared.result_saver.mark_changed(key);
+        }
+        drop(timers);
+        let probe = match Probe::new(spec, &self.shared.options.probe) {
+            Ok(None) => return,
+            Ok(Some(probe)) => Arc::new(probe),
+            Err(error) => {
+                tracing::warn!(target: "agent", "Check cannot be run: check={} error={error}", spec.id);
+                let outcome = CheckOutcome::new(HealthStatus::Critical, error.to_string());
+                self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
+                return;
+            }
+        };
+        let schedule =
+            CheckSchedule::new(spec.interval.unwrap_or_default(), self.origin, now, self.checks.len(), rand::random());
+        let thresholds =
+            if known { StatusThresholds::for_known_status() } else { StatusThresholds::for_unknown_status() };
+        self.due.set(key, schedule.next_run());
+        let active = ActiveCheck {
+            spec: spec.clone(),
+            probe,
+            schedule,
+            thresholds,
+            run: None,
+            has_run: known,
+            speed: CheckSpeed::Quick,
+        };
+        self.checks.insert(key.to_owned(), active);
+    }
+
+    fn remove(&mut self, key: &str, spec: &Arc<CheckSpec>) {
+        let mut timers = self.shared.timers.lock();
+        timers.deadlines.remove(key, spec);
+        timers.reaper.remove(key);
+        drop(timers);
+        self.due.remove(key);
+        let Some(active) = self.checks.remove(key) else { return };
+        match active.run {
+            Some(ActiveRun::Running(run)) => run.abort(),
+            Some(ActiveRun::Waiting { .. }) => {
+                queue_of(&mut self.queues, &active.spec).forget(key);
+            }
+            None => {}
+        }
+    }
+
+    /// Makes TTL checks critical whose programs did not report in time.
+    fn expire(&mut self) {
+        let now = Instant::now();
+        loop {
+            let mut timers = self.shared.timers.lock();
+            let Some((key, spec)) = timers.deadlines.expire(now) else { return };
+            let (_, last_output) = self.shared.local.latest(&key).unwrap_or_default();
+            tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
+            let outcome = CheckOutcome::new(HealthStatus::Critical, output::expired(&last_output));
+            self.shared.submit(&mut timers, &key, &spec, outcome);
+        }
+    }
+
+    /// Deregisters services with a check that was critical for too long.
+    fn reap(&mut self) {
+        let now = Instant::now();
+        while let Some(key) = { self.shared.timers.lock().reaper.reap(now) } {
+            let Some(spec) = self.seen.get(&*key).cloned() else { continue };
+            let shared = self.shared.clone();
+            self.reaping.spawn(async move {
+                match shared.local.reap(&key, &spec).await {
+                    Ok(true) => tracing::info!(
+                        target: "agent",
+                        "Check for service has been critical for too long; deregistered service: service={} check={}",
+                        spec.service_id,
+                        spec.id
+                    ),
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::warn!(
+                            target: "agent",
+                            "Cannot remove service: service={} error={error}",
+                            spec.service_id
+                        );
+                        shared.timers.lock().reaper.again(&key, Instant::now() + REAP_AGAIN);
+                        shared.timers_changed.notify_one();
+                    }
+                }
+            });
+        }
+    }
+
+    /// Queues the checks that are due.
+    fn queue_due(&mut self) {
+        let now = Instant::now();
+        while let Some((at, key)) = self.due.pop(now) {
+            let Some(active) = self.checks.get_mut(&*key) else { continue };
+            let mut skipped = active.schedule.advance(now);
+            self.due.set(&key, active.schedule.next_run());
+            if active.run.is_some() {
+                skipped += 1;
+            } else {
+                active.run = Some(ActiveRun::Waiting { since: at });
+                queue_of(&mut self.queues, &active.spec).enqueue(key.to_string(), active.speed);
+            }
+            if skipped > 0 {
+                metrics::counter!("usher.health.skipped").increment(skipped);
+            }
+        }
+    }
+
+    /// Moves runs that have become slow to the slow ones.
+    fn reclassify_slow_runs(&mut self) {
+        let now = Instant::now();
+        for queue in &mut self.queues {
+            let is_quick = |run: &CheckRun| run.speed == CheckSpeed::Quick;
+            while let Some(id) = queue.reclassify_slow(now, |id| self.ids.get(id).is_some_and(is_quick)) {
+                if let Some(run) = self.ids.get_mut(&id) {
+                    run.speed = CheckSpeed::Slow;
+                }
+            }
+        }
+    }
+
+    /// Starts queued checks as far as there are free slots.
+    fn start_waiting(&mut self) {
+        for queue in 0..self.queues.len() {
+            while let Some((key, speed)) = self.queues.get_mut(queue).and_then(RunQueue::take) {
+                self.start(key, speed, false);
+            }
+        }
+    }
+
+    /// Starts a run that has a slot.
+    fn start(&mut self, key: String, speed: CheckSpeed, repeated: bool) {
+        // A removed check has left the queue, so it is found.
+        let Some(active) = self.checks.get_mut(&key) else { return };
+        if let Some(ActiveRun::Waiting { since }) = active.run
+            && since.elapsed() > LATE
+        {
+            metrics::counter!("usher.health.late").increment(1);
+        }
+        let probe = active.probe.clone();
+        let handle = self.runs.spawn(async move { probe.run().await }.boxed());
+        let began = Instant::now();
+        if speed == CheckSpeed::Quick {
+            queue_of(&mut self.queues, &active.spec).began(handle.id(), began);
+        }
+        let run = CheckRun { key, spec: active.spec.clone(), began, speed, stalls: self.stalls, repeated };
+        self.ids.insert(handle.id(), run);
+        active.run = Some(ActiveRun::Running(handle));
+    }
+
+    /// Evaluates a run that has ended.
+    fn ended(&mut self, ended: Result<(tokio::task::Id, CheckOutcome), tokio::task::JoinError>) {
+        let (id, outcome) = match ended {
+            Ok((id, outcome)) => (id, Some(outcome)),
+            Err(error) => (error.id(), None),
+        };
+        let Some(CheckRun { key, spec, began, speed, stalls, repeated }) = self.ids.remove(&id) else { return };
+        let current = self.checks.get_mut(&key).filter(|active| Arc::ptr_eq(&active.spec, &spec));
+        let Some(active) = current else {
+            return queue_of(&mut self.queues, &spec).ended(speed);
+        };
+        active.run = None;
+        if let Some(outcome) = &outcome
+            && outcome.status != HealthStatus::Passing
+            && stalls != self.stalls
+            && !repeated
+        {
+            // The failure may come from the pause of this process, and tells nothing about the target.
+            return self.start(key, speed, true);
+        }
+        queue_of(&mut self.queues, &spec).ended(speed);
+        let outcome = outcome.unwrap_or_else(|| {
+            tracing::error!(target: "agent", "A run of a check panicked: check={}", spec.id);
+            CheckOutcome::new(
+                HealthStatus::Critical,
+                "The run of this check failed because of a bug in the agent".to_owned(),
+            )
+        });
+        active.speed = CheckSpeed::of(began.elapsed());
+        let (known, _) = self.shared.local.latest(&key).unwrap_or_default();
+        if outcome.inconclusive {
+            return self.note_inconclusive(&key, &spec, known, outcome);
+        }
+        active.has_run = true;
+        let new_status = active.thresholds.apply(&spec, &known, outcome.status.clone());
+        tracing::debug!(target: "agent", "Check was run: check={} status={}", spec.id, outcome.status.as_str());
+        if let Some(status) = new_status {
+            if status != known {
+                log_status_change(&spec, &status);
+            }
+            let outcome = CheckOutcome::new(status, outcome.output);
+            self.shared.submit(&mut self.shared.timers.lock(), &key, &spec, outcome);
+        }
+    }
+
+    /// Handles an inconclusive run: the status stays. If the check has no result yet, its output says why.
+    fn note_inconclusive(&self, key: &str, spec: &Arc<CheckSpec>, known: HealthStatus, outcome: CheckOutcome) {
+        metrics::counter!("usher.health.inconclusive").increment(1);
+        tracing::warn!(
+            target: "agent",
+            "Check could not be run on this host: check={} reason={}",
+            spec.id, outcome.output
+        );
+        if !self.checks.get(key).is_some_and(|active| active.has_run) {
+            let outcome = CheckOutcome::new(known, outcome.output);
+            self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
+        }
+    }
+}
+
+/// Queue for the runs of a check.
+fn queue_of<'a>(queue: &'a mut [RunQueue<tokio::task::Id>; 2], spec: &CheckSpec) -> &'a mut RunQueue<tokio::task::Id> {
+    let [network, process] = queue;
+    if spec.args.is_empty() { network } else { process }
+}
+
+/// Limit of network checks running at a time: leaves half of the files that this process may open for everything else.
+fn network_max() -> usize {
+    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    usize::try_from(files / 2).unwrap_or(usize::MAX).min(MAX_NETWORK_RUNS)
+}
+
+fn log_status_change(spec: &CheckSpec, status: &HealthStatus) {
+    match status {
+        HealthStatus::Passing => tracing::info!(target: "agent", "Check is now passing: check={}", spec.id),
+        status => tracing::warn!(target: "agent", "Check is now {}: check={}", status.as_str(), spec.id),
+    }
+}
+
+async fn sleep_until(at: Option<Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}

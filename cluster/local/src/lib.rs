@@ -1,0 +1,485 @@
+//! Registrations of this agent: saved on disk, and synchronised with the catalog (anti-entropy).
+//!
+//! ```text
+//!   definition ─► validate ─► registrations (a change tried on a clone) ─► store (on disk) ─► published
+//!                                                                                                │
+//!             catalog ◄── commands ◄── catalog_sync (what differs) ◄─────────────────────────────┘
+//! ```
+//!
+//! `validate`, `from_definition` and `registrations` are pure. One task (`writer`) makes the changes in batches, so that
+//! many registrations share the syncs of the disk. The caller then pushes its own change to the catalog by
+//! `catalog_sync`, and a task (`anti_entropy`) compares everything periodically. `check_results` are published the same
+//! way, but not written to the store, and many are sent to the catalog together.
+//!
+//! Changes of one service are serialised: the catalog never gets an older state of it after a newer one.
+
+mod anti_entropy;
+pub mod catalog_sync;
+mod check_results;
+mod check_takeover;
+mod checks;
+mod declared_tags;
+mod from_definition;
+pub mod health;
+pub mod node;
+pub(crate) mod registrations;
+mod repair;
+mod store;
+mod store_journal;
+pub mod validate;
+mod writer;
+
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use futures_util::{FutureExt, future::BoxFuture};
+use imbl::OrdMap;
+use tokio::sync::{MutexGuard, watch};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},
+    check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
+    declared_tags::DeclaredTags,
+    node::OwnNode,
+    registrations::{
+        FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, SyncTarget, UndoRecord,
+    },
+    store::RegistrationStore,
+    validate::ScriptPolicy,
+    writer::{RegistrationEditor, RegistrationWriter},
+};
+pub use self::{
+    check_results::queue::ResultTicket,
+    from_definition::{fold_id, lease_check_id},
+    registrations::{CheckSpecs, RegistrationTable},
+};
+use usher_catalog::{
+    Catalog, NodeEntry, Topic, TopicWatch,
+    authz::AclResolver,
+    command::Command,
+    proposal::{AppliedCommand, ProposeError},
+};
+use usher_model::{
+    Check, HealthStatus, Service,
+    definition::{CheckSpec, ServiceDefinition},
+    permission::PermissionDenied,
+};
+use usher_platform::datadir::{DataDirError, data_dir_error};
+
+pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};
+pub use self::{
+    anti_entropy::run as run_anti_entropy, check_results::push_task::run as run_check_sync, repair::run as run_repair,
+};
+
+/// A registration that is saved and visible on this agent, and not in the catalog yet. While it lives, other changes of
+/// the same service wait.
+#[must_use]
+pub struct PendingRegistration<'a> {
+    local: &'a LocalRegistry,
+    effect: OperationEffect,
+    /// Folded ids of the registered checks.
+    checks: Vec<String>,
+    /// State before the registration.
+    undo_record: UndoRecord,
+    _lock: MutexGuard<'a, ()>,
+}
+
+impl PendingRegistration<'_> {
+    pub fn checks(&self) -> &[String] {
+        &self.checks
+    }
+
+    /// Returns once the catalog has the registration or, without a leader within the hold time, once its
+    /// synchronisation is scheduled. If the catalog refuses it for good, the previous state is restored.
+    pub async fn push_to_catalog(self) -> Result<(), LocalError> {
+        let Err(reason) = self.local.sync.push_effect(&self.effect).await else { return Ok(()) };
+        let undone = self.local.sync.change(RegistrationOperation::Undo(Box::new(self.undo_record))).await?;
+        // If it was sent in parts, the catalog may have some of them.
+        self.local.sync.push_or_log(&undone).await;
+        Err(LocalError::Refused(reason))
+    }
+}
+
+/// Source of a definition: decides whether a reload replaces it and whether it is saved on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RegistrationSource {
+    /// A configuration file, which is read at every start and reload.
+    Config,
+    /// The HTTP API. The definition is saved on disk until it is deregistered.
+    Api,
+}
+
+/// Snapshot of this agent's registrations. Clones share the data.
+#[derive(Clone, Debug, Default)]
+pub struct LocalState {
+    /// Services by id.
+    pub services: OrdMap<String, Arc<Service>>,
+    /// Checks by id.
+    pub checks: OrdMap<String, Arc<Check>>,
+}
+
+/// Reason why a registration was refused. Nothing was changed. Clients match the texts.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LocalError {
+    /// The definition is not valid; the text says where.
+    #[error("{0}")]
+    Invalid(String),
+    /// It could not be saved on disk.
+    #[error("cannot store the registration: {0}")]
+    Io(#[from] std::io::Error),
+    /// The service of a check is not registered on this agent.
+    #[error("ServiceID \"{0}\" does not exist")]
+    UnknownService(String),
+    #[error("No service registered with ID \"{0}\"")]
+    NoSuchService(String),
+    /// A check runs a command, which checks from this source may not.
+    #[error("{}", scripts_disabled(*.0))]
+    ScriptsDisabled(RegistrationSource),
+    /// The token may not replace a check of something else.
+    #[error("{0}")]
+    Denied(#[from] PermissionDenied),
+    #[error("the catalog refuses the registration, so nothing was changed: {0}")]
+    Refused(String),
+    #[error("the agent is stopping")]
+    Stopped,
+}
+
+fn scripts_disabled(source: RegistrationSource) -> &'static str {
+    match source {
+        RegistrationSource::Api => {
+            "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
+        }
+        RegistrationSource::Config => {
+            "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or \
+             'enable_local_script_checks' to true"
+        }
+    }
+}
+
+/// Sends commands to the catalog by consensus, and waits for a leader for a limited time.
+pub trait Proposer: Send + Sync + 'static {
+    /// Commits and applies a command. When it returns `Ok`, the catalog of the servers has the change.
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>>;
+
+    /// The same with the permissions of a token.
+    fn propose_with_token(&self, token: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>>;
+
+    /// The same, but fails at once without a leader.
+    fn try_propose_with_token(
+        &self,
+        token: &str,
+        command: Command,
+    ) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>>;
+
+    /// Waits until this agent's own copy of the catalog has its own node as of log index `at_least`. With 0, an agent
+    /// with a partial catalog asks a server, and one with a full catalog has nothing to do.
+    fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ProposeError>>;
+}
+
+/// Options of [`LocalRegistry::start`].
+pub struct Options {
+    pub node: OwnNode,
+    pub server: bool,
+    pub scripts: ScriptPolicy,
+    /// Data directory for registrations; `None` saves nothing.
+    pub data_dir: Option<std::path::PathBuf>,
+    /// Approximate delay until the catalog gets a changed output, if the status is the same.
+    pub update_interval: Duration,
+    /// Has the agent's own tokens.
+    pub acl_resolver: Arc<AclResolver>,
+}
+
+/// Registry of the services and checks of this agent.
+pub struct LocalRegistry {
+    server: bool,
+    scripts: ScriptPolicy,
+    /// Whether registrations of the API survive a reload, as they do if they are saved on disk.
+    keep_api: bool,
+    catalog: Arc<Catalog>,
+    acl_resolver: Arc<AclResolver>,
+    registrations: RegistrationEditor,
+    states: watch::Sender<Arc<LocalState>>,
+    specs: watch::Sender<CheckSpecs>,
+    results: Arc<CheckResultQueue>,
+    /// Number of the last result that the writer has published. Closed when the writer has ended.
+    published_results: watch::Receiver<u64>,
+    check_schedule: Arc<CheckSchedule>,
+    sync: CatalogSync,
+}
+
+impl LocalRegistry {
+    /// Loads the saved registrations and starts the writer on `tasks`. It ends after `stop`, when all queued requests
+    /// are done.
+    pub async fn start(
+        options: Options,
+        catalog: Arc<Catalog>,
+        proposer: Arc<dyn Proposer>,
+        tasks: &usher_platform::tasks::Tasks,
+        stop: CancellationToken,
+    ) -> Result<Arc<Self>, DataDirError> {
+        let node_name = options.node.name.clone();
+        let keep_api = options.data_dir.is_some();
+        let (store, records) = match options.data_dir {
+            None => (None, RegistrationTable::new(&node_name)),
+            Some(path) => {
+                let directory = path.clone();
+                let loaded = usher_platform::blocking::run(move || load(&path, &node_name, options.scripts)).await;
+                let (store, records) = loaded.map_err(|error| data_dir_error(&directory, error.to_string()))??;
+                (Some(store), records)
+            }
+        };
+        let states = watch::Sender::new(records.state().clone());
+        let specs = watch::Sender::new(records.specs().clone());
+        let records = Arc::new(ArcSwap::from_pointee(records));
+        let (registrations, requests) = RegistrationEditor::new(records.clone());
+        let results = Arc::new(CheckResultQueue::new(records.clone()));
+        let check_schedule = Arc::new(CheckSchedule::new(options.update_interval));
+        let declared_tags = Arc::<DeclaredTags>::default();
+        let (published_sender, published_results) = watch::channel(0);
+        let writer = RegistrationWriter {
+            records,
+            states: states.clone(),
+            specs: specs.clone(),
+            results: results.clone(),
+            published_results: published_sender,
+            check_schedule: check_schedule.clone(),
+            declared_tags: declared_tags.clone(),
+            store,
+        };
+        tasks.spawn(writer.run(requests, stop));
+        let sync = CatalogSync::new(SyncOptions {
+            node: options.node,
+            is_server: options.server,
+            catalog: catalog.clone(),
+            proposer,
+            acl_resolver: options.acl_resolver.clone(),
+            registrations: registrations.clone(),
+            check_schedule: check_schedule.clone(),
+            declared_tags,
+        });
+        Ok(Arc::new(Self {
+            server: options.server,
+            scripts: options.scripts,
+            keep_api,
+            catalog,
+            acl_resolver: options.acl_resolver,
+            registrations,
+            states,
+            specs,
+            results,
+            published_results,
+            check_schedule,
+            sync,
+        }))
+    }
+
+    /// Current registrations.
+    pub fn state(&self) -> Arc<LocalState> {
+        self.registrations.load().state().clone()
+    }
+
+    /// The reason why the catalog lacks a change that was made here; `None` once a later one has reached it.
+    pub fn unsent_reason(&self) -> Option<String> {
+        self.sync.unsent_reason()
+    }
+
+    /// This agent's node with `state`, as the catalog would have it without the leader's part.
+    pub fn node_entry(&self, state: &LocalState) -> NodeEntry {
+        NodeEntry::new(
+            Arc::new(self.sync.node().to_node()),
+            state.services.values().cloned(),
+            state.checks.values().cloned(),
+        )
+    }
+
+    /// Validates and saves a service. [`PendingRegistration::push_to_catalog`] then sends it to the catalog.
+    pub async fn register_service(
+        &self,
+        definition: ServiceDefinition,
+        source: RegistrationSource,
+        replace_existing_checks: bool,
+    ) -> Result<PendingRegistration<'_>, LocalError> {
+        validate::service(&definition, source, self.scripts)?;
+        let target = SyncTarget::Service(fold_id(from_definition::service_id(&definition)));
+        let checks: Vec<String> = from_definition::checks(&definition).iter().map(|spec| fold_id(&spec.id)).collect();
+        let definition = Box::new(definition);
+        self.authorize_takeover(&checks, &target, &definition.token).await?;
+        let lock = self.sync.lock(&target).await;
+        let undo_record = self
+            .registrations
+            .load()
+            .undo_record_of_service(&fold_id(from_definition::service_id(&definition)), &checks);
+        let effect = self
+            .sync
+            .change(RegistrationOperation::RegisterService { definition, source, replace_existing_checks })
+            .await?;
+        Ok(PendingRegistration { local: self, effect, checks, undo_record, _lock: lock })
+    }
+
+    /// Deregisters a service with its checks. Returns `false` for an unknown id.
+    pub fn deregister_service<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool, LocalError>> {
+        async move {
+            let _lock = self.sync.lock(&SyncTarget::Service(fold_id(id))).await;
+            let effect = self.sync.change(RegistrationOperation::DeregisterService { id: id.to_owned() }).await?;
+            self.sync.push_or_log(&effect).await;
+            Ok(effect.existed)
+        }
+        .boxed()
+    }
+
+    /// The same for a single check.
+    pub async fn register_check(
+        &self,
+        check: CheckSpec,
+        source: RegistrationSource,
+    ) -> Result<PendingRegistration<'_>, LocalError> {
+        validate::check(&check, source, self.scripts)?;
+        let key = fold_id(if check.id.is_empty() { &check.name } else { &check.id });
+        let target = match check.service_id.as_str() {
+            "" => SyncTarget::Check(key.clone()),
+            service => SyncTarget::Service(fold_id(service)),
+        };
+        self.authorize_takeover(std::slice::from_ref(&key), &target, &check.token).await?;
+        let lock = self.sync.lock(&target).await;
+        let undo_record = self.registrations.load().undo_record_of_check(&key);
+        let effect = self.sync.change(RegistrationOperation::RegisterCheck { spec: Box::new(check), source }).await?;
+        Ok(PendingRegistration { local: self, effect, checks: vec![key], undo_record, _lock: lock })
+    }
+
+    /// Deregisters a check. Returns `false` for an unknown id.
+    pub fn deregister_check<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool, LocalError>> {
+        async move {
+            let Some(target) = self.registrations.load().target_of_check(&fold_id(id)) else {
+                return Ok(false);
+            };
+            let _lock = self.sync.lock(&target).await;
+            let effect = self.sync.change(RegistrationOperation::DeregisterCheck { id: id.to_owned() }).await?;
+            self.sync.push_or_log(&effect).await;
+            Ok(effect.existed)
+        }
+        .boxed()
+    }
+
+    /// Waits until the registrations differ from the snapshot `seen`, and returns the current ones.
+    pub async fn wait_for_change(&self, seen: &Arc<LocalState>) -> Arc<LocalState> {
+        let mut versions = self.states.subscribe();
+        // The sender lives in `self`, so the wait cannot fail. If it did, the newest snapshot would be the right
+        // result.
+        let _ = versions.wait_for(|version| !Arc::ptr_eq(version, seen)).await;
+        versions.borrow().clone()
+    }
+
+    /// Replaces the definitions of configuration files; on an error nothing changes. Returns the targets that the
+    /// catalog has to follow.
+    pub async fn reload(
+        &self,
+        services: Vec<ServiceDefinition>,
+        checks: Vec<CheckSpec>,
+    ) -> Result<Vec<SyncTarget>, LocalError> {
+        for definition in &services {
+            let named = |error| registration_error("service", from_definition::service_id(definition), error);
+            validate::service(definition, RegistrationSource::Config, self.scripts).map_err(named)?;
+        }
+        for spec in &checks {
+            validate::check(spec, RegistrationSource::Config, self.scripts)
+                .map_err(|error| registration_error("check", &spec.name, error))?;
+        }
+        let keep_api = self.keep_api;
+        let effect = self.sync.change(RegistrationOperation::Reload { services, checks, keep_api }).await?;
+        for waiting in self.registrations.load().waiting_checks() {
+            let (check, service) = (&waiting.id, &waiting.service_id);
+            tracing::warn!(
+                target: "agent",
+                "Check of a configuration file waits until its service is registered: check={check} service={service}"
+            );
+        }
+        Ok(effect.targets)
+    }
+
+    /// Full sync: compares all registrations with the catalog, and sends those that differ.
+    pub async fn sync_full(&self) -> Result<(), ProposeError> {
+        self.sync.sync_full().await
+    }
+
+    /// Synchronises these targets. An error concerns all of them.
+    pub async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ProposeError> {
+        self.sync.push_targets(targets, mode).await
+    }
+
+    /// Changes the node's metadata, and requests a full sync if it differs.
+    pub fn set_node_meta(&self, change: impl FnOnce(&mut OwnNode)) {
+        self.sync.set_node_meta(change);
+    }
+
+    /// Subscribes to the services of this agent's node in the catalog.
+    pub(crate) fn watch_own_services(&self) -> TopicWatch {
+        self.catalog.watch(Topic::NodeServices(fold_id(&self.sync.node().name).into()))
+    }
+
+    /// Subscribes to the replacement of the whole catalog by a restored one.
+    pub(crate) fn watch_restored(&self) -> TopicWatch {
+        self.catalog.watch(Topic::Restored)
+    }
+
+    /// Log index at which the catalog's entry of this agent's node was created, if there is one.
+    pub(crate) fn own_node_create_index(&self) -> Option<u64> {
+        let state = self.catalog.load();
+        state.node_entry(&fold_id(&self.sync.node().name)).map(|entry| entry.node.create_index)
+    }
+
+    /// Requests a full sync.
+    pub fn request_full_sync(&self) {
+        self.sync.request_full_sync();
+    }
+
+    /// Whether a service with this id is registered on this agent.
+    pub fn has_service(&self, id: &str) -> bool {
+        self.registrations.load().service(&fold_id(id)).is_some()
+    }
+
+    pub(crate) fn is_server(&self) -> bool {
+        self.server
+    }
+}
+
+/// Registrations of a new agent.
+#[derive(Debug, Default)]
+pub struct InitialRegistrations {
+    pub services: Vec<ServiceDefinition>,
+    pub checks: Vec<(CheckSpec, HealthStatus, String)>,
+}
+
+/// Saves registrations in a data directory that has none, for the agent that opens it next.
+pub fn write_initial_registrations(
+    data_dir: &std::path::Path,
+    registered: InitialRegistrations,
+) -> Result<(), DataDirError> {
+    let services = registered.services.into_iter().map(|definition| {
+        let key = fold_id(from_definition::service_id(&definition));
+        FileChange::WriteService(key, Box::new(StoredService { definition }))
+    });
+    let checks = registered.checks.into_iter().map(|(spec, status, output)| {
+        FileChange::WriteCheck(fold_id(&spec.id), Box::new(StoredCheck { spec, status, output }))
+    });
+    let written = RegistrationStore::open(data_dir)?.commit(vec![services.chain(checks).collect()]);
+    written.map_err(|error| data_dir_error(data_dir, error.to_string()))
+}
+
+fn load(
+    data_dir: &std::path::Path,
+    node: &str,
+    scripts: ScriptPolicy,
+) -> Result<(RegistrationStore, RegistrationTable), DataDirError> {
+    let store = RegistrationStore::open(data_dir)?;
+    let restored = store.load()?;
+    Ok((store, RegistrationTable::restore(node, restored.services, restored.checks, scripts)))
+}
+
+fn registration_error(kind: &str, id: &str, error: LocalError) -> LocalError {
+    LocalError::Invalid(format!("Failed to register {kind} \"{id}\": {error}"))
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,62 @@
+//! Attributes of this agent's own node, as the catalog has them.
+
+use std::collections::BTreeMap;
+
+use usher_catalog::command::Registration;
+use usher_model::Node;
+
+/// Metadata key of the network segment. Every agent sets it on its own node, always to the only segment there is, and
+/// no other node has it.
+pub const SEGMENT: &str = "consul-network-segment";
+
+/// Attributes of this agent's node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnNode {
+    pub name: String,
+    pub id: String,
+    pub address: String,
+    pub datacenter: String,
+    pub tagged_addresses: BTreeMap<String, String>,
+    pub meta: BTreeMap<String, String>,
+}
+
+impl OwnNode {
+    /// Replaces the metadata that the user sets.
+    pub fn set_meta(&mut self, meta: BTreeMap<String, String>) {
+        self.meta = with_segment(meta);
+    }
+
+    /// Registration of this node without services or checks.
+    pub(crate) fn registration(&self) -> Registration {
+        Registration {
+            node_id: self.id.clone(),
+            node: self.name.clone(),
+            address: self.address.clone(),
+            datacenter: self.datacenter.clone(),
+            tagged_addresses: self.tagged_addresses.clone(),
+            node_meta: self.meta.clone(),
+            ..Registration::default()
+        }
+    }
+
+    /// The node without indexes.
+    pub(crate) fn to_node(&self) -> Node {
+        let Self { name, id, address, datacenter, tagged_addresses, meta } = self.clone();
+        Node { id, name, address, datacenter, tagged_addresses, meta, create_index: 0, modify_index: 0 }
+    }
+
+    /// Whether the catalog's entry has the same attributes.
+    pub(crate) fn matches(&self, node: &Node) -> bool {
+        self.id == node.id
+            && self.name == node.name
+            && self.address == node.address
+            && self.tagged_addresses == node.tagged_addresses
+            && self.meta == node.meta
+    }
+}
+
+/// Metadata of the user, and the key that Consul's agents always set.
+pub fn with_segment(mut meta: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    meta.insert(SEGMENT.to_owned(), String::new());
+    meta
+}

@@ -1,0 +1,572 @@
+//! Table of this agent's registrations, with the effects of each change on files and catalog. Pure.
+//!
+//! ```text
+//!   RegistrationOperation ─► RegistrationTable::apply ─► OperationEffect { files to write or remove, targets to synchronise }
+//! ```
+//!
+//! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published. Ids are
+//! compared without regard to ASCII case, as in the catalog, and shown as they were given.
+
+mod maintenance;
+mod reload;
+mod results;
+mod undo;
+
+use std::{collections::HashSet, sync::Arc};
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::{
+    results::{CheckResult, ResultChange},
+    undo::UndoRecord,
+};
+use super::{
+    LocalError, LocalState, RegistrationSource,
+    from_definition::{self, fold_id},
+    validate::{self, ScriptPolicy},
+};
+use usher_model::{
+    Check, HealthStatus, INVALID_DEFINITIONS, Service,
+    definition::{CheckSpec, ServiceDefinition},
+};
+
+/// Check definitions by folded id, without results.
+pub type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;
+
+/// Unit of synchronisation with the catalog. Ids are folded.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SyncTarget {
+    Node,
+    Service(String),
+    Check(String),
+}
+
+/// Contents of a service's file. Its checks have files of their own.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredService {
+    pub(crate) definition: ServiceDefinition,
+}
+
+/// Contents of a check's file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredCheck {
+    pub(crate) spec: CheckSpec,
+    /// Result at the time of the registration.
+    pub(crate) status: HealthStatus,
+    pub(crate) output: String,
+}
+
+/// Change of a file, by the folded id of its service or check.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum FileChange {
+    WriteService(String, Box<StoredService>),
+    WriteCheck(String, Box<StoredCheck>),
+    RemoveService(String),
+    RemoveCheck(String),
+}
+
+/// Change of the table.
+#[derive(Clone, Debug)]
+pub(crate) enum RegistrationOperation {
+    RegisterService {
+        definition: Box<ServiceDefinition>,
+        source: RegistrationSource,
+        replace_existing_checks: bool,
+    },
+    RegisterCheck {
+        spec: Box<CheckSpec>,
+        source: RegistrationSource,
+    },
+    DeregisterService {
+        id: String,
+    },
+    DeregisterCheck {
+        id: String,
+    },
+    /// Adopts tags that another writer has set in the catalog, for a service that allows it.
+    AdoptTags {
+        id: String,
+        tags: Vec<String>,
+    },
+    /// Enables or disables maintenance mode for a service or the node.
+    SetMaintenance {
+        service_id: Option<String>,
+        enable: bool,
+        reason: String,
+        token: String,
+    },
+    /// Deregisters a service whose check has been critical for too long, if that is still so.
+    Reap {
+        check: String,
+        spec: Arc<CheckSpec>,
+    },
+    /// Restores the state before a registration that the catalog refused.
+    Undo(Box<UndoRecord>),
+    /// Replaces the definitions of configuration files. `keep_api` tells whether registrations of the API survive.
+    ///
+    /// A check whose service is not registered waits for it. A new check of something that has been running passes until
+    /// its first run has ended, so that a reload takes nothing out that works.
+    Reload {
+        services: Vec<ServiceDefinition>,
+        checks: Vec<CheckSpec>,
+        keep_api: bool,
+    },
+}
+
+/// Effects of a change.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct OperationEffect {
+    /// Whether the service or check existed; always true for registrations.
+    pub(crate) existed: bool,
+    pub(crate) files: Vec<FileChange>,
+    pub(crate) targets: Vec<SyncTarget>,
+    /// Newly declared tags of services whose tags others may change, by folded id. `None` if there are none any more.
+    pub(crate) declared_tags: Vec<(String, Option<Vec<String>>)>,
+}
+
+#[derive(Clone, Debug)]
+struct LocalService {
+    source: RegistrationSource,
+    token: String,
+    service: Arc<Service>,
+    /// Tags of the definition, if others may change them: `service` may have tags of theirs.
+    declared_tags: Option<Vec<String>>,
+    /// Folded ids of its checks.
+    checks: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+struct LocalCheck {
+    source: RegistrationSource,
+    spec: Arc<CheckSpec>,
+    check: Arc<Check>,
+    /// Whether its status and output are the result of `spec`, and not what it began with.
+    has_result: bool,
+}
+
+/// All registrations of an agent.
+#[derive(Clone, Debug)]
+pub struct RegistrationTable {
+    node: Arc<str>,
+    services: OrdMap<String, LocalService>,
+    checks: OrdMap<String, LocalCheck>,
+    /// Definitions of `checks`. Separate, so that the runner sees at once that a result changed none.
+    specs: CheckSpecs,
+    /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
+    orphaned_checks: Vec<OrphanedCheck>,
+    /// Checks of configuration files whose services are not registered.
+    waiting_checks: Vec<CheckSpec>,
+    /// Whether the configuration files were read. From then on a reload changes a running agent.
+    is_configured: bool,
+    state: Arc<LocalState>,
+}
+
+/// A saved check, and whether it may run.
+#[derive(Clone, Debug)]
+struct OrphanedCheck {
+    stored: StoredCheck,
+    may_run: bool,
+}
+
+impl RegistrationTable {
+    /// Empty table for the node `node`.
+    pub(crate) fn new(node: &str) -> Self {
+        Self {
+            node: Arc::from(node),
+            services: OrdMap::new(),
+            checks: OrdMap::new(),
+            specs: OrdMap::new(),
+            orphaned_checks: Vec::new(),
+            waiting_checks: Vec::new(),
+            is_configured: false,
+            state: Arc::default(),
+        }
+    }
+
+    /// Restores saved registrations. Checks with commands that are not allowed any more do not run: they are critical,
+    /// and their output says why. Checks of unknown services wait for configuration files to declare these.
+    pub(crate) fn restore(
+        node: &str,
+        services: Vec<StoredService>,
+        checks: Vec<StoredCheck>,
+        scripts: ScriptPolicy,
+    ) -> Self {
+        let mut records = Self::new(node);
+        for StoredService { definition } in services {
+            records.put_service(&definition, RegistrationSource::Api, &mut OperationEffect::default());
+        }
+        for mut stored in checks {
+            let refusal = validate::validate_script_allowed(&stored.spec, RegistrationSource::Api, scripts).err();
+            if let Some(reason) = &refusal {
+                tracing::warn!(target: "agent", "Check is not run: check={} error={reason}", stored.spec.id);
+                (stored.status, stored.output) = (HealthStatus::Critical, reason.to_string());
+            }
+            let orphan = OrphanedCheck { stored, may_run: refusal.is_none() };
+            if !records.put_stored(&orphan, &mut OperationEffect::default()) {
+                records.orphaned_checks.push(orphan);
+            }
+        }
+        records
+    }
+
+    /// Restores a saved check. Returns `false` if its service is not registered.
+    fn put_stored(&mut self, OrphanedCheck { stored, may_run }: &OrphanedCheck, effect: &mut OperationEffect) -> bool {
+        let result = Check { status: stored.status.clone(), output: stored.output.clone(), ..Check::default() };
+        let put = self.put_check(stored.spec.clone(), RegistrationSource::Api, Some(&result), effect);
+        if put && !may_run {
+            self.specs.remove(&fold_id(&stored.spec.id));
+        }
+        put
+    }
+
+    /// Snapshot for readers.
+    pub(crate) fn state(&self) -> &Arc<LocalState> {
+        &self.state
+    }
+
+    /// Applies a change. On an error nothing has changed.
+    pub(crate) fn apply(&mut self, operation: RegistrationOperation) -> Result<OperationEffect, LocalError> {
+        let mut effect = OperationEffect { existed: true, ..OperationEffect::default() };
+        match operation {
+            RegistrationOperation::RegisterService { definition, source, replace_existing_checks } => {
+                self.register_service(&definition, source, replace_existing_checks, None, &mut effect);
+                self.adopt_waiting_checks(&fold_id(from_definition::service_id(&definition)), &mut effect);
+            }
+            RegistrationOperation::RegisterCheck { spec, source } => self.register_check(*spec, source, &mut effect)?,
+            RegistrationOperation::DeregisterService { id } => {
+                effect.existed = self.remove_service(&fold_id(&id), &mut effect)
+            }
+            RegistrationOperation::DeregisterCheck { id } => {
+                effect.existed = self.remove_check(&fold_id(&id), &mut effect)
+            }
+            RegistrationOperation::AdoptTags { id, tags } => effect.existed = self.adopt_tags(&fold_id(&id), tags),
+            RegistrationOperation::SetMaintenance { service_id, enable, reason, token } => {
+                self.set_maintenance(service_id.as_deref(), enable, &reason, &token, &mut effect)?;
+            }
+            RegistrationOperation::Reap { check, spec } => effect.existed = self.reap(&check, &spec, &mut effect),
+            RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
+            RegistrationOperation::Reload { services, checks, keep_api } => {
+                self.reload(&services, checks, keep_api, &mut effect);
+            }
+        }
+        effect.targets.sort_unstable();
+        effect.targets.dedup();
+        Ok(effect)
+    }
+
+    /// Check definitions.
+    pub(crate) fn specs(&self) -> &CheckSpecs {
+        &self.specs
+    }
+
+    /// Service by its folded id.
+    pub(crate) fn service(&self, key: &str) -> Option<&Arc<Service>> {
+        self.services.get(key).map(|entry| &entry.service)
+    }
+
+    /// Checks of the service with this folded id.
+    pub(crate) fn checks_of(&self, key: &str) -> impl Iterator<Item = &Arc<Check>> {
+        let keys = self.services.get(key).map(|entry| entry.checks.as_slice()).unwrap_or_default();
+        keys.iter().filter_map(|key| self.check(key))
+    }
+
+    /// Check by its folded id.
+    pub(crate) fn check(&self, key: &str) -> Option<&Arc<Check>> {
+        self.checks.get(key).map(|entry| &entry.check)
+    }
+
+    /// Folded ids of all services.
+    pub(crate) fn service_keys(&self) -> impl Iterator<Item = &String> {
+        self.services.keys()
+    }
+
+    /// Folded ids of the node checks.
+    pub(crate) fn node_check_keys(&self) -> impl Iterator<Item = &String> {
+        self.checks.iter().filter(|(_, entry)| entry.check.service_id.is_empty()).map(|(key, _)| key)
+    }
+
+    /// Node checks.
+    pub(crate) fn node_checks(&self) -> Vec<Arc<Check>> {
+        let checks = self.checks.values().map(|entry| &entry.check);
+        checks.filter(|check| check.service_id.is_empty()).cloned().collect()
+    }
+
+    /// Token that a target was registered with, and whether a configuration file declares it; `None` if it is not
+    /// registered.
+    pub(crate) fn token_of(&self, target: &SyncTarget) -> Option<(String, bool)> {
+        match target {
+            SyncTarget::Node => None,
+            SyncTarget::Service(key) => {
+                self.services.get(key).map(|entry| (entry.token.clone(), entry.source == RegistrationSource::Config))
+            }
+            SyncTarget::Check(key) => {
+                let token = self
+                    .checks
+                    .get(key)
+                    .map(|entry| (entry.spec.token.clone(), entry.source == RegistrationSource::Config));
+                // The agent makes this check itself, so it writes it with its own token, as it does its node.
+                token.filter(|(_, is_from_config)| !(*is_from_config && key == INVALID_DEFINITIONS))
+            }
+        }
+    }
+
+    /// Checks of configuration files whose services are not registered.
+    pub(crate) fn waiting_checks(&self) -> &[CheckSpec] {
+        &self.waiting_checks
+    }
+
+    /// Target with which a check is synchronised: its service, or the check alone.
+    pub(crate) fn target_of_check(&self, key: &str) -> Option<SyncTarget> {
+        self.check(key).map(|check| target_of(check))
+    }
+
+    fn register_service(
+        &mut self,
+        definition: &ServiceDefinition,
+        source: RegistrationSource,
+        replace: bool,
+        first_result: Option<&Check>,
+        effect: &mut OperationEffect,
+    ) {
+        let key = self.put_service(definition, source, effect);
+        let specs = from_definition::checks(definition);
+        if replace {
+            let declared: HashSet<String> = specs.iter().map(|spec| fold_id(&spec.id)).collect();
+            let old = self.services.get(&key).map(|entry| entry.checks.clone()).unwrap_or_default();
+            for check in old.iter().filter(|check| !declared.contains(*check) && !usher_model::is_maintenance(check)) {
+                self.remove_check(check, effect);
+            }
+        }
+        for spec in specs {
+            let first_result = first_result.filter(|_| self.is_undecided(&spec));
+            self.put_check(spec, source, first_result, effect);
+        }
+    }
+
+    /// Whether a check is new, and its definition does not say what it begins with.
+    fn is_undecided(&self, spec: &CheckSpec) -> bool {
+        spec.status.is_none() && !self.checks.contains_key(&fold_id(&spec.id))
+    }
+
+    fn register_check(
+        &mut self,
+        mut spec: CheckSpec,
+        source: RegistrationSource,
+        effect: &mut OperationEffect,
+    ) -> Result<(), LocalError> {
+        if spec.id.is_empty() {
+            spec.id.clone_from(&spec.name);
+        }
+        let service_id = spec.service_id.clone();
+        if self.put_check(spec, source, None, effect) { Ok(()) } else { Err(LocalError::UnknownService(service_id)) }
+    }
+
+    /// Adds or replaces a service without its checks. Returns its folded id.
+    fn put_service(
+        &mut self,
+        definition: &ServiceDefinition,
+        source: RegistrationSource,
+        effect: &mut OperationEffect,
+    ) -> String {
+        let mut service = from_definition::service(definition);
+        let key = fold_id(&service.id);
+        let old = self.services.get(&key).cloned();
+        let declared_tags = service.enable_tag_override.then(|| service.tags.clone());
+        match old.as_ref().filter(|old| old.declared_tags.is_some() && old.declared_tags == declared_tags) {
+            // Tags that others have set stay until the definition has new ones.
+            Some(old) => service.tags.clone_from(&old.service.tags),
+            None if declared_tags.is_some() => effect.declared_tags.push((key.clone(), declared_tags.clone())),
+            None => {}
+        }
+        let service = Arc::new(service);
+        let unchanged = old
+            .as_ref()
+            .is_some_and(|old| old.source == source && old.token == definition.token && *old.service == *service);
+        effect.targets.push(SyncTarget::Service(key.clone()));
+        if unchanged {
+            return key;
+        }
+        if source == RegistrationSource::Api {
+            let definition = ServiceDefinition { checks: Vec::new(), ..definition.clone() };
+            effect.files.push(FileChange::WriteService(key.clone(), Box::new(StoredService { definition })));
+        } else if old.as_ref().is_some_and(|old| old.source == RegistrationSource::Api) {
+            effect.files.push(FileChange::RemoveService(key.clone()));
+        }
+        let snapshot = Arc::make_mut(&mut self.state);
+        if let Some(old) = &old {
+            snapshot.services.remove(&old.service.id);
+        }
+        snapshot.services.insert(service.id.clone(), service.clone());
+        let checks = old.map(|old| old.checks).unwrap_or_default();
+        let token = definition.token.clone();
+        self.services.insert(key.clone(), LocalService { source, token, service, declared_tags, checks });
+        self.refresh_checks_of(&key);
+        key
+    }
+
+    /// Adds or replaces a check, which keeps a known result. Returns `false` if its service is not registered.
+    fn put_check(
+        &mut self,
+        mut spec: CheckSpec,
+        source: RegistrationSource,
+        result: Option<&Check>,
+        effect: &mut OperationEffect,
+    ) -> bool {
+        let key = fold_id(&spec.id);
+        let service_key = fold_id(&spec.service_id);
+        let service = self.services.get(&service_key).map(|entry| entry.service.clone());
+        if service.is_none() && !spec.service_id.is_empty() {
+            return false;
+        }
+        if let Some(service) = &service {
+            spec.service_id.clone_from(&service.id);
+        }
+        let old = self.checks.get(&key).cloned();
+        // Consul shows no type for a node check of a configuration file.
+        let kind = match spec.kind() {
+            _ if source == RegistrationSource::Config && service.is_none() => "",
+            Some(kind) => kind.name(),
+            None if usher_model::is_maintenance(&key) => maintenance::KIND,
+            None => "",
+        };
+        let spec = Arc::new(spec);
+        // An equal definition keeps its `Arc`, so that the runner does not restart the check.
+        let spec = old.as_ref().map(|old| &old.spec).filter(|old| **old == spec).cloned().unwrap_or(spec);
+        let has_result = old.as_ref().is_some_and(|old| old.has_result && Arc::ptr_eq(&old.spec, &spec));
+        let prior = result.or(old.as_ref().map(|old| old.check.as_ref()));
+        let check = Arc::new(from_definition::check(&self.node, &spec, kind, service.as_deref(), prior));
+        effect.targets.push(target_of(&check));
+        if old.as_ref().is_some_and(|old| old.source == source && Arc::ptr_eq(&old.spec, &spec) && *old.check == *check)
+        {
+            return true;
+        }
+        self.note_check_file(&key, &spec, source, &check, old.as_ref(), effect);
+        if let Some(old) = &old {
+            self.unlink_check(&key, old);
+        }
+        if let Some(entry) = self.services.get_mut(&service_key).filter(|_| service.is_some()) {
+            entry.checks.push(key.clone());
+        }
+        Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check.clone());
+        if !self.specs.get(&key).is_some_and(|known| Arc::ptr_eq(known, &spec)) {
+            self.specs.insert(key.clone(), spec.clone());
+        }
+        self.checks.insert(key, LocalCheck { source, spec, check, has_result });
+        true
+    }
+
+    fn note_check_file(
+        &self,
+        key: &str,
+        spec: &CheckSpec,
+        source: RegistrationSource,
+        check: &Check,
+        old: Option<&LocalCheck>,
+        effect: &mut OperationEffect,
+    ) {
+        if source == RegistrationSource::Api {
+            let stored = StoredCheck { spec: spec.clone(), status: check.status.clone(), output: check.output.clone() };
+            effect.files.push(FileChange::WriteCheck(key.to_owned(), Box::new(stored)));
+        } else if old.is_some_and(|old| old.source == RegistrationSource::Api) {
+            effect.files.push(FileChange::RemoveCheck(key.to_owned()));
+        }
+    }
+
+    fn remove_service(&mut self, key: &str, effect: &mut OperationEffect) -> bool {
+        let Some(entry) = self.services.get(key).cloned() else {
+            return false;
+        };
+        effect.targets.push(SyncTarget::Service(key.to_owned()));
+        if entry.source == RegistrationSource::Api {
+            effect.files.push(FileChange::RemoveService(key.to_owned()));
+        }
+        for check in &entry.checks {
+            // A check that a file declares for a service of the API returns with the service.
+            let declared = self
+                .checks
+                .get(check)
+                .filter(|check| entry.source == RegistrationSource::Api && check.source == RegistrationSource::Config);
+            self.waiting_checks.extend(declared.map(|check| CheckSpec::clone(&check.spec)));
+            self.remove_check(check, effect);
+        }
+        if entry.declared_tags.is_some() {
+            effect.declared_tags.push((key.to_owned(), None));
+        }
+        self.services.remove(key);
+        Arc::make_mut(&mut self.state).services.remove(&entry.service.id);
+        true
+    }
+
+    fn remove_check(&mut self, key: &str, effect: &mut OperationEffect) -> bool {
+        let Some(entry) = self.checks.get(key).cloned() else {
+            return false;
+        };
+        effect.targets.push(target_of(&entry.check));
+        if entry.source == RegistrationSource::Api {
+            effect.files.push(FileChange::RemoveCheck(key.to_owned()));
+        }
+        self.unlink_check(key, &entry);
+        self.checks.remove(key);
+        self.specs.remove(key);
+        true
+    }
+
+    /// Removes a check from its service and from the snapshot.
+    fn unlink_check(&mut self, key: &str, entry: &LocalCheck) {
+        if let Some(service) = self.services.get_mut(&fold_id(&entry.check.service_id)) {
+            service.checks.retain(|check| check != key);
+        }
+        Arc::make_mut(&mut self.state).checks.remove(&entry.check.id);
+    }
+
+    /// Adds the checks that waited for this service.
+    fn adopt_waiting_checks(&mut self, service_key: &str, effect: &mut OperationEffect) {
+        let adopted: Vec<CheckSpec> =
+            self.waiting_checks.extract_if(.., |spec| fold_id(&spec.service_id) == service_key).collect();
+        for spec in adopted {
+            self.put_check(spec, RegistrationSource::Config, None, effect);
+        }
+    }
+
+    fn adopt_tags(&mut self, key: &str, tags: Vec<String>) -> bool {
+        let Some(entry) = self.services.get_mut(key) else {
+            return false;
+        };
+        let service = Arc::new(Service { tags, ..(*entry.service).clone() });
+        entry.service = service.clone();
+        Arc::make_mut(&mut self.state).services.insert(service.id.clone(), service);
+        self.refresh_checks_of(key);
+        true
+    }
+
+    /// Copies id, name and tags of a service to its checks.
+    fn refresh_checks_of(&mut self, key: &str) {
+        let Some(entry) = self.services.get(key).cloned() else {
+            return;
+        };
+        for check_key in &entry.checks {
+            let Some(check_entry) = self.checks.get_mut(check_key) else { continue };
+            let mut check = (*check_entry.check).clone();
+            check.service_id.clone_from(&entry.service.id);
+            check.service_name.clone_from(&entry.service.name);
+            check.service_tags.clone_from(&entry.service.tags);
+            check_entry.check = Arc::new(check);
+            let check = check_entry.check.clone();
+            Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check);
+        }
+    }
+}
+
+fn target_of(check: &Check) -> SyncTarget {
+    if check.service_id.is_empty() {
+        SyncTarget::Check(fold_id(&check.id))
+    } else {
+        SyncTarget::Service(fold_id(&check.service_id))
+    }
+}
+
+#[cfg(test)]
+mod tests;

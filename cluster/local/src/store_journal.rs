@@ -1,0 +1,65 @@
+//! A batch of registration files in one file, written before the files are changed. After a crash in between, the next
+//! start repeats the batch, so that a registration of several files counts as a whole or not at all.
+//!
+//! Batches that are safe in the order in which their files are changed have none: new services, and removals.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, ErrorKind},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+
+use usher_platform::datadir::{sync_directory, write_atomically};
+
+/// Name of the file in the data directory.
+const FILE: &str = "registrations.journal";
+
+/// New contents of files by name. `None` removes a file.
+pub(crate) type FileContents = BTreeMap<String, Option<String>>;
+
+/// Changes of the files in `services/` and `checks/`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FileBatch {
+    pub(crate) services: FileContents,
+    pub(crate) checks: FileContents,
+}
+
+/// Place of the journal.
+#[derive(Clone, Debug)]
+pub(crate) struct Journal {
+    data_dir: PathBuf,
+    path: PathBuf,
+}
+
+impl Journal {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self { data_dir: data_dir.to_owned(), path: data_dir.join(FILE) }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Writes a batch. From now on a crash does not lose it.
+    pub(crate) fn write(&self, encoded_batch: &str) -> io::Result<()> {
+        write_atomically(&self.path, encoded_batch.as_bytes())
+    }
+
+    /// Whether a batch was begun and perhaps not finished.
+    pub(crate) fn exists(&self) -> io::Result<bool> {
+        self.path.try_exists()
+    }
+
+    /// Removes the batch, which is done or undone. A later start must not repeat it over newer files.
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        match fs::remove_file(&self.path) {
+            Ok(()) => sync_directory(&self.data_dir),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}

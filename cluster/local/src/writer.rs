@@ -1,0 +1,145 @@
+//! The only task that changes the registrations: takes the queued requests, tries them on a clone, makes them durable
+//! in one batch, publishes the result and replies. Check results are published with the current batch.
+
+use std::{io, sync::Arc};
+
+use arc_swap::ArcSwap;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    CheckSpecs, LocalError, LocalState,
+    check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
+    declared_tags::DeclaredTags,
+    registrations::{FileChange, OperationEffect, RegistrationOperation, RegistrationTable},
+    store::RegistrationStore,
+};
+
+/// Requests per batch.
+const MAX_BATCH: usize = 256;
+
+/// Requests queued for the writer; further callers wait.
+const MAX_REQUESTS: usize = 1024;
+
+/// A change, and the channel for its effect.
+struct WriteRequest {
+    operation: RegistrationOperation,
+    reply: oneshot::Sender<Result<OperationEffect, LocalError>>,
+}
+
+/// Reads the registrations, and has the writer change them. Clones share them.
+#[derive(Clone)]
+pub(crate) struct RegistrationEditor {
+    records: Arc<ArcSwap<RegistrationTable>>,
+    requests: mpsc::Sender<WriteRequest>,
+}
+
+/// The queue of the requests for the writer.
+pub(crate) struct WriteRequests(mpsc::Receiver<WriteRequest>);
+
+impl RegistrationEditor {
+    /// An editor of these registrations, and the queue for their writer.
+    pub(crate) fn new(records: Arc<ArcSwap<RegistrationTable>>) -> (Self, WriteRequests) {
+        let (requests, queue) = mpsc::channel(MAX_REQUESTS);
+        (Self { records, requests }, WriteRequests(queue))
+    }
+
+    /// The current registrations.
+    pub(crate) fn load(&self) -> Arc<RegistrationTable> {
+        self.records.load_full()
+    }
+
+    /// Sends a change to the writer. When this returns, it is on disk and published.
+    pub(crate) async fn change(&self, operation: RegistrationOperation) -> Result<OperationEffect, LocalError> {
+        let (reply, effect) = oneshot::channel();
+        self.requests.send(WriteRequest { operation, reply }).await.map_err(|_| LocalError::Stopped)?;
+        effect.await.map_err(|_| LocalError::Stopped)?
+    }
+}
+
+/// State of the writer.
+pub(crate) struct RegistrationWriter {
+    pub(crate) records: Arc<ArcSwap<RegistrationTable>>,
+    pub(crate) states: watch::Sender<Arc<LocalState>>,
+    pub(crate) specs: watch::Sender<CheckSpecs>,
+    pub(crate) results: Arc<CheckResultQueue>,
+    /// The number of the last result that was published.
+    pub(crate) published_results: watch::Sender<u64>,
+    pub(crate) check_schedule: Arc<CheckSchedule>,
+    pub(crate) declared_tags: Arc<DeclaredTags>,
+    pub(crate) store: Option<RegistrationStore>,
+}
+
+impl RegistrationWriter {
+    /// Runs until `stop`, and then until all queued requests have a reply.
+    pub(crate) async fn run(self, WriteRequests(mut requests): WriteRequests, stop: CancellationToken) {
+        let mut batch = Vec::new();
+        loop {
+            tokio::select! {
+                biased;
+                received = requests.recv_many(&mut batch, MAX_BATCH) => if received == 0 { return },
+                () = self.results.arrived() => {}
+                () = stop.cancelled(), if !requests.is_closed() => { requests.close(); continue }
+            }
+            self.apply_batch(&mut batch).await;
+        }
+    }
+
+    async fn apply_batch(&self, batch: &mut Vec<WriteRequest>) {
+        let mut next = RegistrationTable::clone(&self.records.load());
+        let (mut files, mut declared_tags) = (Vec::new(), Vec::new());
+        let mut replies = Vec::with_capacity(batch.len());
+        for WriteRequest { operation, reply } in batch.drain(..) {
+            let mut effect = next.apply(operation);
+            if let Ok(effect) = &mut effect {
+                files.push(std::mem::take(&mut effect.files));
+                declared_tags.append(&mut effect.declared_tags);
+            }
+            replies.push((reply, effect));
+        }
+        let written = self.write_files(files).await;
+        match written {
+            // Before the services are published: a comparison would adopt the catalog's tags.
+            Ok(()) => self.declared_tags.declare(declared_tags),
+            Err(_) => next = RegistrationTable::clone(&self.records.load()),
+        }
+        self.publish(next);
+        for (reply, effect) in replies {
+            let result = match &written {
+                Ok(()) => effect,
+                Err(error) => effect.and(Err(LocalError::Io(io::Error::new(error.kind(), error.to_string())))),
+            };
+            // The caller may have gone away; then nobody waits for the reply.
+            let _ = reply.send(result);
+        }
+    }
+
+    /// Publishes the table, with all results that have arrived until now.
+    fn publish(&self, mut next: RegistrationTable) {
+        let (changes, last) = self.results.take(&mut next);
+        let (state, specs) = (next.state().clone(), next.specs().clone());
+        self.records.store(Arc::new(next));
+        self.results.published();
+        self.states.send_if_modified(|before| {
+            let differs = !Arc::ptr_eq(before, &state);
+            *before = state;
+            differs
+        });
+        self.specs.send_if_modified(|before| {
+            let differs = !before.ptr_eq(&specs);
+            *before = specs;
+            differs
+        });
+        self.check_schedule.add(changes);
+        self.published_results.send_replace(last);
+    }
+
+    /// Makes the changes of each operation durable, if this agent saves registrations.
+    async fn write_files(&self, files: Vec<Vec<FileChange>>) -> io::Result<()> {
+        let Some(store) = self.store.as_ref().filter(|_| files.iter().any(|operation| !operation.is_empty())) else {
+            return Ok(());
+        };
+        let store = store.clone();
+        usher_platform::blocking::run(move || store.commit(files)).await?
+    }
+}
