@@ -55,7 +55,7 @@ pub(super) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
         port: enabled_port(settings.ports.dns),
         encrypted: dns::encrypted(&settings, &addresses.dns_ips, &agent.acl.agent_tokens.dns_clients)?,
         addrs: addresses.dns,
-        io_uring: settings.dns_config.io_uring,
+        backend: dns::backend(&settings)?,
     };
     let config = Config {
         dev,

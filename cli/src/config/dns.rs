@@ -12,6 +12,7 @@ use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
 use usher_dns::{
     answer_config::AnswerConfig,
     policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy, ZoneFile},
+    serve::DatagramBackend,
 };
 use usher_model::discoverability::DottedNames;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
@@ -201,6 +202,13 @@ fn notify_targets(targets: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
         ConfigError::Invalid(format!("dns_config.notify: {text:?} is not an IP address with an optional port"))
     };
     targets.iter().map(|text| parse_name_server(text).map_err(|_| wrong(text))).collect()
+}
+
+pub(super) fn backend(settings: &Settings) -> Result<DatagramBackend, ConfigError> {
+    let dns = &settings.dns_config;
+    let batched = if dns.io_uring { DatagramBackend::IoUring } else { DatagramBackend::Mmsg };
+    let choices = [("batched", batched), ("hickory", DatagramBackend::Hickory)];
+    parse_choice("dns_config.udp_backend", &dns.udp_backend, choices)
 }
 
 /// Reads a zone file.

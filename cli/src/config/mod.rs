@@ -179,8 +179,7 @@ pub struct DnsSettings {
     /// Listen addresses of plain DNS.
     pub addrs: Vec<SocketAddr>,
     pub encrypted: EncryptedDns,
-    /// Whether the server may use io_uring.
-    pub io_uring: bool,
+    pub backend: usher_dns::serve::DatagramBackend,
 }
 
 impl DnsSettings {

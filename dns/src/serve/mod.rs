@@ -92,6 +92,8 @@ pub enum DatagramBackend {
     IoUring,
     /// `recvmmsg` and `sendmmsg`.
     Mmsg,
+    /// hickory-server, one datagram at a time.
+    Hickory,
 }
 
 /// An address cannot be listened on.
@@ -169,7 +171,7 @@ impl DnsServer {
             address: addresses.first().copied().unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0))),
             source: io::Error::new(io::ErrorKind::InvalidInput, error),
         })?;
-        let bound = BoundSockets::all(addresses, listeners.encrypted, listeners.inherited)?;
+        let bound = BoundSockets::all(backend, addresses, listeners.encrypted, listeners.inherited)?;
         bound.serve(backend, Arc::new(state), node)
     }
 
@@ -260,11 +262,14 @@ struct BoundSockets {
 impl BoundSockets {
     /// Binds every address. TCP comes first: two agents could share a UDP port (SO_REUSEPORT), but not a TCP port.
     fn all(
+        backend: DatagramBackend,
         addresses: &[SocketAddr],
         encrypted: Option<&EncryptedListeners>,
         mut inherited: InheritedSockets,
     ) -> Result<Self, DnsListenError> {
-        let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(THREADS_MAX);
+        let is_hickory = backend == DatagramBackend::Hickory;
+        let workers =
+            if is_hickory { 1 } else { thread::available_parallelism().map_or(1, NonZeroUsize::get).min(THREADS_MAX) };
         let mut bound = Self { workers, ..Self::default() };
         for &address in addresses {
             let listener = match inherited.take(Type::STREAM, address) {
@@ -272,9 +277,10 @@ impl BoundSockets {
                 None => tcp::bind(address),
             };
             bound.tcp.push((listener.map_err(failed("tcp", address))?, StreamProtocol::Dns));
-            for _ in 0..workers {
+            for address in if is_hickory { udp::hickory::addresses_for(address) } else { vec![address; workers] } {
                 let socket = match inherited.take(Type::DGRAM, address) {
-                    Some(socket) => Ok(socket.into()),
+                    // The previous process may have had another backend.
+                    Some(socket) => socket.set_nonblocking(false).map(|()| socket.into()),
                     None => udp::bind(address),
                 };
                 bound.udp.push((address, socket.map_err(failed("udp", address))?));

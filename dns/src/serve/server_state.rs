@@ -477,8 +477,12 @@ impl DnsServerState {
         let mut added = QueryCounters::default();
         added.count_reply(reply);
         added.record_latency(time, 1);
-        let counters = if transport == DnsTransport::Udp { &*self.udp_lookup_counters } else { &self.stream_counters };
-        counters.add(added);
+        self.counters_of(transport).add(added);
+    }
+
+    /// The counters for requests that are not answered in a batch.
+    pub(crate) fn counters_of(&self, transport: DnsTransport) -> &SharedCounters {
+        if transport == DnsTransport::Udp { &self.udp_lookup_counters } else { &self.stream_counters }
     }
 
     /// The source of missing parts, if the catalog is partial.

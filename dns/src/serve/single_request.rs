@@ -3,10 +3,12 @@
 
 use std::{cell::RefCell, sync::Arc, time::Instant};
 
+use tokio::sync::OwnedSemaphorePermit;
+
 use super::server_state::DnsServerState;
 use crate::{
     client::DnsClient,
-    responder::{LookupFailure, Responder, ResponderOutcome},
+    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
     serve::async_lookup,
 };
 
@@ -16,7 +18,20 @@ thread_local! {
 }
 
 /// Answers `packet`; `None` if it gets no response.
-pub(super) async fn answer_request(state: &Arc<DnsServerState>, packet: &[u8], client: &DnsClient) -> Option<Vec<u8>> {
+pub(super) async fn answer_request(state: &DnsServerState, packet: &[u8], client: &DnsClient) -> Option<Vec<u8>> {
+    let reply = match answer_at_once(state, packet, client) {
+        Ok(reply) => reply,
+        Err((lookup, _permit)) => async_lookup::run(state, packet, lookup, client).await,
+    };
+    Some(reply).filter(|reply| !reply.is_empty())
+}
+
+/// The response, which is empty if there is to be none, or the lookup that it needs, with its permit.
+pub(super) fn answer_at_once(
+    state: &DnsServerState,
+    packet: &[u8],
+    client: &DnsClient,
+) -> Result<Vec<u8>, (AsyncLookup, OwnedSemaphorePermit)> {
     let started = Instant::now();
     let mut reply = Vec::new();
     let outcome = RESPONDER.with_borrow_mut(|responder| {
@@ -25,21 +40,17 @@ pub(super) async fn answer_request(state: &Arc<DnsServerState>, packet: &[u8], c
         let outcome = responder.respond(packet, client, &state.context(&snapshot, None), &mut reply);
         let mut added = responder.counters().since(previous);
         added.record_latency(started.elapsed(), u64::from(outcome == ResponderOutcome::Replied));
-        state.stream_counters.add(added);
-        state.stream_counters.add_services(responder.service_counters());
+        state.counters_of(client.transport).add(added);
+        state.counters_of(client.transport).add_services(responder.service_counters());
         state.query_stats.add_samples(responder.samples());
         outcome
     });
-    let lookup = match outcome {
-        ResponderOutcome::Dropped => return None,
-        ResponderOutcome::Replied => return Some(reply),
-        ResponderOutcome::NeedsLookup(lookup) => lookup,
-    };
+    let ResponderOutcome::NeedsLookup(lookup) = outcome else { return Ok(reply) };
     if let Some(cached) = async_lookup::try_from_memory(state, packet, client, &lookup) {
-        return Some(cached).filter(|reply| !reply.is_empty());
+        return Ok(cached);
     }
-    let Some(_permit) = state.permit_for(&lookup) else {
-        return Some(async_lookup::failure_reply(state, packet, LookupFailure::TOO_MANY_LOOKUPS, client));
-    };
-    Some(async_lookup::run(state, packet, lookup, client).await).filter(|reply| !reply.is_empty())
+    match state.permit_for(&lookup) {
+        Some(permit) => Err((lookup, permit)),
+        None => Ok(async_lookup::failure_reply(state, packet, LookupFailure::TOO_MANY_LOOKUPS, client)),
+    }
 }

@@ -436,3 +436,27 @@ usher_tests::test_each_datagram_backend! {
     failing_recursors_have_their_response_codes,
     lookups_are_cancelled_at_shutdown,
 }
+
+/// hickory-server answers malformed packets itself, and binds no wildcard.
+mod hickory {
+    macro_rules! tests {
+        ($($name:ident),+) => {
+            $(#[tokio::test]
+            async fn $name() {
+                super::$name(super::DatagramBackend::Hickory).await;
+            })+
+        };
+    }
+
+    tests!(
+        both_transports_answer_alike_and_stop,
+        queries_between_two_processes_are_answered_by_the_second,
+        both_transports_send_the_same_bytes,
+        an_address_in_use_starts_nothing,
+        settings_are_replaced_while_serving,
+        external_names_are_forwarded,
+        host_names_are_followed,
+        failing_recursors_have_their_response_codes,
+        lookups_are_cancelled_at_shutdown
+    );
+}

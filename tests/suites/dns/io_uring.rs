@@ -1,4 +1,4 @@
-//! DNS with io_uring, and without.
+//! DNS over UDP with io_uring, without it, and by hickory-server.
 
 use serde_json::{Value, json};
 use usher_tests::agent::{AgentBuilder, TestAgent};
@@ -28,4 +28,15 @@ fn it_is_the_default() {
 #[test]
 fn it_can_be_switched_off() {
     assert!(!has_ring(&answering(&json!({"io_uring": false}))));
+}
+
+#[test]
+fn hickory_serves_the_addresses_of_a_wildcard() {
+    let settings = json!({"addresses": {"dns": "0.0.0.0"}, "dns_config": {"udp_backend": "hickory"}});
+    let agent = AgentBuilder::dev().config(settings).start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.0.0.1"}));
+    assert_eq!(agent.dns_answers("web.service.consul A"), ["web.service.consul. 0 A 10.0.0.1"]);
+    let sockets = std::fs::read_to_string("/proc/net/udp").unwrap();
+    assert!(sockets.contains(&format!("0100007F:{:04X} 00000000:0000", agent.ports.dns)), "{sockets}");
+    assert!(!has_ring(&agent));
 }

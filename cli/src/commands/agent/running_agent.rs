@@ -407,8 +407,8 @@ async fn start_dns(
     let catalog = agent.catalog().clone();
     let policy = config.dns.policy.clone();
     let listeners = DnsListeners { plain: &config.dns.addrs, encrypted: encrypted.as_ref(), inherited };
-    let backend = if config.dns.io_uring { DatagramBackend::IoUring } else { DatagramBackend::Mmsg };
-    let server = DnsServer::start_with(backend, listeners, policy, catalog, agent.acl_resolver().clone()).await?;
+    let server =
+        DnsServer::start_with(config.dns.backend, listeners, policy, catalog, agent.acl_resolver().clone()).await?;
     server.accept_updates(dns_updates::route(agent, log));
     Ok(Some(server))
 }

@@ -355,6 +355,8 @@ settings! {
         help: "Record for an hour [the clients that query each name](dns.md#query-history), and changes of its instances." }
     io_uring: bool { default: "true", debug: "DNSIOUring",
         help: "Use io_uring for UDP if the kernel has it. `false` uses plain system calls." }
+    udp_backend: String { default_text: "`batched`",
+        help: "Server of UDP: `batched`, or `hickory`, which is slower and binds each address in place of a wildcard." }
     cert_file: String { default_text: "the agent's", reload: Replaced,
         help: "Certificate for encrypted DNS, with its chain." }
     key_file: String { default_text: "the agent's", reload: Replaced,

@@ -39,6 +39,7 @@ const OURS: &[&str] = &[
     "dns_config.history",
     "dns_config.host_resolvers",
     "dns_config.io_uring",
+    "dns_config.udp_backend",
     "dns_config.key_file",
     "dns_config.keys",
     "dns_config.notify",

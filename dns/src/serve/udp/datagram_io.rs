@@ -39,7 +39,7 @@ impl DatagramIo {
         wildcard: bool,
     ) -> Self {
         let ring = match backend {
-            DatagramBackend::Mmsg => None,
+            DatagramBackend::Mmsg | DatagramBackend::Hickory => None,
             DatagramBackend::IoUring => match UringReceiver::new(socket, shutdown_pipe, wildcard) {
                 Ok(ring) => Some(ring),
                 Err(error) => {

@@ -7,6 +7,8 @@
 //!    else:     mmsg                                       replies of one length to one client are sent together: gso
 //! ```
 //!
+//! [`hickory`] serves without batches, and without the following.
+//!
 //! **Overload.** The system queues datagrams in order while a thread is busy. If more arrive than can be answered,
 //! every query waits as long as the queue is, and all answers are late. So if a batch has others behind it, which
 //! indicates a queue, its age is checked. If even its newest query is late, and this persists ([`overload`]), the batch
@@ -17,6 +19,7 @@
 
 mod datagram_io;
 mod gso;
+pub(super) mod hickory;
 mod mmsg;
 mod overload;
 mod peer;
@@ -85,6 +88,12 @@ impl UdpWorker {
     /// Answers requests until `stop` is set, and then those that have arrived already. Returns the backend that it
     /// used in the end.
     pub(super) fn run(self) -> DatagramBackend {
+        if self.backend == DatagramBackend::Hickory {
+            if let Err(error) = hickory::run(&self) {
+                tracing::error!(address = %self.address, %error, "cannot receive DNS requests");
+            }
+            return self.backend;
+        }
         let mut io =
             DatagramIo::open(self.backend, &self.socket, &self.shutdown_pipe, self.address.ip().is_unspecified());
         let mut overload = OverloadDetector::new(self.limits);

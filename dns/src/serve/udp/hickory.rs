@@ -1,0 +1,97 @@
+//! UDP by hickory-server, which needs none of Linux's interfaces.
+//!
+//! hickory-server receives and parses the datagrams, and answers those that it cannot parse. The others go to the same
+//! responder as on every transport. Replies are sent as they are written: encoding their records again would change their
+//! size, and break signatures.
+//!
+//! Each socket has a thread. Only lookups wait, and each holds a permit, so the work in progress is bounded.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr, UdpSocket},
+    sync::Arc,
+};
+
+use hickory_proto::op::{Header, HeaderCounts, Metadata};
+use hickory_server::{
+    Server,
+    net::runtime::Time,
+    server::{Request, RequestHandler, ResponseHandler, ResponseInfo},
+};
+use tokio::{
+    net::unix::pipe,
+    runtime::{self, Handle},
+};
+
+use super::UdpWorker;
+use crate::{
+    client::{DnsClient, DnsTransport},
+    recurse::self_detection::interface_addresses,
+    serve::{async_lookup, server_state::DnsServerState, single_request},
+};
+
+/// The addresses to bind in place of `address`. hickory-server does not tell where a datagram was sent to, so a reply from
+/// a wildcard socket could come from another address.
+pub(in crate::serve) fn addresses_for(address: SocketAddr) -> Vec<SocketAddr> {
+    if !address.ip().is_unspecified() {
+        return vec![address];
+    }
+    let is_bindable = |ip: &IpAddr| match ip {
+        IpAddr::V4(_) => address.is_ipv4(),
+        IpAddr::V6(ip) => address.is_ipv6() && !ip.is_unicast_link_local(),
+    };
+    interface_addresses().into_iter().filter(is_bindable).map(|ip| SocketAddr::new(ip, address.port())).collect()
+}
+
+/// Serves the worker's socket on this thread until the server stops.
+pub(super) fn run(worker: &UdpWorker) -> io::Result<()> {
+    runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let UdpWorker { socket, state, runtime, .. } = worker;
+        socket.set_nonblocking(true)?;
+        let mut server =
+            Server::new(QueryHandler { socket: socket.clone(), state: state.clone(), runtime: runtime.clone() });
+        server.register_socket(tokio::net::UdpSocket::from_std(socket.try_clone()?)?);
+        let shutdown = pipe::Receiver::from_owned_fd_unchecked(worker.shutdown_pipe.try_clone()?.into())?;
+        tokio::select! {
+            biased;
+            stopped = shutdown.readable() => stopped,
+            ended = server.block_until_done() => ended.map_err(io::Error::other),
+        }
+    })
+}
+
+struct QueryHandler {
+    socket: Arc<UdpSocket>,
+    state: Arc<DnsServerState>,
+    /// The agent's, for lookups.
+    runtime: Handle,
+}
+
+#[async_trait::async_trait]
+impl RequestHandler for QueryHandler {
+    async fn handle_request<R: ResponseHandler, T: Time>(&self, request: &Request, _: R) -> ResponseInfo {
+        let (packet, peer) = (request.as_slice(), request.src());
+        let client = DnsClient { address: Some(peer.ip()), ..DnsClient::by(DnsTransport::Udp) };
+        match single_request::answer_at_once(&self.state, packet, &client) {
+            Ok(reply) => send(&self.socket, &reply, peer),
+            Err((lookup, permit)) => {
+                let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
+                self.runtime.spawn(async move {
+                    // The socket is dropped first: whoever holds all permits knows that all sockets are free.
+                    let (_permit, socket) = (permit, socket);
+                    let reply = async_lookup::run(&state, &packet, lookup, &client);
+                    send(&socket, &state.ending.run_until_cancelled(reply).await.unwrap_or_default(), peer);
+                });
+            }
+        }
+        Header { metadata: Metadata::response_from_request(&request.metadata), counts: HeaderCounts::default() }.into()
+    }
+}
+
+fn send(socket: &UdpSocket, reply: &[u8], peer: SocketAddr) {
+    if !reply.is_empty()
+        && let Err(error) = socket.send_to(reply, peer)
+    {
+        tracing::debug!(%error, client = ?peer.ip(), "cannot send a DNS reply");
+    }
+}
