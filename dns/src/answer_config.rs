@@ -6,7 +6,6 @@ use std::collections::HashMap;
 
 use crate::{
     policy::DnsPolicy,
-    static_zones::{StaticZones, ZoneFileError},
     transferable_zones::TransferableZones,
     tsig::{TsigKeyError, TsigKeys},
     wire::{
@@ -90,7 +89,6 @@ pub struct AnswerConfig {
     failovers: ServicePatterns<Vec<String>>,
     /// TSIG keys that clients sign queries with.
     pub tsig_keys: TsigKeys,
-    pub(crate) static_zones: StaticZones,
     /// Zones that secondaries may transfer.
     pub(crate) transferable_zones: TransferableZones,
     recursor_domains: RecursorDomains,
@@ -156,8 +154,6 @@ pub enum AnswerConfigError {
     /// The datacenter and the domain do not form a DNS name.
     #[error("datacenter {0:?} cannot be part of a DNS name under the domain")]
     Datacenter(String),
-    #[error(transparent)]
-    ZoneFile(#[from] ZoneFileError),
     #[error("zone {0:?} cannot be served from a file: the catalog answers its names")]
     RegistryZone(String),
     #[error("key {0:?}: {1}")]
@@ -215,7 +211,6 @@ impl AnswerConfig {
             return Err(AnswerConfigError::UpdatesInConsulMode);
         }
         let node_ttl = seconds(policy.node_ttl);
-        let static_zones = StaticZones::new(&policy.zones)?;
         let zones = TransferableZones::default();
         let recursor_domains = RecursorDomains::new(&policy)?;
         let mut config = Self {
@@ -228,15 +223,15 @@ impl AnswerConfig {
             ttls,
             failovers,
             tsig_keys: keys,
-            static_zones,
             transferable_zones: zones,
             recursor_domains,
         };
         config.transferable_zones = config.find_transferable_zones()?;
         let own = [Some(&config.domain), config.alt_domain.as_ref()].into_iter().flatten();
         for domain in own {
-            let is_own = |(_, labels): &(_, &[u8])| is_at_or_below(labels, domain.wire());
-            if let Some((file, _)) = config.policy.zones.iter().zip(config.static_zones.origins()).find(is_own) {
+            if let Some(file) =
+                config.policy.zones.iter().find(|file| is_at_or_below(file.zone.origin(), domain.wire()))
+            {
                 return Err(AnswerConfigError::RegistryZone(file.name.clone()));
             }
             let recursors = config.policy.domain_recursors.iter();
@@ -247,11 +242,6 @@ impl AnswerConfig {
             }
         }
         Ok(config)
-    }
-
-    /// The number of records in each zone file, in the order of the policy's zones.
-    pub fn zone_record_counts(&self) -> impl Iterator<Item = usize> {
-        self.static_zones.record_counts()
     }
 
     /// The zones of `dns_config.transfers`, still without a version.
@@ -350,8 +340,8 @@ impl AnswerConfig {
     }
 
     /// Whether `labels` is at or below the origin of a zone file.
-    pub fn is_in_static_zone(&self, labels: &[u8]) -> bool {
-        self.static_zones.origins().any(|origin| is_at_or_below(labels, origin))
+    pub fn is_in_zone_file(&self, labels: &[u8]) -> bool {
+        self.policy.zones.iter().any(|file| is_at_or_below(labels, file.zone.origin()))
     }
 
     /// Whether recursors are configured, for all names or for some.

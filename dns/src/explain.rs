@@ -293,7 +293,7 @@ fn read_as(target: &QueryTarget<'_>, labels: &[u8], context: &AnswerContext<'_>)
         QueryTarget::Node { name: None, .. } => "a node with an invalid name".into(),
         QueryTarget::NoMatch(reason) => format!("nothing: {reason}"),
         QueryTarget::Ns => "the servers of the zone".into(),
-        QueryTarget::ExternalName if context.config.is_in_static_zone(labels) => "a name in a zone file".into(),
+        QueryTarget::ExternalName if context.config.is_in_zone_file(labels) => "a name in a zone file".into(),
         QueryTarget::ExternalName if context.config.has_recursors_for(labels) => {
             "an external name, which recursors resolve".into()
         }

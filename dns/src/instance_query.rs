@@ -94,11 +94,16 @@ impl InstanceQuery {
     }
 
     /// The instances. The error is the lookup that is needed first.
-    pub(crate) fn list(&self, client: &DnsClient, context: &AnswerContext<'_>) -> Result<InstanceList, AsyncLookup> {
+    pub(crate) fn list(
+        &self,
+        seed: u64,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+    ) -> Result<InstanceList, AsyncLookup> {
         let mut request = DnsRequest::default();
         // The query is valid in both modes.
         let _verdict = request.read(self.packet(), context.config.policy.compat);
-        let (mut picker, mut found) = (InstancePicker::new(rand::random()), Answer::default());
+        let (mut picker, mut found) = (InstancePicker::new(seed), Answer::default());
         answer(&request, client.address, usize::MAX, context, &mut picker, &mut found);
         match AsyncLookup::needed_by(&mut found) {
             // External host names are resolved when somebody connects.

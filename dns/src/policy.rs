@@ -2,12 +2,12 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
-    sync::Arc,
     time::Duration,
 };
 
 use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
+
+use crate::zone_file::ZoneFile;
 
 /// The minimum UDP payload size (RFC 1035 2.3.4).
 pub const UDP_PAYLOAD_MIN: u16 = 512;
@@ -41,15 +41,6 @@ pub enum TcPolicy {
     BySize,
     /// Whenever a record is left out.
     Always,
-}
-
-/// A zone and its zone file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ZoneFile {
-    pub name: String,
-    /// The path of the file. `$INCLUDE` is relative to it.
-    pub path: PathBuf,
-    pub text: Arc<str>,
 }
 
 /// Settings of the DNS interface (`dns_config` and related ones), validated. Replaced as a whole on reload.

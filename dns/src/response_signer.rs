@@ -33,10 +33,9 @@ const OPT_MAX: usize = 64;
 const RECORD_MIN: usize = 2 + ResourceRecord::FIXED;
 
 /// Signs responses. Each responder has its own, with its own cache.
+#[derive(Default)]
 pub(crate) struct ResponseSigner {
     signatures: SignatureCache,
-    /// Key of the fingerprint hash. Without it nobody can construct two RRsets with the same fingerprint.
-    secret: [u8; 16],
     data: Vec<u8>,
     owner: Vec<u8>,
     types: Vec<u16>,
@@ -58,17 +57,6 @@ impl SignedSection {
 }
 
 impl ResponseSigner {
-    pub(crate) fn new(secret: [u8; 16]) -> Self {
-        Self {
-            signatures: SignatureCache::default(),
-            secret,
-            data: Vec::new(),
-            owner: Vec::new(),
-            types: Vec::new(),
-            signatures_made: 0,
-        }
-    }
-
     /// Returns the number of signatures made since the last call, and resets it.
     pub(crate) fn take_signatures_made(&mut self) -> u64 {
         std::mem::take(&mut self.signatures_made)
@@ -139,7 +127,7 @@ impl ResponseSigner {
         zone: &[u8],
         answer: &mut Answer<'_>,
     ) {
-        let Self { signatures: cache, secret, data, owner, signatures_made, .. } = self;
+        let Self { signatures: cache, data, owner, signatures_made, .. } = self;
         let Answer { answers, authority, buffer, .. } = answer;
         let records = if section == SignedSection::Answers { answers } else { authority };
         let rrset = only.map_or(0..records.len(), |at| at..at + 1);
@@ -153,7 +141,7 @@ impl ResponseSigner {
         owner.clear();
         canonical::add_labels(&rrset_owner, question, buffer, owner);
         let hash = |parts: &[&[u8]]| {
-            let mut hasher = SipHasher13::new_with_key(secret);
+            let mut hasher = SipHasher13::new_with_key(&signer.fingerprint_key);
             parts.iter().for_each(|part| hasher.write(part));
             hasher.finish128().as_u128()
         };

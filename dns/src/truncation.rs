@@ -197,7 +197,8 @@ pub fn truncate(
     let truncator = Truncator { answer, question, limit, config };
     match answer.truncation_style {
         TruncationStyle::Service => truncator.truncate_service(scratch, &mut measure),
-        TruncationStyle::Generic => truncator.truncate_generic(scratch, &mut measure),
+        TruncationStyle::Whole if !limit.is_stream => truncator.all_or_nothing(|plan| measure(plan, scratch)),
+        TruncationStyle::Whole | TruncationStyle::Generic => truncator.truncate_generic(scratch, &mut measure),
     }
 }
 
@@ -314,6 +315,17 @@ impl Truncator<'_, '_> {
         let plan = |count| TruncationPlan { answers: count, truncated: !self.limit.is_stream, ..bare };
         let best = write_largest(self.answer.answers.len(), max, plan, |plan| measure(plan, scratch));
         if best.answers > 0 { best } else { self.truncated_empty(|plan| measure(plan, scratch)) }
+    }
+
+    fn all_or_nothing(&self, mut measure: impl FnMut(&TruncationPlan) -> usize) -> TruncationPlan {
+        let all = TruncationPlan::all(self.answer);
+        if measure(&all) <= self.limit.max {
+            return all;
+        }
+        let nothing =
+            TruncationPlan { answers: 0, authority: false, additional: AdditionalPlan::First(0), truncated: true };
+        measure(&nothing);
+        nothing
     }
 
     /// No answers, with TC. The authority section is kept if it fits.

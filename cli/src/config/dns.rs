@@ -4,15 +4,16 @@ use std::{
     fmt::Display,
     fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
 use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
 use usher_dns::{
     answer_config::AnswerConfig,
-    policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy, ZoneFile},
+    policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy},
     serve::DatagramBackend,
+    zone_file::{IncludeFiles, ZoneFile},
 };
 use usher_model::discoverability::DottedNames;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
@@ -221,8 +222,28 @@ fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
     let bytes = fs::read(path).map_err(|error| wrong(&error))?;
     let text = usher_syntax::decode_text(&bytes).map_err(|error| wrong(&error))?;
     // Files from Windows have CRLF line endings.
-    let text = text.replace("\r\n", "\n").into();
-    Ok(ZoneFile { name: name.trim_matches('.').to_lowercase(), path: path.into(), text })
+    let (text, name) = (text.replace("\r\n", "\n"), name.trim_matches('.').to_lowercase());
+    ZoneFile::read(name, path.into(), &text, &mut IncludedFiles { bytes_left: ZONE_FILE_MAX })
+        .map_err(|error| ConfigError::Invalid(error.to_string()))
+}
+
+/// Reads the files that a zone file includes.
+struct IncludedFiles {
+    bytes_left: u64,
+}
+
+impl IncludeFiles for IncludedFiles {
+    fn read(&mut self, path: &Path) -> Result<String, String> {
+        let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
+        // Reading a pipe could take for ever.
+        if !metadata.is_file() {
+            return Err("it is not a file".into());
+        }
+        let left = self.bytes_left.checked_sub(metadata.len());
+        self.bytes_left = left.ok_or(format!("included files have at most {ZONE_FILE_MAX} bytes in all"))?;
+        let bytes = fs::read(path).map_err(|error| error.to_string())?;
+        usher_syntax::decode_text(&bytes).map_err(|error| error.to_string())
+    }
 }
 
 /// The value of a keyword. An empty text means the first one.

@@ -5,6 +5,12 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr},
 };
 
+use hickory_proto::{
+    op::Message,
+    rr::Record,
+    serialize::binary::{BinEncodable, BinEncoder, NameEncoding},
+};
+
 use crate::wire::{
     name::RecordName,
     rcode,
@@ -17,6 +23,49 @@ pub struct ExternalNames {
     /// By name (labels, lower case) and type.
     names: HashMap<(Vec<u8>, u16), RecursorAnswer>,
     is_complete: bool,
+    alias_target: Option<AliasTarget>,
+}
+
+/// The response for the name that an alias of a zone file leads to. The default says nothing.
+#[derive(Clone, Debug, Default)]
+pub struct AliasTarget {
+    pub(super) rcode: u8,
+    pub(super) is_truncated: bool,
+    pub(super) answers: Vec<WireRecord>,
+    pub(super) authority: Vec<WireRecord>,
+}
+
+/// A record of any type, with uncompressed names.
+#[derive(Clone, Debug)]
+pub(super) struct WireRecord {
+    pub(super) owner: Vec<u8>,
+    pub(super) rtype: u16,
+    pub(super) ttl: u32,
+    pub(super) rdata: Vec<u8>,
+}
+
+impl AliasTarget {
+    /// `None` for a response that is malformed, or neither answers nor denies.
+    pub fn read(reply: &[u8]) -> Option<Self> {
+        let Message { metadata, answers, authorities, .. } = Message::from_vec(reply).ok()?;
+        let encode = |part: &dyn BinEncodable| {
+            let mut bytes = Vec::new();
+            let mut encoder = BinEncoder::new(&mut bytes);
+            encoder.set_name_encoding(NameEncoding::Uncompressed);
+            part.emit(&mut encoder).ok().map(|()| bytes)
+        };
+        let record = |it: &Record| {
+            let owner = encode(&it.name)?.strip_suffix(&[0])?.to_vec();
+            Some(WireRecord { owner, rtype: it.record_type().into(), ttl: it.ttl, rdata: encode(&it.data)? })
+        };
+        let rcode = u8::try_from(u16::from(metadata.response_code)).ok()?;
+        matches!(rcode, rcode::NOERROR | rcode::NXDOMAIN).then(|| Self {
+            rcode,
+            is_truncated: metadata.truncation,
+            answers: answers.iter().filter_map(record).collect(),
+            authority: authorities.iter().filter_map(record).collect(),
+        })
+    }
 }
 
 /// The recursors' answer to one query.
@@ -61,6 +110,14 @@ impl ExternalNames {
     /// Treats all other names as having no records, so that the answer needs no further lookup.
     pub fn set_complete(&mut self) {
         self.is_complete = true;
+    }
+
+    pub fn set_alias_target(&mut self, target: AliasTarget) {
+        self.alias_target = Some(target);
+    }
+
+    pub(super) fn alias_target(&self) -> Option<&AliasTarget> {
+        self.alias_target.as_ref()
     }
 
     pub(super) fn get(&self, name: &[u8], qtype: u16) -> Option<(&[ExternalRecord], u8)> {

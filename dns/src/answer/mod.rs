@@ -33,6 +33,7 @@
 //! | SOA and NS at a zone apex, with the servers' addresses | [`mod@apex`] |
 //! | entries that the ACL hides do not exist | [`read_scope`] |
 //! | PTR: a node with the address, else a service; unknown addresses go to the recursors | [`mod@reverse`] |
+//! | names in zone files | [`zone_files`] |
 //! | external names go to the recursors; without any, in RFC mode also without RD, the answer is REFUSED | here |
 
 mod apex;
@@ -64,12 +65,13 @@ pub mod txt;
 mod updated_txt;
 mod wan_addresses;
 pub(crate) mod without_edns;
+mod zone_files;
 
 use std::net::IpAddr;
 
 pub use self::{
     context::{AnswerContext, RemoteContext},
-    external_names::{ExternalData, ExternalNames, ExternalRecord},
+    external_names::{AliasTarget, ExternalData, ExternalNames, ExternalRecord},
     instance_picker::InstancePicker,
     response::{Answer, AnswerBuffer, DatacenterChoice, TruncationStyle},
 };
@@ -163,6 +165,9 @@ pub fn answer<'a>(
                 updated_txt::add(&query, &request.qname, context, out);
             }
         }
+    }
+    if out.forward && config.is_in_zone_file(request.qname.wire()) {
+        return zone_files::answer(request, context, picker, out);
     }
     if request.qtype == rtype::ANY && config.policy.minimal_any {
         minimize_any(config, out);

@@ -61,7 +61,7 @@ pub(super) fn answer_nodata<'a>(query: &RecordQuery<'a>, context: &AnswerContext
 pub(super) fn answer_external_name(query: &RecordQuery<'_>, config: &AnswerConfig, out: &mut Answer<'_>) {
     out.authoritative = false;
     let has_recursors = config.has_recursors_for(query.owner_wire);
-    if (query.may_recurse && has_recursors) || config.is_in_static_zone(query.owner_wire) {
+    if (query.may_recurse && has_recursors) || config.is_in_zone_file(query.owner_wire) {
         out.forward = true;
         return;
     }

@@ -21,6 +21,8 @@ pub enum DatacenterChoice {
 pub enum TruncationStyle {
     /// For services: few answers over plain UDP, each with its address.
     Service,
+    /// For zone files: over UDP all records, or none with TC. A delegation is of no use without its addresses (RFC 9471).
+    Whole,
     /// For all others: additional records are removed first.
     #[default]
     Generic,
@@ -59,6 +61,8 @@ pub struct Answer<'a> {
     pub ede: Option<(u16, RecordBytes<'a>)>,
     /// Whether the query is to be forwarded to the recursors.
     pub forward: bool,
+    /// The name (labels) that an alias of a zone file leads to, while its records are not known.
+    pub alias_target: Option<Vec<u8>>,
     /// External names (labels) and types that the answer needs and that are not resolved yet.
     pub unresolved_names: Vec<(&'a [u8], u16)>,
     /// The shortest TTL of the external records that the answer was made from.

@@ -94,7 +94,7 @@ fn answer_unknown_in_rfc_mode<'a>(
         return answer_resolver_arpa(before, query, name, context, out);
     }
     let may_be_external =
-        context.config.has_recursors_for(query.owner_wire) || context.config.is_in_static_zone(query.owner_wire);
+        context.config.has_recursors_for(query.owner_wire) || context.config.is_in_zone_file(query.owner_wire);
     if reversed == ReverseTarget::Other || (may_be_external && context.config.zone_cut_of(name).is_none()) {
         return answer_external_name(query, context.config, out);
     }

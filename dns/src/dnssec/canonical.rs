@@ -21,6 +21,10 @@ pub(crate) fn add_rdata(data: &RecordData<'_>, question: &[u8], buffer: &[u8], o
             add_name(target, question, buffer, out)
         }
         RecordData::Hinfo => out.extend_from_slice(RFC8482),
+        RecordData::Mx(preference, host) => {
+            out.extend_from_slice(&preference.to_be_bytes());
+            add_name(host, question, buffer, out);
+        }
         RecordData::Soa(soa) => {
             add_name(&soa.mname, question, buffer, out);
             add_name(&soa.rname, question, buffer, out);

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use usher_catalog::signing_keys::SigningKey;
 
 use super::key::{DnssecKey, EcdsaNonce, SIGNATURE};
@@ -19,6 +20,8 @@ const FIXED: usize = 18;
 pub struct ZoneSigner {
     /// Unique in this process.
     pub(crate) id: u64,
+    /// Key of the hash of RRsets, derived from the private keys. Without it nobody can construct two with the same hash.
+    pub(crate) fingerprint_key: [u8; 16],
     /// Key-signing keys (KSK).
     key_signing_keys: Vec<(DnssecKey, IsActive)>,
     /// Zone-signing keys (ZSK).
@@ -106,7 +109,10 @@ impl ZoneSigner {
             keys.iter().flat_map(|it| [Some(it.published), Some(it.active), it.retired, leaves_zone(it), it.removed]);
         let expires_at = times.flatten().filter(|time| *time > now).min();
         let signs = !key_signing.is_empty() && zone_signing.iter().any(|(_, active)| *active);
+        let secrets: String = keys.iter().map(|key| key.secret.reveal()).collect();
+        let fingerprint_key = *digest(&SHA256, secrets.as_bytes()).as_ref().first_chunk()?;
         signs.then(|| Self {
+            fingerprint_key,
             id: SIGNERS.fetch_add(1, Ordering::Relaxed),
             key_signing_keys: key_signing,
             zone_signing_keys: zone_signing,

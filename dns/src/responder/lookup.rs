@@ -105,6 +105,8 @@ pub enum AsyncLookup {
     Subscribe(Vec<SubscriptionKey>),
     Forward,
     AskDatacenter(DatacenterChoice),
+    /// Repeat the query for this name (labels), which an alias of a zone file leads to.
+    FollowAlias(Vec<u8>),
     /// Resolve the addresses of these names (labels), each with its qtype.
     ResolveNames(Vec<(Vec<u8>, u16)>),
 }
@@ -117,6 +119,9 @@ impl AsyncLookup {
         }
         if !answer.needed_subscriptions.is_empty() {
             return Some(Self::Subscribe(std::mem::take(&mut answer.needed_subscriptions)));
+        }
+        if let Some(target) = answer.alias_target.take() {
+            return Some(Self::FollowAlias(target));
         }
         if answer.forward {
             return Some(Self::Forward);

@@ -92,7 +92,7 @@ impl Responder {
             service_counters: ServiceCounters::default(),
             limiter: ResponseRateLimiter::default(),
             samples: QuerySamples::default(),
-            response_signer: ResponseSigner::new(rand::random()),
+            response_signer: ResponseSigner::default(),
             name_existence: NameExistence::default(),
             rate_divisor: 1,
             request: DnsRequest::default(),

@@ -22,7 +22,7 @@ use super::{
     remote_datacenter::DatacenterSearch, server_state::DnsServerState, signed_request::VerifiedRequest, update,
 };
 use crate::{
-    answer::{DatacenterChoice, ExternalNames},
+    answer::{AliasTarget, DatacenterChoice, ExternalNames},
     client::{DnsClient, DnsTransport},
     query_target::has_own_names_below,
     recurse::{
@@ -30,13 +30,11 @@ use crate::{
         reply_rewrite::{EdnsRewrite, RecursorReply, ReplySizeLimit, rewrite_for},
     },
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome, reply_opt},
-    static_zones,
     truncation::MessageLimit,
     wire::{
-        HEADER, flag,
-        qname::QName,
-        rcode, read_u16,
+        HEADER, flag, rcode, read_u16,
         request::{DnsRequest, RequestVerdict},
+        skip_name,
     },
 };
 
@@ -60,16 +58,13 @@ pub(crate) fn try_from_memory(
     lookup: &AsyncLookup,
 ) -> Option<Vec<u8>> {
     let cached = match lookup {
-        AsyncLookup::Forward => match from_static_zone(state, packet) {
-            // The target of the alias may have to be fetched.
-            Some(reply) if alias_target_query(state, packet, &reply.message).is_some() => return None,
-            Some(reply) => Ok(reply),
-            None => state.recursors().cached_reply(packet)?,
-        },
+        AsyncLookup::Forward => state.recursors().cached_reply(packet)?,
         AsyncLookup::AskDatacenter(choice) => return try_other_datacenter(state, packet, client, choice),
         // Nobody waits for servers that are known to be unreachable.
         AsyncLookup::Subscribe(_) => Err(state.snapshot(None).cut_off_failure()?),
-        AsyncLookup::CheckTsig | AsyncLookup::ResolveNames(_) | AsyncLookup::Update => return None,
+        AsyncLookup::CheckTsig | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) | AsyncLookup::Update => {
+            return None;
+        }
     };
     let reply = match cached {
         Ok(cached_reply) => recursor_reply(state, packet, cached_reply, client),
@@ -77,28 +72,6 @@ pub(crate) fn try_from_memory(
     };
     state.count_lookup(client.transport, &reply, Duration::ZERO);
     Some(reply)
-}
-
-/// The answer from a zone file.
-fn from_static_zone(state: &DnsServerState, packet: &[u8]) -> Option<RecursorReply> {
-    let snapshot = state.snapshot(None);
-    let config = state.context(&snapshot, None).config;
-    let mut name = QName::default();
-    name.read(packet, HEADER)?;
-    let rrset_max = if config.policy.is_rfc_mode() { config.policy.rrset_max() } else { usize::MAX };
-    let message = config.is_in_static_zone(name.wire()).then(|| config.static_zones.answer(packet, rrset_max))??;
-    Some(RecursorReply { message, is_stale: false })
-}
-
-/// The query for the name that an alias of a zone file leads to, if the catalog or a recursor has that name.
-fn alias_target_query(state: &DnsServerState, packet: &[u8], reply: &[u8]) -> Option<Vec<u8>> {
-    let snapshot = state.snapshot(None);
-    let config = state.context(&snapshot, None).config;
-    let mut name = QName::default();
-    name.read(packet, HEADER).filter(|_| config.is_in_static_zone(name.wire()))?;
-    let query = static_zones::alias_target_query(packet, reply)?;
-    name.read(&query, HEADER)?;
-    (config.has_recursors_for(name.wire()) || config.origin_of(name.wire()).is_some()).then_some(query)
 }
 
 /// The response from another datacenter's catalog, if the data held here is enough.
@@ -132,7 +105,7 @@ pub(crate) async fn run(state: &DnsServerState, packet: &[u8], lookup: AsyncLook
         return update::reply(state, packet, client).await;
     }
     if lookup != AsyncLookup::CheckTsig {
-        return look_up(state, packet, lookup, client).await;
+        return look_up(state, packet, Some(lookup), client).await;
     }
     let request = VerifiedRequest::new(state, packet, client);
     if request.signer.is_none() {
@@ -140,28 +113,27 @@ pub(crate) async fn run(state: &DnsServerState, packet: &[u8], lookup: AsyncLook
         return Vec::new();
     }
     let mut reply = match request.verification_error() {
-        None => look_up(state, &request.packet, lookup, &request.client).await,
+        None => look_up(state, &request.packet, None, &request.client).await,
         Some(reason) => failure_reply(state, &request.packet, LookupFailure::bad_signature(reason), &request.client),
     };
     request.sign(&mut reply);
     reply
 }
 
-async fn look_up(state: &DnsServerState, packet: &[u8], lookup: AsyncLookup, client: &DnsClient) -> Vec<u8> {
+/// `lookup` is the first one, if it is known.
+async fn look_up(state: &DnsServerState, packet: &[u8], lookup: Option<AsyncLookup>, client: &DnsClient) -> Vec<u8> {
     let started = Instant::now();
-    let mut reply = find_reply(state, packet, lookup, client).await;
-    if let Some(query) = alias_target_query(state, packet, &reply) {
-        // Nothing is known to be missing yet, as after the check of a signature.
-        let target = find_reply(state, &query, AsyncLookup::CheckTsig, client).await;
-        if let Some(message) = static_zones::with_alias_target(&reply, &target) {
-            reply = recursor_reply(state, packet, RecursorReply { message, is_stale: false }, client);
-        }
-    }
+    let reply = find_reply(state, packet, lookup, client).await;
     state.count_lookup(client.transport, &reply, started.elapsed());
     reply
 }
 
-async fn find_reply(state: &DnsServerState, packet: &[u8], lookup: AsyncLookup, client: &DnsClient) -> Vec<u8> {
+/// The query in `packet`, for another name (labels).
+fn with_qname(packet: &[u8], name: &[u8]) -> Option<Vec<u8>> {
+    Some([packet.get(..HEADER)?, name, &[0], packet.get(skip_name(packet, HEADER)?..)?].concat())
+}
+
+async fn find_reply(state: &DnsServerState, packet: &[u8], lookup: Option<AsyncLookup>, client: &DnsClient) -> Vec<u8> {
     let rounds = LookupRounds {
         state,
         recursors: state.recursors(),
@@ -230,7 +202,7 @@ impl LookupRounds<'_> {
         mut self,
         packet: &[u8],
         client: &DnsClient,
-        mut lookup: AsyncLookup,
+        mut lookup: Option<AsyncLookup>,
     ) -> Result<Vec<u8>, LookupFailure> {
         // The same seed for every attempt selects the same instances, which need the same names.
         let seed = rand::random();
@@ -239,14 +211,20 @@ impl LookupRounds<'_> {
         let name_time_max = if wants_recursion { TIME_MAX } else { REPLACED_ALIAS_TIME_MAX };
         for _ in 0..ROUNDS_MAX {
             match lookup {
-                AsyncLookup::Forward => {
-                    let reply = match from_static_zone(self.state, packet) {
-                        Some(reply) => reply,
-                        None => self.recursors.forward(packet, client.transport).await?,
-                    };
+                None => {}
+                // The settings have changed since the request was read.
+                Some(AsyncLookup::CheckTsig | AsyncLookup::Update) => break,
+                Some(AsyncLookup::Forward) => {
+                    let reply = self.recursors.forward(packet, client.transport).await?;
                     return Ok(recursor_reply(self.state, packet, reply, client));
                 }
-                AsyncLookup::AskDatacenter(choice) => {
+                Some(AsyncLookup::FollowAlias(name)) => {
+                    let query = with_qname(packet, &name).unwrap_or_default();
+                    // The name is in no zone file, so this recursion ends.
+                    let reply = Box::pin(find_reply(self.state, &query, None, client)).await;
+                    self.external_names.set_alias_target(AliasTarget::read(&reply).unwrap_or_default());
+                }
+                Some(AsyncLookup::AskDatacenter(choice)) => {
                     if let Some(datacenters) = self.search.unknown_datacenters(&choice) {
                         datacenters.discover().await;
                         if matches!(choice, DatacenterChoice::Named(_))
@@ -257,7 +235,7 @@ impl LookupRounds<'_> {
                     }
                     self.search.switch_to(choice);
                 }
-                AsyncLookup::Subscribe(subscription_keys) => {
+                Some(AsyncLookup::Subscribe(subscription_keys)) => {
                     if let Err(error) = self.subscribe(subscription_keys).await {
                         tracing::debug!(%error, datacenter = self.search.datacenter(), "cannot answer a DNS query");
                         // This host's own knowledge may answer by now.
@@ -267,17 +245,17 @@ impl LookupRounds<'_> {
                         }
                     }
                 }
-                // Already done: the next attempt shows what else is needed.
-                AsyncLookup::CheckTsig | AsyncLookup::Update => {}
-                AsyncLookup::ResolveNames(_) if name_rounds >= NAME_ROUNDS_MAX => self.external_names.set_complete(),
-                AsyncLookup::ResolveNames(names) => {
+                Some(AsyncLookup::ResolveNames(_)) if name_rounds >= NAME_ROUNDS_MAX => {
+                    self.external_names.set_complete()
+                }
+                Some(AsyncLookup::ResolveNames(names)) => {
                     name_rounds += 1;
                     self.resolve_names(names, name_time_max).await;
                 }
             }
             let mut responder = Responder::new(seed);
             match self.search.answer(packet, client, &self.external_names, &mut responder)? {
-                (ResponderOutcome::NeedsLookup(next), _) => lookup = next,
+                (ResponderOutcome::NeedsLookup(next), _) => lookup = Some(next),
                 (ResponderOutcome::Replied, reply) => {
                     self.state.query_stats.add_samples(responder.samples());
                     return Ok(reply);

@@ -130,7 +130,10 @@ async fn find_instances(
     let list = |search: &DatacenterSearch<'_>| {
         let datacenter = search.datacenter().map(str::to_owned);
         search.with_context(query.packet(), None, |context| {
-            (InstanceSource { datacenter, service: query.service(context) }, query.list(&client, context))
+            (
+                InstanceSource { datacenter, service: query.service(context) },
+                query.list(rand::random(), &client, context),
+            )
         })
     };
     let (mut source, mut failure) = (InstanceSource::default(), LookupFailure::NO_SERVER_REACHABLE);

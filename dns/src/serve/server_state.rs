@@ -463,7 +463,7 @@ impl DnsServerState {
     /// nor dead recursors those of the catalog.
     pub(crate) fn permit_for(&self, lookup: &AsyncLookup) -> Option<OwnedSemaphorePermit> {
         let permits = match lookup {
-            AsyncLookup::Forward | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
+            AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
             AsyncLookup::Subscribe(_)
             | AsyncLookup::AskDatacenter(_)
             | AsyncLookup::Update
@@ -515,6 +515,7 @@ fn compile_config(
     secret: [u8; 16],
 ) -> Result<AnswerConfig, AnswerConfigError> {
     policy.cookie_secret.get_or_insert(secret);
+    policy.zones.iter().flat_map(|file| &file.warnings).for_each(|warning| tracing::warn!("{warning}"));
     let lists = || {
         let of_domains = policy.domain_recursors.iter().map(|(_, list)| list);
         [&policy.recursors, &policy.host_resolvers].into_iter().chain(of_domains)

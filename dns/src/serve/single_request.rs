@@ -1,7 +1,7 @@
 //! Answers one request at a time, for transports that do not batch them: first on the hot path, then by a lookup if
 //! necessary.
 
-use std::{cell::RefCell, sync::Arc, time::Instant};
+use std::{cell::RefCell, time::Instant};
 
 use tokio::sync::OwnedSemaphorePermit;
 

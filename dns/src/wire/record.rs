@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{
     name::{RecordBytes, RecordName},
-    rtype,
+    read_u16, rtype, skip_name,
 };
 
 /// RDATA of [`RecordData::Hinfo`]: the CPU is `RFC8482`, the operating system is empty.
@@ -29,6 +29,8 @@ pub enum RecordData<'a> {
     Cname(RecordName<'a>),
     /// The answer to ANY queries in minimal responses (RFC 8482 4.2).
     Hinfo,
+    /// Preference and host.
+    Mx(u16, RecordName<'a>),
     Ns(RecordName<'a>),
     Ptr(RecordName<'a>),
     /// The type, and RDATA without compressible names.
@@ -87,7 +89,31 @@ impl Svcb<'_> {
     }
 }
 
-impl RecordData<'_> {
+impl<'a> RecordData<'a> {
+    /// Reads RDATA with uncompressed names. Only those that may be compressed are taken apart (RFC 3597 section 4).
+    pub fn from_wire(rtype: u16, rdata: &'a [u8]) -> Self {
+        let name = |bytes: &'a [u8]| {
+            let (name, rest) = bytes.split_at_checked(skip_name(bytes, 0)?)?;
+            Some((RecordName::lent(name.strip_suffix(&[0])?, &[]), rest))
+        };
+        let last_name = |bytes| name(bytes).filter(|(_, rest)| rest.is_empty()).map(|(name, _)| name);
+        let parse = || match rtype {
+            rtype::CNAME => last_name(rdata).map(Self::Cname),
+            rtype::NS => last_name(rdata).map(Self::Ns),
+            rtype::PTR => last_name(rdata).map(Self::Ptr),
+            rtype::MX => Some(Self::Mx(read_u16(rdata, 0)?, last_name(rdata.get(2..)?)?)),
+            rtype::SOA => {
+                let (mname, rest) = name(rdata)?;
+                let (rname, rest) = name(rest)?;
+                let (numbers, []) = rest.as_chunks() else { return None };
+                let [serial, timers @ ..] = <[_; 5]>::try_from(numbers).ok()?.map(u32::from_be_bytes);
+                Some(Self::Soa(Soa { mname, rname, serial, timers }))
+            }
+            _ => None,
+        };
+        parse().unwrap_or(Self::Raw(rtype, RecordBytes::Borrowed(rdata)))
+    }
+
     /// An A or AAAA record.
     pub fn address(address: IpAddr) -> Self {
         match address {
@@ -112,6 +138,7 @@ impl RecordData<'_> {
             Self::Aaaa(_) => rtype::AAAA,
             Self::Cname(_) => rtype::CNAME,
             Self::Hinfo => rtype::HINFO,
+            Self::Mx(..) => rtype::MX,
             Self::Ns(_) => rtype::NS,
             Self::Ptr(_) => rtype::PTR,
             Self::Raw(rtype, _) => *rtype,
@@ -128,6 +155,7 @@ impl RecordData<'_> {
             Self::A(_) => 4,
             Self::Aaaa(_) => 16,
             Self::Cname(name) | Self::Ns(name) | Self::Ptr(name) => name.len(question, buffer),
+            Self::Mx(_, host) => host.len(question, buffer) + 2,
             Self::Soa(soa) => soa.mname.len(question, buffer) + soa.rname.len(question, buffer) + 20,
             Self::Srv(srv) => srv.target.len(question, buffer) + 6,
             Self::Hinfo => RFC8482.len(),

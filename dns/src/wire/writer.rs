@@ -156,6 +156,10 @@ impl<'w> MessageWriter<'w> {
             RecordData::Aaaa(address) => self.out.extend_from_slice(&address.octets()),
             RecordData::Cname(name) | RecordData::Ns(name) | RecordData::Ptr(name) => self.name(name, true),
             RecordData::Hinfo => self.out.extend_from_slice(RFC8482),
+            RecordData::Mx(preference, host) => {
+                self.write_u16(*preference);
+                self.name(host, true);
+            }
             RecordData::Soa(soa) => {
                 self.name(&soa.mname, true);
                 self.name(&soa.rname, true);

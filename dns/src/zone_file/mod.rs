@@ -20,7 +20,12 @@ mod tests;
 mod words;
 mod zone;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use crate::wire::name::encoded_name;
 
 pub(crate) use self::{
     name::labels_below,
@@ -40,6 +45,45 @@ const MAX_INCLUDE_DEPTH: usize = 16;
 const MAX_WORDS: usize = 100_000;
 /// Maximum number of warnings that are kept.
 const MAX_WARNINGS: usize = 10;
+
+/// A zone, as read from its file. Clones share the records.
+#[derive(Clone, Debug)]
+pub struct ZoneFile {
+    pub name: String,
+    pub path: PathBuf,
+    pub warnings: Vec<ZoneFileError>,
+    pub(crate) zone: Arc<Zone>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("zone {zone:?}: {location}: {problem}")]
+pub struct ZoneFileError {
+    zone: String,
+    /// The path, and the line of the error if it has one.
+    location: String,
+    problem: String,
+}
+
+impl ZoneFile {
+    /// Parses the `text` of the file at `path`, to which `$INCLUDE` is relative.
+    pub fn read(
+        name: String,
+        path: PathBuf,
+        text: &str,
+        includes: &mut dyn IncludeFiles,
+    ) -> Result<Self, ZoneFileError> {
+        let error = |location, problem| ZoneFileError { zone: name.clone(), location, problem };
+        let error_at = |it: ZoneFileProblem| error(format!("{} line {}", it.path.display(), it.line), it.text);
+        let origin = encoded_name(name.trim_end_matches('.'))
+            .map_err(|_| error(path.display().to_string(), "its name is not a DNS name".into()))?;
+        let (zone, warnings) = Zone::read(&path, text, &origin, includes).map_err(error_at)?;
+        Ok(Self { warnings: warnings.into_iter().map(error_at).collect(), zone: Arc::new(zone), name, path })
+    }
+
+    pub fn record_count(&self) -> usize {
+        self.zone.record_count()
+    }
+}
 
 /// A place in a zone file, and what is wrong there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +110,7 @@ impl LineError {
 }
 
 /// Reads included files.
-pub(crate) trait IncludeFiles {
+pub trait IncludeFiles {
     /// The text of a file, or why it cannot be read.
     fn read(&mut self, path: &Path) -> Result<String, String>;
 }

@@ -31,6 +31,7 @@ mod tcp;
 mod upstream;
 mod writing;
 mod zone;
+mod zone_files;
 
 // This suite runs twice. The file checks its module name to select the variant.
 #[allow(clippy::duplicate_mod, reason = "that is the point")]

@@ -30,7 +30,6 @@ mod startup_hints;
 
 use std::{error::Error as _, io::Write as _, process::ExitCode};
 
-use usher_dns::{answer_config::AnswerConfig, policy::ZoneFile};
 use usher_net::tls::TlsError;
 
 use self::{listeners::BindError, running_agent::RunningAgent};
@@ -116,23 +115,11 @@ impl AgentError {
 /// Checks the files that an agent with this configuration needs. Returns a line for each certificate and each zone.
 pub fn check_files(config: &Config) -> Result<Vec<String>, String> {
     let certificates = certificates::list(config).map_err(|error| error.to_string())?;
-    let zones = match config.dns.addrs.as_slice() {
-        [] => Vec::new(),
-        _ => describe_zones(config)?,
-    };
+    let zones = config.dns.policy.zones.iter().filter(|_| !config.dns.addrs.is_empty());
+    let zones = zones.map(|it| format!("{}: zone {}, {} records", it.path.display(), it.name, it.record_count()));
     let certificates =
         certificates.into_iter().map(|(path, ends)| format!("{}: certificate, valid until {ends}", path.display()));
     Ok(certificates.chain(zones).collect())
-}
-
-/// Reads the zone files. Returns a line for each.
-fn describe_zones(config: &Config) -> Result<Vec<String>, String> {
-    let policy = &config.dns.policy;
-    let counts: Vec<usize> =
-        AnswerConfig::new(policy.clone()).map_err(|error| error.to_string())?.zone_record_counts().collect();
-    let describe =
-        |(zone, count): (&ZoneFile, usize)| format!("{}: zone {}, {count} records", zone.path.display(), zone.name);
-    Ok(policy.zones.iter().zip(counts).map(describe).collect())
 }
 
 /// Runs the command until the agent ends.

@@ -11,7 +11,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig};
-use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity};
+use usher_dns::serve::{DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
 use usher_platform::tasks;
 
