@@ -16,7 +16,7 @@ use usher_catalog::{
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
     signing_keys::SigningKey,
 };
-use usher_dns::{
+use usher_dns_core::{
     answer::{AnswerContext, ExternalNames, RemoteContext, read_scope::ReadScope},
     answer_config::AnswerConfig,
     client::{DnsClient, DnsTransport},

@@ -12,7 +12,7 @@ use std::{
 
 use common::{DnsFixture, instance, query, service, tagged, weighted, with_meta};
 use usher_catalog::command::Registration;
-use usher_dns::{
+use usher_dns_core::{
     client::DnsClient,
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},

@@ -22,6 +22,7 @@ pub mod dns;
 pub mod dns_frontend;
 pub mod doc_examples;
 pub mod file_tree;
+pub mod fuzz_corpus;
 pub mod hanging_disk;
 pub mod http;
 pub mod linearizability;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, process::ExitCode, time::Duration};
 
 use serde::Deserialize;
-use usher_dns::instance_query::{InstanceList, ListedInstance};
+use usher_dns_core::instance_query::{InstanceList, ListedInstance};
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
 
 use super::{

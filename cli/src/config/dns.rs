@@ -9,10 +9,10 @@ use std::{
 
 use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
 use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
-use usher_dns::{
+use usher_dns::serve::DatagramBackend;
+use usher_dns_core::{
     answer_config::AnswerConfig,
     policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy},
-    serve::DatagramBackend,
     zone_file::{IncludeFiles, ZoneFile},
 };
 use usher_model::discoverability::DottedNames;

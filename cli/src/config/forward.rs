@@ -1,6 +1,6 @@
 //! Forwards: the ports that the agent listens on for programs that know no SRV records. Pure.
 
-use usher_dns::{answer_config::AnswerConfig, instance_query::InstanceQuery, policy::DnsPolicy};
+use usher_dns_core::{answer_config::AnswerConfig, instance_query::InstanceQuery, policy::DnsPolicy};
 use usher_forward::{ForwardOptions, ForwardSpec};
 
 use super::{ConfigError, invalid, keys::Settings};

@@ -46,7 +46,7 @@ use std::{
 };
 
 use serde_json::{Map, Value};
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 use usher_syntax::{
     TextDecodeError,
     schema::{self, key},

@@ -26,7 +26,7 @@ use usher_platform::clock;
 /// Maximum time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Age in seconds at which the time of the signatures in zone transfers is renewed. Each time renews only a part of the
-/// signatures (`usher_dns::zone_transfer`).
+/// signatures (`usher_dns_core::zone_transfer`).
 const TRANSFER_SIGNING_INTERVAL: u64 = 6 * 60 * 60;
 /// Interval at which the keys of other datacenters are read. They are subscribed to, so this is no request.
 const READ_INTERVAL: Duration = Duration::from_secs(1);

@@ -151,7 +151,7 @@ fn cost(key: &CacheKey, entry: &RecursorCacheEntry) -> usize {
 #[cfg(test)]
 mod tests {
     use super::{super::upstream_query::UpstreamQuery, *};
-    use crate::wire::rtype;
+    use usher_dns_core::wire::rtype;
 
     fn query(number: u32) -> UpstreamQuery {
         let text = format!("{number:08}");

@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use super::upstream_reply::{self, is_answer, is_truncated};
-use crate::{
+use usher_dns_core::{
     client::DnsTransport,
     wire::{HEADER, flag, qname::QName, read_u16},
 };

@@ -16,7 +16,7 @@ use super::{
     upstream_query::UpstreamQuery,
     upstream_reply::{self, CacheableReply, LIFE_MAX},
 };
-use crate::{
+use usher_dns_core::{
     policy::CompatMode,
     wire::{
         HEADER, IN,
@@ -37,7 +37,7 @@ const STALE: Duration = Duration::from_secs(3600);
 const ID: [u8; 2] = *b"\xc1\xd2";
 
 /// The first byte selects the client's flags and EDNS, the rest is the reply.
-pub fn run(bytes: &[u8]) {
+pub(crate) fn run(bytes: &[u8]) {
     let Some((options, reply)) = bytes.split_first() else { return };
     let packet = packet(*options, reply);
     let mut request = DnsRequest::default();
@@ -178,6 +178,6 @@ mod tests {
 
     #[test]
     fn fuzzing_corpus_passes() {
-        crate::fuzzing::replay("recursor_reply", run);
+        usher_tests::fuzz_corpus::replay("recursor_reply", run);
     }
 }

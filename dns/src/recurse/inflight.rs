@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::upstream_query::UpstreamQuery;
-use crate::client::DnsTransport;
+use usher_dns_core::client::DnsTransport;
 
 /// Maximum number of different queries in flight; further ones fail.
 const INFLIGHT_MAX: usize = 1024;
@@ -81,7 +81,7 @@ impl InflightWaiter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::rtype;
+    use usher_dns_core::wire::rtype;
 
     fn query(name: &[u8]) -> UpstreamQuery {
         UpstreamQuery::for_host(name, rtype::A)

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::wire::qname::QName;
+use usher_dns_core::wire::qname::QName;
 
 /// Interval of probes while a recursor loops.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use super::{Inner, exchange, loop_detection, upstream_query::UpstreamQuery};
-use crate::client::DnsTransport;
+use usher_dns_core::client::DnsTransport;
 
 /// Maximum time to wait for a probe's reply, whatever `recursor_timeout`. A query in a loop returns much earlier.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -73,7 +73,8 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::{policy::DnsPolicy, recurse::Recursors, responder::LookupFailure};
+    use crate::recurse::Recursors;
+    use usher_dns_core::{policy::DnsPolicy, responder::LookupFailure};
 
     const SECOND: Duration = Duration::from_secs(1);
 

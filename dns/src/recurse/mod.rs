@@ -60,7 +60,7 @@ use self::{
     upstream_health::UpstreamHealth,
     upstream_query::UpstreamQuery,
 };
-use crate::{
+use usher_dns_core::{
     answer::{ExternalData, ExternalRecord},
     client::DnsTransport,
     policy::DnsPolicy,

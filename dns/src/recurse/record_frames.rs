@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::wire::{HEADER, read_u16, rtype, skip_name};
+use usher_dns_core::wire::{HEADER, read_u16, rtype, skip_name};
 
 /// Maximum number of records in a message: 65,535 bytes have no room for more with 11 bytes each.
 const RECORDS_MAX: usize = 5958;

@@ -16,7 +16,7 @@ use super::{
     record_frames::{FrameSection, RecordFrame, parse_frames},
     upstream_reply::{self, truncate},
 };
-use crate::{
+use usher_dns_core::{
     answer::ede::info_code,
     wire::{HEADER, edns::ReplyOpt, rcode, read_u16, request::DnsRequest, rtype},
 };
@@ -159,7 +159,7 @@ fn count_additional(reply: &mut [u8], removed: bool, added: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{policy::CompatMode, wire::request::RequestVerdict};
+    use usher_dns_core::{policy::CompatMode, wire::request::RequestVerdict};
 
     const ROOM: ReplySizeLimit = ReplySizeLimit { max_bytes: 1232, may_truncate: true };
 

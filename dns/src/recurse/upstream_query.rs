@@ -9,7 +9,7 @@
 //! Cached answers are complete and valid for every client. They are truncated for each client when they are sent. Pure.
 
 use super::record_frames::{FrameSection, parse_frames};
-use crate::wire::{HEADER, IN, flag, qname::QName, read_u16, rtype};
+use usher_dns_core::wire::{HEADER, IN, flag, qname::QName, read_u16, rtype};
 
 /// The UDP payload size sent to recursors for clients with EDNS: it avoids fragments (RFC 9715).
 const UDP_SIZE: u16 = 1232;

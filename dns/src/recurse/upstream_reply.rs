@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::record_frames::{FrameSection, RecordFrame, parse_frames, read_u32};
-use crate::wire::{HEADER, flag, rcode, read_u16, rtype};
+use usher_dns_core::wire::{HEADER, flag, rcode, read_u16, rtype};
 
 /// Maximum lifetime of an answer in seconds, whatever its TTL.
 pub(super) const LIFE_MAX: u32 = 86_400;

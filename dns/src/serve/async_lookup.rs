@@ -21,14 +21,14 @@ use usher_catalog::{NoServers, SubscriptionKey, SubscriptionPin};
 use super::{
     remote_datacenter::DatacenterSearch, server_state::DnsServerState, signed_request::VerifiedRequest, update,
 };
-use crate::{
+use crate::recurse::{
+    Recursors,
+    reply_rewrite::{EdnsRewrite, RecursorReply, ReplySizeLimit, rewrite_for},
+};
+use usher_dns_core::{
     answer::{AliasTarget, DatacenterChoice, ExternalNames},
     client::{DnsClient, DnsTransport},
     query_target::has_own_names_below,
-    recurse::{
-        Recursors,
-        reply_rewrite::{EdnsRewrite, RecursorReply, ReplySizeLimit, rewrite_for},
-    },
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome, reply_opt},
     truncation::MessageLimit,
     wire::{

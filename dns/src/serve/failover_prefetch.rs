@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use usher_catalog::{CatalogState, SubscriptionKey, SubscriptionPin};
 
 use super::server_state::DnsServerState;
-use crate::answer_config::AnswerConfig;
+use usher_dns_core::answer_config::AnswerConfig;
 
 /// Interval at which the list of these services is updated.
 const LOOK: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ mod tests {
     use usher_model::Service;
 
     use super::*;
-    use crate::policy::DnsPolicy;
+    use usher_dns_core::policy::DnsPolicy;
 
     #[test]
     fn settings_and_prepared_queries_name_the_services() {

@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn fuzzing_corpus_passes() {
-        crate::fuzzing::replay("frames", fuzzed);
+        usher_tests::fuzz_corpus::replay("frames", fuzzed);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::{
     async_lookup, remote_datacenter::DatacenterSearch, secondaries::SecondaryStatus, server_state::DnsServerState,
     single_request::answer_request,
 };
-use crate::{
+use usher_dns_core::{
     answer::ExternalNames,
     client::{DnsClient, DnsTransport},
     explain::{ExplainError, ExplainQuery, Explanation},

@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::sleep};
 use usher_catalog::{Topic, TopicWatch};
 
 use super::{async_lookup, handle::DnsHandle, remote_datacenter::DatacenterSearch, server_state::DnsServerState};
-use crate::{
+use usher_dns_core::{
     answer::ExternalNames,
     client::{DnsClient, DnsTransport},
     instance_query::{InstanceList, InstanceQuery, InstanceQueryError},

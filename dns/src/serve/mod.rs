@@ -14,7 +14,6 @@
 //! ([`expand_wildcard`]).
 
 mod address_families;
-mod answered_records;
 mod async_lookup;
 mod connection_limits;
 mod failover_prefetch;
@@ -35,7 +34,6 @@ mod tcp;
 mod tls_identity;
 mod udp;
 mod update;
-mod update_effect;
 mod update_route;
 mod zone_publisher;
 mod zone_transfer;
@@ -51,7 +49,6 @@ pub use self::{
     tls_identity::TlsIdentity,
     update_route::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter},
 };
-pub use crate::update::UpdateRefusal;
 use std::{
     collections::BTreeSet,
     io::{self, PipeWriter, Write},
@@ -77,7 +74,7 @@ use self::{
     tcp::StreamProtocol,
     udp::UdpWorker,
 };
-use crate::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 
 /// Maximum number of threads for one address.
 const THREADS_MAX: usize = 16;

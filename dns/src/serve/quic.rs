@@ -45,7 +45,7 @@ use super::{
     server_state::DnsServerState,
     single_request,
 };
-use crate::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::CompatMode,
     wire::request::{DnsRequest, RequestVerdict},

@@ -20,7 +20,7 @@ use std::{sync::Arc, time::Duration, vec};
 use usher_catalog::{Catalog, RemoteDatacenters, SubscriptionKey, SubscriptionSource};
 
 use super::server_state::DnsServerState;
-use crate::{
+use usher_dns_core::{
     answer::{
         AnswerContext, DatacenterChoice, ExternalNames, RemoteContext,
         read_scope::{DnsAuthorizer, ReadScope},

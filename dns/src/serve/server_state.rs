@@ -25,7 +25,8 @@ use super::{
     shared_counters::SharedCounters,
     update_route::UpdateRoute,
 };
-use crate::{
+use crate::recurse::{Recursors, self_detection};
+use usher_dns_core::{
     answer::{
         AnswerContext, ExternalNames, RemoteContext,
         read_scope::{DnsAuthorizer, ReadScope},
@@ -36,7 +37,6 @@ use crate::{
     dnssec::ZoneSigner,
     policy::DnsPolicy,
     query_stats::QueryStatsTable,
-    recurse::{Recursors, self_detection},
     responder::{AsyncLookup, LookupFailure},
     transferable_zones::TransferableZones,
     wire::name::display_name,

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use crate::{
+use usher_dns_core::{
     counters::{CODES, COUNTED_TYPES, LATENCY_BOUNDS, NUMBERS, QueryCounters, ServiceCounters, ServiceCounts},
     record_types::name_of,
 };

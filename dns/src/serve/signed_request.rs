@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::server_state::DnsServerState;
-use crate::{
+use usher_dns_core::{
     client::{DnsClient, TsigCredential},
     tsig::{SignedRequest, TsigSigner},
     wire::request::DnsRequest,

@@ -6,10 +6,10 @@ use std::{cell::RefCell, time::Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::server_state::DnsServerState;
-use crate::{
+use crate::serve::async_lookup;
+use usher_dns_core::{
     client::DnsClient,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
-    serve::async_lookup,
 };
 
 thread_local! {

@@ -10,7 +10,7 @@ use rustls::{
 };
 use usher_net::tls::certificate::{ReloadableCertificate, dns_names};
 
-use crate::client::{ClientCredentials, DnsClient};
+use usher_dns_core::client::{ClientCredentials, DnsClient};
 
 /// Identities for encrypted DNS.
 #[derive(Clone, Debug)]

@@ -11,13 +11,11 @@ use tokio::time::timeout;
 use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition};
 
 use super::{
-    answered_records::answered_records,
     server_state::DnsServerState,
     signed_request::{VerifiedRequest, unix_seconds},
-    update_effect,
     update_route::{UpdateForwarder, UpdateRoute, UpdateWriter},
 };
-use crate::{
+use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
     responder::reply_opt,
@@ -25,6 +23,7 @@ use crate::{
         DnsUpdate, LEASE_OPTION, LeaseSeconds, Prerequisite, UpdateOwner, UpdateRefusal, UpdateTarget, conditions,
         is_reverse_zone, plan,
     },
+    update_effect::{self, answered_records},
     wire::{HEADER, flag, rcode, request::DnsRequest},
 };
 
@@ -222,7 +221,7 @@ fn encode_reply(
         });
         opt.write(
             lease_option.as_ref().map_or(&[], |option| option),
-            crate::policy::UDP_PAYLOAD_SIZE.into(),
+            usher_dns_core::policy::UDP_PAYLOAD_SIZE.into(),
             &mut reply,
         );
     }

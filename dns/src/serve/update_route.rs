@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use usher_catalog::{acl::Secret, command::Command};
 
-use crate::{client::DnsClient, update::UpdateRefusal};
+use usher_dns_core::{client::DnsClient, update::UpdateRefusal};
 
 /// Makes the command that carries out an update from the newest catalog; `None` if there is nothing to change. It is
 /// refused if something that it rests on has changed before it is applied.

@@ -13,7 +13,7 @@ use super::{
     notify,
     server_state::{AnswerInputs, DnsServerState},
 };
-use crate::{
+use usher_dns_core::{
     transferable_zones::TransferableZones,
     zone_transfer::{ZoneBuilder, ZoneSource, ZoneVersion},
 };

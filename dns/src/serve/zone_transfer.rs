@@ -7,7 +7,7 @@ use super::{
     server_state::DnsServerState,
     signed_request::{VerifiedRequest, unix_seconds},
 };
-use crate::{
+use usher_dns_core::{
     answer::read_scope::ReadScope,
     client::DnsClient,
     responder::LookupFailure,

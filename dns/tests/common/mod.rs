@@ -34,7 +34,7 @@ use usher_catalog::{
     command::{Command, Deregistration, Registration},
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
 };
-use usher_dns::{
+use usher_dns_core::{
     answer::{AnswerContext, ExternalNames, RemoteContext, read_scope::ReadScope},
     answer_config::AnswerConfig,
     client::{DnsClient, DnsTransport},

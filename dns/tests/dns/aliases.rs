@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::{DnsFixture, instance, query, service};
 use hickory_proto::op::{Message, ResponseCode};
-use usher_dns::{
+use usher_dns_core::{
     answer::{ExternalData, ExternalRecord},
     client::DnsTransport,
     policy::{CompatMode, DnsPolicy},
@@ -166,7 +166,7 @@ fn ttls_of_external_records_are_respected() {
         ("by-node.service.consul A", "NO ERROR aa rd ra\nan by-node.service.consul. 5 A 192.0.2.80"),
         ("near.service.consul A", "NO ERROR aa rd ra\nan near.service.consul. 60 A 10.0.0.1"),
     ]);
-    fixture.config = usher_dns::answer_config::AnswerConfig::new(DnsPolicy {
+    fixture.config = usher_dns_core::answer_config::AnswerConfig::new(DnsPolicy {
         service_ttl: vec![("*".into(), Duration::from_secs(3))],
         ..fixture.config.policy.clone()
     })
@@ -178,7 +178,7 @@ fn ttls_of_external_records_are_respected() {
 fn minimal_any_returns_the_alias() {
     let mut fixture = fixture(CompatMode::Rfc);
     let small = DnsPolicy { minimal_any: true, ..fixture.config.policy.clone() };
-    fixture.config = usher_dns::answer_config::AnswerConfig::new(small).unwrap();
+    fixture.config = usher_dns_core::answer_config::AnswerConfig::new(small).unwrap();
     let reply = |answer: &str| format!("NO ERROR aa rd ra\nan {answer}");
     fixture.expect(&[
         ("good.service.consul ANY", &reply("good.service.consul. 0 CNAME good.example.com.")),

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use crate::common::{DnsFixture, NOW, instance, pairs, service, tagged, weighted, with_meta};
 use hickory_proto::op::Message;
 use usher_catalog::command::Registration;
-use usher_dns::policy::{DnsPolicy, SoaTimers};
+use usher_dns_core::policy::{DnsPolicy, SoaTimers};
 use usher_model::{
     Service, ServiceAddress,
     permission::{AccessLevel, AclRule, Resource},
@@ -175,7 +175,7 @@ fn health_decides_instances_and_weights() {
          ad g4.node.dc1.consul. 0 A 10.8.2.4",
     )]);
     let strict = DnsPolicy { only_passing: true, ..DnsPolicy::consul_defaults() };
-    fixture.config = usher_dns::answer_config::AnswerConfig::new(strict).unwrap();
+    fixture.config = usher_dns_core::answer_config::AnswerConfig::new(strict).unwrap();
     fixture.expect(&[("w.service.consul A", "NO ERROR aa rd\n an w.service.consul. 0 A 10.8.2.1")]);
     fixture.check("g1", "10.8.2.1", "", "critical");
     fixture.expect(&[
@@ -261,7 +261,7 @@ fn metadata_follows_service_targets_unless_turned_off() {
         ("web.service.consul SRV", &format!("{bare}\n ad l1.node.dc1.consul. 11 TXT k=v")),
     ]);
     let off = DnsPolicy { service_ttl: ttl, node_meta_txt: false, ..DnsPolicy::consul_defaults() };
-    fixture.config = usher_dns::answer_config::AnswerConfig::new(off).unwrap();
+    fixture.config = usher_dns_core::answer_config::AnswerConfig::new(off).unwrap();
     fixture.expect(&[("web.service.consul SRV", bare)]);
 }
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::common::{DnsFixture, instance, pairs, service, tagged};
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 use usher_model::{
     Service,
     permission::{AccessLevel, AclRule, Resource},

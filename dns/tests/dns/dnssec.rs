@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hickory_proto::op::{Message, ResponseCode};
 use usher_catalog::{acl::Secret, signing_keys::SigningKey};
-use usher_dns::{
+use usher_dns_core::{
     client::DnsTransport,
     dnssec::ZoneSigner,
     policy::{DnsPolicy, TcPolicy},
@@ -121,7 +121,7 @@ fn an_rrset_is_signed_once_in_any_order() {
     let at = packet.len() - 4;
     packet[at] = DO;
     let mut responder = Responder::new(7);
-    let client = usher_dns::client::DnsClient::by(DnsTransport::Udp);
+    let client = usher_dns_core::client::DnsClient::by(DnsTransport::Udp);
     for _ in 0..50 {
         let mut reply = Vec::new();
         responder.respond(&packet, &client, &fixture.context(), &mut reply);
@@ -144,7 +144,7 @@ fn large_answers_are_truncated_and_complete_over_a_stream() {
         let record_types = record_types(&complete);
         assert_eq!((record_types.len(), record_types.last().map(String::as_str)), (101, Some("an RRSIG")));
     }
-    fixture.config = usher_dns::answer_config::AnswerConfig::new(DnsPolicy {
+    fixture.config = usher_dns_core::answer_config::AnswerConfig::new(DnsPolicy {
         truncation: TcPolicy::Never,
         ..fixture.config.policy.clone()
     })

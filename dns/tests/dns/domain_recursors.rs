@@ -1,6 +1,6 @@
 //! Recursors for single domains, and the next recursor for names that the first does not have.
 
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 
 use crate::{
     recursors::{RecursingAgent, good, policy},

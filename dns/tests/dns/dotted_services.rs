@@ -1,6 +1,6 @@
 //! Services whose names have dots.
 
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 
 use crate::common::{DnsFixture, instance, service, tagged};
 

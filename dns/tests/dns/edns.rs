@@ -2,7 +2,7 @@
 
 use crate::common::{DnsFixture, query, service};
 use hickory_proto::{op::Message, rr::rdata::opt::EdnsOption};
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::{CompatMode, DnsPolicy},
     responder::{Responder, ResponderOutcome},

@@ -2,7 +2,7 @@
 
 use crate::common::{DnsFixture, instance, query, service, tagged};
 use hickory_proto::op::Message;
-use usher_dns::{
+use usher_dns_core::{
     client::DnsTransport,
     policy::{CompatMode, DnsPolicy},
     responder::{AsyncLookup, ResponderOutcome},

@@ -9,7 +9,7 @@ use hickory_proto::{
 };
 use proptest::{collection::vec, prelude::*};
 use usher_catalog::command::Registration;
-use usher_dns::{
+use usher_dns_core::{
     answer_config::AnswerConfig,
     client::DnsTransport,
     policy::{DnsPolicy, TcPolicy},

@@ -6,7 +6,7 @@ use crate::common::{DnsFixture, query, service, tagged, with_meta};
 use hickory_proto::{op::Message, serialize::binary::DecodeError};
 use proptest::{collection::vec, prelude::*, sample::Index};
 use usher_catalog::command::Registration;
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},

@@ -2,7 +2,7 @@
 
 use crate::common::{DnsFixture, instance, pairs, service, tagged, with_meta};
 use usher_catalog::command::Registration;
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 use usher_model::{
     Check, HealthStatus, Service,
     permission::{AccessLevel, AclRule, Resource},

@@ -1,7 +1,7 @@
 //! Services with more instances than a resolver takes records of one type, or than any message holds.
 
 use hickory_proto::op::Message;
-use usher_dns::{answer_config::AnswerConfig, client::DnsTransport, policy::DnsPolicy};
+use usher_dns_core::{answer_config::AnswerConfig, client::DnsTransport, policy::DnsPolicy};
 
 use crate::common::{DnsFixture, query, service};
 

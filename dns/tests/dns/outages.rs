@@ -8,7 +8,7 @@ use usher_catalog::{
     fail_open::{FailOpenChange, FailOpenRule},
     knowledge::HostKnowledge,
 };
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, Service};
 
 use crate::common::{DnsFixture, NOW, service, tagged};

@@ -18,12 +18,12 @@ use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSource,
     command::Registration,
 };
-use usher_dns::{
+use usher_dns::serve::DnsServer;
+use usher_dns_core::{
     answer::{AnswerContext, RemoteContext},
     client::DnsClient,
     policy::DnsPolicy,
     responder::{AsyncLookup, Responder, ResponderOutcome},
-    serve::DnsServer,
 };
 
 fn fixture() -> DnsFixture {

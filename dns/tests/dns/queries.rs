@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use crate::common::{DnsFixture, instance, service, tagged, weighted, with_meta};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use usher_catalog::{CatalogState, command::Registration, prepared_query::QueryTemplate};
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::DnsPolicy,
     responder::{AsyncLookup, Responder, ResponderOutcome},

@@ -18,10 +18,8 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
-use usher_dns::{
-    policy::DnsPolicy,
-    serve::{DnsServer, EncryptedListeners},
-};
+use usher_dns::serve::{DnsServer, EncryptedListeners};
+use usher_dns_core::policy::DnsPolicy;
 use usher_tests::backends::tls::TestCa;
 
 use crate::{

@@ -20,7 +20,8 @@ use tokio::{
     time::timeout,
 };
 use usher_catalog::{Catalog, ChangeSet};
-use usher_dns::{policy::DnsPolicy, serve::DnsServer};
+use usher_dns::serve::DnsServer;
+use usher_dns_core::policy::DnsPolicy;
 
 /// Maximum time to wait for a response before the test fails.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -5,7 +5,7 @@ use hickory_proto::{
     op::{Message, ResponseCode},
     rr::{RData, Record, RecordType, rdata::tsig::TsigError},
 };
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::DnsPolicy,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},

@@ -12,10 +12,8 @@ use std::{
 use crate::common::{DnsFixture, free_address, query, render, service};
 use hickory_proto::op::Message;
 use usher_catalog::{Catalog, ChangeSet};
-use usher_dns::{
-    policy::DnsPolicy,
-    serve::{DatagramBackend, DnsListeners, DnsServer, InheritedSockets},
-};
+use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, InheritedSockets};
+use usher_dns_core::policy::DnsPolicy;
 
 /// Maximum time to wait for a response before the test fails.
 const PATIENCE: Duration = Duration::from_secs(10);

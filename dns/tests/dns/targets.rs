@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::common::{DnsFixture, pairs, service};
 use hickory_proto::rr::{RData, Record};
 use usher_catalog::command::Registration;
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 use usher_model::{Service, ServiceAddress};
 
 const V4: &str = "10.1.0.1";

@@ -23,10 +23,8 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, rustls::server::NoClientAuth};
 use usher_catalog::{Catalog, ChangeSet};
-use usher_dns::{
-    policy::DnsPolicy,
-    serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, TlsIdentity},
-};
+use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, TlsIdentity};
+use usher_dns_core::policy::DnsPolicy;
 use usher_net::tls::certificate::{CertificateFiles, ReloadableCertificate};
 use usher_tests::backends::tls::TestCa;
 

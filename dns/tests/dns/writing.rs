@@ -6,13 +6,15 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use crate::common::query;
 use hickory_proto::op::Message;
 use proptest::{collection::vec, prelude::*};
-use usher_dns::policy::CompatMode;
-use usher_dns::wire::{
-    flag,
-    name::{RecordBytes, RecordName, display_name, encoded_name},
-    record::{RecordData, ResourceRecord, Soa, Srv},
-    request::{DnsRequest, RequestVerdict},
-    writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
+use usher_dns_core::{
+    policy::CompatMode,
+    wire::{
+        flag,
+        name::{RecordBytes, RecordName, display_name, encoded_name},
+        record::{RecordData, ResourceRecord, Soa, Srv},
+        request::{DnsRequest, RequestVerdict},
+        writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
+    },
 };
 
 /// A random record. Names are indexes into the list of names.

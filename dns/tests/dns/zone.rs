@@ -8,7 +8,7 @@ use hickory_proto::{
     rr::{RData, rdata::opt::EdnsOption},
 };
 use usher_catalog::command::Registration;
-use usher_dns::{
+use usher_dns_core::{
     answer_config::AnswerConfig,
     client::{DnsClient, DnsTransport},
     policy::{DnsPolicy, TcPolicy},

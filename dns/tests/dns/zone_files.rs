@@ -6,7 +6,7 @@ use hickory_proto::{
     op::{Message, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, Record, RecordType},
 };
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},

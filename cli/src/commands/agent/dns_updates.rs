@@ -13,10 +13,8 @@ use usher_catalog::{
     virtual_node::VirtualNode,
 };
 use usher_cluster::agent::Agent;
-use usher_dns::{
-    client::DnsClient,
-    serve::{DeriveUpdate, UpdateForwarder, UpdateRefusal, UpdateRoute, UpdateWriter},
-};
+use usher_dns::serve::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter};
+use usher_dns_core::{client::DnsClient, update::UpdateRefusal};
 use usher_telemetry::{
     audit::{AuditCaller, AuditEvent, AuditInterface},
     logging::LogHub,

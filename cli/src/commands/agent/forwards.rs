@@ -3,10 +3,8 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
 use tracing::{debug, info, warn};
-use usher_dns::{
-    instance_query::{InstanceList, ListedInstance},
-    serve::DnsHandle,
-};
+use usher_dns::serve::DnsHandle;
+use usher_dns_core::instance_query::{InstanceList, ListedInstance};
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
 use usher_platform::tasks;
 

@@ -10,7 +10,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 
-use usher_dns::policy::{UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
+use usher_dns_core::policy::{UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
 use usher_model::{
     definition::MAX_OUTPUT_BYTES,
     schema::{RawCheck, RawService},

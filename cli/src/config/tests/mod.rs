@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fs, num::NonZeroU8, path::Path, path::PathBuf};
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
-use usher_dns::policy::{CompatMode, TcPolicy};
+use usher_dns_core::policy::{CompatMode, TcPolicy};
 use usher_gossip::GossipTuning;
 
 use super::{

@@ -2,7 +2,7 @@
 //! it contains each instance or not, and the changes of the last hour.
 
 use maud::{Markup, html};
-use usher_dns::{client::DnsTransport, explain::Explanation};
+use usher_dns_core::{client::DnsTransport, explain::Explanation};
 
 use super::{
     chart,

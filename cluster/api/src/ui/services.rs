@@ -8,7 +8,7 @@ use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
 };
-use usher_dns::query_stats::MINUTES;
+use usher_dns_core::query_stats::MINUTES;
 use usher_model::HealthStatus;
 
 use super::{

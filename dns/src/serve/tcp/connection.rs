@@ -25,16 +25,16 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
-use crate::{
+use crate::serve::{
+    async_lookup,
+    connection_limits::{ConnectionPermit, DRAIN, Eviction, IDLE},
+    frames,
+    server_state::DnsServerState,
+    zone_transfer,
+};
+use usher_dns_core::{
     client::DnsClient,
     responder::{LookupFailure, Responder, ResponderOutcome},
-    serve::{
-        async_lookup,
-        connection_limits::{ConnectionPermit, DRAIN, Eviction, IDLE},
-        frames,
-        server_state::DnsServerState,
-        zone_transfer,
-    },
 };
 
 /// Bytes read at once. At most this and one request are buffered.

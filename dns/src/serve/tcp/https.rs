@@ -34,14 +34,12 @@ use tokio::{
 use tokio_rustls::server::TlsStream;
 
 use super::tls::TlsHandshaker;
-use crate::{
-    client::DnsClient,
-    serve::{
-        connection_limits::{BufferedBytes, ConnectionPermit, DRAIN, Eviction, IDLE},
-        server_state::DnsServerState,
-        single_request,
-    },
+use crate::serve::{
+    connection_limits::{BufferedBytes, ConnectionPermit, DRAIN, Eviction, IDLE},
+    server_state::DnsServerState,
+    single_request,
 };
+use usher_dns_core::client::DnsClient;
 
 /// The path of the URI template `https://host/dns-query{?dns}`.
 const PATH: &str = "/dns-query";

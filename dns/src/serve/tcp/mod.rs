@@ -39,7 +39,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{connection::StreamConnection, tls::TlsHandshaker};
 use super::{TlsIdentity, connection_limits::ConnectionLimiter, server_state::DnsServerState};
-use crate::client::{DnsClient, DnsTransport};
+use usher_dns_core::client::{DnsClient, DnsTransport};
 
 /// Maximum number of connections the system queues until they are accepted.
 const BACKLOG: i32 = 512;

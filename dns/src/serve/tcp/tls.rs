@@ -14,10 +14,8 @@ use tokio::{io::AsyncWrite as _, net::TcpStream};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::connection::{MessageStream, StreamConnection};
-use crate::{
-    client::DnsClient,
-    serve::{TlsIdentity, connection_limits::ConnectionPermit, server_state::DnsServerState},
-};
+use crate::serve::{TlsIdentity, connection_limits::ConnectionPermit, server_state::DnsServerState};
+use usher_dns_core::client::DnsClient;
 
 /// Maximum number of bytes that rustls buffers before they are sent.
 const UNSENT_MAX: usize = 64 << 10;

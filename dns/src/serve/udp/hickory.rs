@@ -25,10 +25,10 @@ use tokio::{
 
 use super::UdpWorker;
 use crate::{
-    client::{DnsClient, DnsTransport},
     recurse::self_detection::interface_addresses,
     serve::{async_lookup, server_state::DnsServerState, single_request},
 };
+use usher_dns_core::client::{DnsClient, DnsTransport};
 
 /// The addresses to bind in place of `address`. hickory-server does not tell where a datagram was sent to, so a reply from
 /// a wildcard socket could come from another address.

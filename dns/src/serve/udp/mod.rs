@@ -47,12 +47,12 @@ pub(super) use self::{
     socket::{bind, wake},
 };
 use super::{DatagramBackend, server_state::DnsServerState, shared_counters::SharedCounters};
-use crate::{
+use crate::serve::async_lookup;
+use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
     policy::UDP_REQUEST_MAX,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
-    serve::async_lookup,
 };
 
 /// Maximum time that a thread waits before it checks whether to stop. Shutdown also wakes it; this is for systems where

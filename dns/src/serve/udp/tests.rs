@@ -11,7 +11,7 @@ use std::{
 use usher_catalog::Catalog;
 
 use super::*;
-use crate::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Every query that has waited is late, and dropped at once.

@@ -1,7 +1,7 @@
 //! Catalogs with every kind of entry that affects answers, each with different settings.
 
 use usher_catalog::command::Registration;
-use usher_dns::policy::DnsPolicy;
+use usher_dns_core::policy::DnsPolicy;
 
 use crate::common::{DnsFixture, instance, service, tagged, weighted, with_meta};
 

@@ -4,7 +4,7 @@
 
 use std::{cell::RefCell, net::IpAddr};
 
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     responder::{Responder, ResponderOutcome},
 };
@@ -50,7 +50,7 @@ fn client(client_id: u8) -> DnsClient {
 }
 
 fn check_packet(fixture: &DnsFixture, responder: &mut Responder, packet: &[u8], client: &DnsClient, now: u32) {
-    let context = usher_dns::answer::AnswerContext { now, ..fixture.context() };
+    let context = usher_dns_core::answer::AnswerContext { now, ..fixture.context() };
     let ask = |responder: &mut Responder| {
         let mut reply = Vec::new();
         match responder.respond(packet, client, &context, &mut reply) {

@@ -1,6 +1,6 @@
 //! Builds valid queries from any bytes: names inside and outside of the catalog, all types, and EDNS with options.
 
-use usher_dns::{
+use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::CompatMode,
 };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use hickory_proto::{op::Message, rr::RecordType, serialize::binary::DecodeError};
-use usher_dns::{
+use usher_dns_core::{
     answer::{AnswerContext, ExternalData, ExternalNames, ExternalRecord},
     client::{DnsClient, DnsTransport},
     policy::CompatMode,

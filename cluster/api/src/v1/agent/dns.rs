@@ -4,10 +4,10 @@
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::{Value, json};
-use usher_dns::{
+use usher_dns::serve::{DnsHandle, SecondaryStatus};
+use usher_dns_core::{
     client::DnsTransport,
     explain::{Explanation, InstanceExplanation},
-    serve::{DnsHandle, SecondaryStatus},
 };
 
 use crate::{

@@ -3,7 +3,7 @@
 
 use http::StatusCode;
 use serde::Serialize;
-use usher_dns::instance_query::{InstanceList, ListedInstance};
+use usher_dns_core::instance_query::{InstanceList, ListedInstance};
 use usher_forward::{ClientStatus, ForwardStatus, InstanceStatus};
 
 use super::dns::{may_read_service_of, own_dns};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use usher_dns::query_stats::{ClientStats, MINUTES, NameStats};
+use usher_dns_core::query_stats::{ClientStats, MINUTES, NameStats};
 use usher_model::permission::{Permission, Resource};
 
 use super::{

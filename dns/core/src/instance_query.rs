@@ -1,0 +1,170 @@
+//! The instances that a name stands for, for parts of the agent that connect to services themselves.
+//!
+//! The name is answered as for a client that queries its SRV records, so the choice of instances is that of DNS: health,
+//! tags, priorities, weights, limits and permissions. Instead of a message there is a list. Pure.
+
+use std::{
+    collections::{HashMap, HashSet},
+    net::{IpAddr, SocketAddr},
+};
+
+use crate::{
+    answer::{Answer, AnswerContext, InstancePicker, answer, critical_addresses},
+    answer_config::AnswerConfig,
+    client::DnsClient,
+    explain::ExplainQuery,
+    query_target::{QueryTarget, parse_target},
+    responder::AsyncLookup,
+    wire::{
+        name::{RecordName, display_name},
+        record::RecordData,
+        request::DnsRequest,
+        rtype,
+    },
+};
+
+/// The name does not stand for instances.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{name:?} is neither a service nor a DNS name of instances: give NAME or NAME.service.{domain}")]
+pub struct InstanceQueryError {
+    name: String,
+    domain: String,
+}
+
+/// A name that stands for instances.
+pub struct InstanceQuery {
+    name: String,
+    query: ExplainQuery,
+}
+
+/// An instance, with what is needed to connect to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedInstance {
+    /// Its addresses. If they are not known, `host` has to be resolved.
+    pub addresses: Vec<IpAddr>,
+    /// The target of its SRV record.
+    pub host: String,
+    pub port: u16,
+    /// Clients use the lowest first.
+    pub priority: u16,
+    /// Its share of connections among those of equal priority; 0 while it drains.
+    pub weight: u16,
+}
+
+/// The instances of a name at one point in time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InstanceList {
+    pub instances: Vec<ListedInstance>,
+    /// Whether the nearest come first, because the name asks for that.
+    pub is_nearest_first: bool,
+    /// Instances of the same service that are critical, and not returned.
+    pub critical: Vec<SocketAddr>,
+    /// Why there are no instances; empty if there are some, or in Consul mode.
+    pub reason: String,
+}
+
+impl InstanceQuery {
+    /// The query for a DNS name of a service or of a prepared query, or for the name of a service alone.
+    pub fn new(text: &str, config: &AnswerConfig) -> Result<Self, InstanceQueryError> {
+        let domain = &config.policy.domain;
+        let name = if text.contains('.') { text.to_owned() } else { format!("{text}.service.{domain}") };
+        let invalid = || InstanceQueryError { name: text.to_owned(), domain: domain.clone() };
+        let query = ExplainQuery::new(&name, "SRV").map_err(|_| invalid())?;
+        match parse_target(&query.name, rtype::SRV, config) {
+            QueryTarget::Service { name: Some(_), .. } | QueryTarget::PreparedQuery { name: Some(_), .. } => {
+                Ok(Self { name, query })
+            }
+            _ => Err(invalid()),
+        }
+    }
+
+    /// The DNS name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The query in wire format.
+    pub fn packet(&self) -> &[u8] {
+        &self.query.packet
+    }
+
+    /// The service that the name stands for, if it is one of the datacenter of `context`.
+    pub fn service(&self, context: &AnswerContext<'_>) -> Option<String> {
+        self.query.target_service(context)
+    }
+
+    /// The instances. The error is the lookup that is needed first.
+    pub fn list(
+        &self,
+        seed: u64,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+    ) -> Result<InstanceList, AsyncLookup> {
+        let mut request = DnsRequest::default();
+        // The query is valid in both modes.
+        let _verdict = request.read(self.packet(), context.config.policy.compat);
+        let (mut picker, mut found) = (InstancePicker::new(seed), Answer::default());
+        answer(&request, client.address, usize::MAX, context, &mut picker, &mut found);
+        match AsyncLookup::needed_by(&mut found) {
+            // External host names are resolved when somebody connects.
+            None | Some(AsyncLookup::ResolveNames(_)) => {}
+            Some(lookup) => return Err(lookup),
+        }
+        let mut instances = listed_instances(&found, request.qname.wire());
+        let mut reason =
+            found.ede.map(|(_, text)| String::from_utf8_lossy(text.of(&found.buffer)).into_owned()).unwrap_or_default();
+        if !instances.is_empty() {
+            instances.retain(|instance| instance.port != 0);
+            reason = if instances.is_empty() { "its instances have no port".to_owned() } else { String::new() };
+        }
+        let critical = self.service(context).map(|service| {
+            let port_name = self.query.target_port_name(context);
+            let mut critical = critical_addresses(&service, port_name, context);
+            if found.fails_open {
+                let returned =
+                    instances.iter().flat_map(|it| it.addresses.iter().map(|ip| SocketAddr::new(*ip, it.port)));
+                let returned: HashSet<SocketAddr> = returned.collect();
+                critical.retain(|address| !returned.contains(address));
+            }
+            critical
+        });
+        Ok(InstanceList {
+            instances,
+            is_nearest_first: found.is_nearest_first,
+            critical: critical.unwrap_or_default(),
+            reason,
+        })
+    }
+}
+
+/// The SRV records of an answer, with the addresses of their targets.
+fn listed_instances(found: &Answer<'_>, question: &[u8]) -> Vec<ListedInstance> {
+    let labels = |name: &RecordName<'_>| {
+        let (head, tail) = name.pieces(question, &found.buffer);
+        [head, tail].concat().to_ascii_lowercase()
+    };
+    let mut addresses: HashMap<Vec<u8>, Vec<IpAddr>> = HashMap::new();
+    for record in &found.additional {
+        let address: IpAddr = match record.data {
+            RecordData::A(address) => address.into(),
+            RecordData::Aaaa(address) => address.into(),
+            _ => continue,
+        };
+        let known = addresses.entry(labels(&record.owner)).or_default();
+        if !known.contains(&address) {
+            known.push(address);
+        }
+    }
+    let instance = |data: &RecordData<'_>| {
+        let RecordData::Srv(srv) = data else { return None };
+        let target = labels(&srv.target);
+        Some(ListedInstance {
+            addresses: addresses.get(&target).cloned().unwrap_or_default(),
+            host: display_name(&target).trim_end_matches('.').to_owned(),
+            port: srv.port,
+            priority: srv.priority,
+            weight: srv.weight,
+        })
+    };
+    found.answers.iter().filter_map(|record| instance(&record.data)).collect()
+}

@@ -1,0 +1,548 @@
+//! Parses a query's name and type into its target.
+//!
+//! ```text
+//!   [tag.]<service>.service[.<name>.port][.<datacenter>].<domain>      <node>.node[.<datacenter>].<domain>
+//!   _<service>._<tag>[.service][.<datacenter>].<domain>  <hex>.addr[.…].<domain>
+//!   <query>.query[.<datacenter>].<domain>                <reversed address>.in-addr.arpa | ip6.arpa
+//!   _services | b | db | lb ._dns-sd._udp[.service][.<datacenter>].<domain>
+//!   <instance>._<service>._<tag>[.service][.<datacenter>].<domain>
+//! ```
+//!
+//! The rightmost keyword (`service`, `node`, `addr`, `query`) decides. The labels before it are looked up. Those after
+//! it name the datacenter, in RFC mode also as `<datacenter>.dc`. Case does not matter. Pure: knows the settings, not
+//! the catalog.
+//!
+//! Rules marked "RFC mode" are Usher's own.
+//!
+//! | rule | here |
+//! |---|---|
+//! | all labels before the last one are a tag, which may contain dots; if no instance has it, `answer` looks for a service with dots in its name | [`QueryTarget::Service`] |
+//! | RFC mode: `a.b._and.<service>` selects instances with all of these tags, each of one label | [`TagFilter::All`] |
+//! | `_name._tag` (RFC 2782): `_tcp` means any tag; every other second label is a tag, `_udp` too | [`TagFilter::One`] |
+//! | RFC mode: `_name._tcp.query` is the prepared query `name`, whatever the second label | [`QueryTarget::PreparedQuery`] |
+//! | RFC mode: `<any text>._name._tag` is one instance; `<tag>._sub._name._tcp` selects by tag (RFC 6763) | [`InstanceFilter::label`] |
+//! | RFC mode: `_dns-sd._udp` has the names for browsing, and is not a service (RFC 6763) | [`QueryTarget::ServiceTypes`], [`QueryTarget::BrowsingDomain`] |
+//! | a label that begins with `_` replaces the keyword `service`; in Consul mode for SRV only | [`QueryTarget::Service`] |
+//! | SOA and NS are answered at a zone apex, in Consul mode at every name; zone transfers at an apex only | [`QueryTarget::Soa`], [`QueryTarget::Ns`], [`QueryTarget::ZoneTransfer`], [`QueryTarget::NotAZone`] |
+//! | a keyword or the domain alone is an empty non-terminal (RFC 8020); in Consul mode it does not exist | [`QueryTarget::EmptyNonTerminal`] |
+//! | RFC mode: a datacenter alone, or a keyword in another one, may have names below it | [`QueryTarget::RemoteNonTerminal`] |
+//! | more than one label after the keyword, or no keyword | [`QueryTarget::NoMatch`], NXDOMAIN |
+//! | in Consul mode `.addr.` takes any labels after it, and hex of a wrong length gives an empty answer | [`QueryTarget::Addr`] |
+//! | the DS record of a zone is in its parent zone; elsewhere DS is a type like others | [`QueryTarget::ParentSideDs`] |
+
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    str,
+};
+
+use crate::{
+    answer_config::AnswerConfig,
+    wire::{
+        qname::{QName, has_no_escapes},
+        rtype,
+    },
+};
+
+/// Separates several tags from their service.
+const AND: &[u8] = b"_and";
+/// Separates a subtype from its type (RFC 6763 7.1). Subtypes are tags.
+const SUB: &[u8] = b"_sub";
+
+/// The target of a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueryTarget<'q> {
+    /// An empty non-terminal: the name has no records, but names below it.
+    EmptyNonTerminal,
+    /// An empty non-terminal if the datacenter at its end exists.
+    RemoteNonTerminal,
+    /// Addresses in hex: one, or one of each family.
+    Addr(IpAddr, Option<IpAddr>),
+    BrowsingDomain {
+        is_local: bool,
+    },
+    /// No records and no error: Consul's answer to hex that is not an address.
+    EmptyAnswer,
+    /// A node's records. `name` is `None` if no node can have this name.
+    Node {
+        /// Lower case.
+        name: Option<&'q str>,
+        is_local: bool,
+    },
+    /// The name server's host name, `ns.<domain>`.
+    NsHost,
+    /// A name that cannot exist here.
+    NoMatch(NoMatchReason),
+    /// A zone transfer at a name that is not a zone apex of this server.
+    NotAZone,
+    Ns,
+    /// A name outside our domains.
+    ExternalName,
+    /// The DS record of a zone of ours whose parent zone is not ours (RFC 4035 3.1.4.1).
+    ParentSideDs,
+    /// The results of a prepared query. `name` is `None` if no prepared query can have this name.
+    PreparedQuery {
+        /// Lower case name, or the id.
+        name: Option<&'q str>,
+        is_local: bool,
+    },
+    Reverse(ReverseTarget),
+    /// Instances of a service. `name` is `None` if no service can have this name.
+    Service {
+        /// Lower case.
+        name: Option<&'q str>,
+        filter: InstanceFilter<'q>,
+        is_local: bool,
+    },
+    Soa,
+    ZoneTransfer,
+    /// The list of service types (RFC 6763 section 9).
+    ServiceTypes {
+        is_local: bool,
+    },
+}
+
+/// Why a name cannot exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoMatchReason {
+    /// More than a datacenter follows the keyword.
+    LabelsAfterKeyword,
+    /// The hex digits are not an address.
+    InvalidAddress,
+    NoKeyword,
+    /// It is a name of Consul's service mesh, which Usher does not have.
+    ServiceMesh,
+    /// An unknown name below `_dns-sd._udp`.
+    UnknownBrowsingName,
+}
+
+impl fmt::Display for NoMatchReason {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::LabelsAfterKeyword => "only a datacenter may follow the kind of name",
+            Self::InvalidAddress => "the digits before \"addr\" are not an address",
+            Self::NoKeyword => "it has no label \"service\", \"node\", \"query\" or \"addr\" after a name",
+            Self::ServiceMesh => "it is a name of the service mesh, which does not exist here",
+            Self::UnknownBrowsingName => "below \"_dns-sd._udp\" are only \"_services\", \"b\", \"db\" and \"lb\"",
+        })
+    }
+}
+
+/// The content of a reverse name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReverseTarget {
+    Address(IpAddr),
+    /// The first part of an address: names exist below it.
+    AddressPrefix,
+    /// Neither.
+    Invalid,
+    /// A name in `arpa.` outside the reverse trees.
+    Other,
+}
+
+/// Selects instances of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InstanceFilter<'q> {
+    pub tags: TagFilter<'q>,
+    /// By the name of a port they have, which is then the port returned; lower case.
+    pub port_name: Option<&'q str>,
+    /// By the DNS-SD instance label (RFC 6763); ASCII letters in lower case.
+    pub label: Option<&'q [u8]>,
+}
+
+impl<'q> InstanceFilter<'q> {
+    /// Selects by tags only.
+    pub const fn by_tags(tags: TagFilter<'q>) -> Self {
+        Self { tags, port_name: None, label: None }
+    }
+}
+
+/// Tags that instances must have, lower case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TagFilter<'q> {
+    /// All of these, separated by dots.
+    All(&'q str),
+    Any,
+    /// This one. It may contain dots.
+    One(&'q str),
+}
+
+impl TagFilter<'_> {
+    /// Whether an instance with the tags `own` matches.
+    pub fn matches<'t>(&self, own: impl Iterator<Item = &'t str> + Clone) -> bool {
+        let has = |tag: &str| own.clone().any(|own| own.eq_ignore_ascii_case(tag));
+        match self {
+            Self::All(tags) => tags.split('.').all(has),
+            Self::Any => true,
+            Self::One(tag) => has(tag),
+        }
+    }
+}
+
+/// Parses the target of a query for `name` and `qtype`.
+pub fn parse_target<'q>(name: &'q QName, qtype: u16, config: &AnswerConfig) -> QueryTarget<'q> {
+    let is_rfc_mode = config.policy.is_rfc_mode();
+    if qtype == rtype::DS && config.is_apex(name) && config.parent_zone_of(name).is_none() {
+        return QueryTarget::ParentSideDs;
+    }
+    if is_rfc_mode && matches!(qtype, rtype::AXFR | rtype::IXFR) {
+        return if config.is_apex(name) { QueryTarget::ZoneTransfer } else { QueryTarget::NotAZone };
+    }
+    if let Some((_, 0)) = config.zone_cut_of(name).filter(|_| is_rfc_mode) {
+        match qtype {
+            rtype::SOA | rtype::ANY => return QueryTarget::Soa,
+            rtype::NS => return QueryTarget::Ns,
+            _ => {}
+        }
+    }
+    if name.label(name.label_count().saturating_sub(1)) == b"arpa" {
+        return QueryTarget::Reverse(parse_reverse(name));
+    }
+    let Some(domain_match) = config.match_domain(name) else { return QueryTarget::ExternalName };
+    match qtype {
+        rtype::SOA if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Soa,
+        rtype::ANY if is_rfc_mode && domain_match.labels_before == 0 => QueryTarget::Soa,
+        rtype::NS if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Ns,
+        rtype::AXFR => QueryTarget::ZoneTransfer,
+        _ => parse_below_domain(name, domain_match.labels_before, qtype, config),
+    }
+}
+
+/// Whether `name` exists because of names below it: a zone apex of ours, or reverse names. This holds whatever
+/// recursors answer.
+pub fn has_own_names_below(name: &QName, config: &AnswerConfig) -> bool {
+    let is_address_prefix = || {
+        name.label(name.label_count().saturating_sub(1)) == b"arpa"
+            && parse_reverse(name) == ReverseTarget::AddressPrefix
+    };
+    config.has_zone_at_or_below(name.wire()) || is_address_prefix()
+}
+
+/// Parses a name under one of the domains, which has `labels` labels before it.
+fn parse_below_domain<'q>(name: &'q QName, labels: usize, qtype: u16, config: &AnswerConfig) -> QueryTarget<'q> {
+    let is_rfc_mode = config.policy.is_rfc_mode();
+    for at in (0..labels).rev() {
+        let label = name.label(at);
+        match label {
+            b"service" => {
+                let (port, next) = port(name, at + 1, labels, is_rfc_mode);
+                let target = parse_service(name, at, DatacenterScope::of(name, next, labels, config), config);
+                return match (target, port) {
+                    (QueryTarget::Service { name, filter, is_local }, Some(port)) => {
+                        // No port has a name that cannot be in the catalog: the filter then matches nothing.
+                        let filter = InstanceFilter { port_name: Some(port.unwrap_or_default()), ..filter };
+                        QueryTarget::Service { name, filter, is_local }
+                    }
+                    (target, _) => target,
+                };
+            }
+            b"node" => return parse_node(name, at, DatacenterScope::of(name, at + 1, labels, config), is_rfc_mode),
+            b"addr" => return parse_addr(name, at, DatacenterScope::of(name, at + 1, labels, config), is_rfc_mode),
+            b"query" => {
+                return parse_prepared_query(name, at, DatacenterScope::of(name, at + 1, labels, config), is_rfc_mode);
+            }
+            // Keywords of Consul's service mesh, which Usher does not have.
+            b"connect" | b"ingress" => return QueryTarget::NoMatch(NoMatchReason::ServiceMesh),
+            _ if label.starts_with(b"_") && (is_rfc_mode || qtype == rtype::SRV) => {
+                return parse_service(name, at + 1, DatacenterScope::of(name, at + 1, labels, config), config);
+            }
+            _ => {}
+        }
+    }
+    if !is_rfc_mode {
+        return QueryTarget::NoMatch(NoMatchReason::NoKeyword);
+    }
+    // `port` and `<name>.port` have names of services below them.
+    if let Some(at) = (0..labels.min(2)).find(|at| name.label(*at) == PORT) {
+        match DatacenterScope::of(name, at + 1, labels, config) {
+            DatacenterScope::Local => return QueryTarget::EmptyNonTerminal,
+            DatacenterScope::Remote => return QueryTarget::RemoteNonTerminal,
+            DatacenterScope::Invalid => {}
+        }
+    }
+    match labels {
+        0 => QueryTarget::EmptyNonTerminal,
+        1 if name.label(0) == b"ns" => QueryTarget::NsHost,
+        1 if DatacenterScope::of(name, 0, 1, config) == DatacenterScope::Local => QueryTarget::EmptyNonTerminal,
+        1 => QueryTarget::RemoteNonTerminal,
+        2 if name.label(1) == DC => {
+            if DatacenterScope::of(name, 0, 2, config) == DatacenterScope::Local {
+                QueryTarget::EmptyNonTerminal
+            } else {
+                QueryTarget::RemoteNonTerminal
+            }
+        }
+        _ => QueryTarget::NoMatch(NoMatchReason::NoKeyword),
+    }
+}
+
+/// The port's name from `<name>.port` after `service`, and the index of the label after it. Consul has this since 1.22.
+fn port(name: &QName, from: usize, to: usize, is_rfc_mode: bool) -> (Option<Option<&str>>, usize) {
+    if is_rfc_mode && from + 1 < to && name.label(from + 1) == PORT {
+        return (Some(catalog_name(name, name.label(from))), from + 2);
+    }
+    (None, from)
+}
+
+/// The datacenter that the labels after the keyword name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DatacenterScope {
+    Local,
+    Remote,
+    Invalid,
+}
+
+/// Follows the name of a port.
+const PORT: &[u8] = b"port";
+/// May follow the name of a datacenter.
+const DC: &[u8] = b"dc";
+
+/// The datacenter at the end of a name under one of the domains, if the label can be one.
+pub(crate) fn datacenter_in(name: &QName, config: &AnswerConfig) -> Option<String> {
+    let domain_match = config.match_domain(name)?;
+    let last = domain_match.labels_before.checked_sub(1)?;
+    let at = if last > 0 && name.label(last) == DC && config.policy.is_rfc_mode() { last - 1 } else { last };
+    catalog_name(name, name.label(at)).map(str::to_owned)
+}
+
+impl DatacenterScope {
+    fn of(name: &QName, from: usize, to: usize, config: &AnswerConfig) -> Self {
+        let label_count = to.saturating_sub(from);
+        let is_long = label_count == 2 && config.policy.is_rfc_mode() && name.label(from + 1) == DC;
+        match if is_long { 1 } else { label_count } {
+            0 => Self::Local,
+            1 if name.label(from).eq_ignore_ascii_case(config.policy.datacenter.as_bytes()) => Self::Local,
+            1 => Self::Remote,
+            _ => Self::Invalid,
+        }
+    }
+}
+
+/// The target of a keyword without a name before it.
+fn bare_keyword<'q>(scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'q> {
+    match scope {
+        DatacenterScope::Local if is_rfc_mode => QueryTarget::EmptyNonTerminal,
+        DatacenterScope::Remote if is_rfc_mode => QueryTarget::RemoteNonTerminal,
+        DatacenterScope::Invalid => QueryTarget::NoMatch(NoMatchReason::LabelsAfterKeyword),
+        _ => QueryTarget::NoMatch(NoMatchReason::NoKeyword),
+    }
+}
+
+fn parse_service<'q>(name: &'q QName, parts: usize, scope: DatacenterScope, config: &AnswerConfig) -> QueryTarget<'q> {
+    if parts == 0 || scope == DatacenterScope::Invalid {
+        return bare_keyword(scope, config.policy.is_rfc_mode());
+    }
+    let is_local = scope == DatacenterScope::Local;
+    if let (2, [b'_', service @ ..], [b'_', tag @ ..]) = (parts, name.label(0), name.label(1))
+        && !(config.policy.is_rfc_mode() && is_dns_sd(service, tag))
+    {
+        return service_by_tag(name, service, tag_of_protocol(tag), is_local);
+    }
+    if parts >= 2
+        && config.policy.is_rfc_mode()
+        && let Some(target) = parse_dns_sd(name, parts - 2, is_local)
+    {
+        return target;
+    }
+    let service = name.label(parts - 1);
+    if parts >= 2 && name.label(parts - 2) == AND && config.policy.is_rfc_mode() {
+        return match (catalog_name(name, service), catalog_name(name, name.span(0, parts - 2))) {
+            (_, Some("")) => QueryTarget::EmptyNonTerminal,
+            (service, Some(tags)) => by_tags(service, TagFilter::All(tags), is_local),
+            (_, None) => by_tags(None, TagFilter::Any, is_local),
+        };
+    }
+    service_by_tag(name, service, name.span(0, parts - 1), is_local)
+}
+
+/// The tag of the second label in the RFC 2782 form.
+fn tag_of_protocol(tag: &[u8]) -> &[u8] {
+    if tag == b"tcp" { b"" } else { tag }
+}
+
+/// Whether `_<service>._<tag>` is `_dns-sd._udp`, where clients start to browse (RFC 6763).
+fn is_dns_sd(service: &[u8], tag: &[u8]) -> bool {
+    service == b"dns-sd" && tag == b"udp"
+}
+
+/// Parses the names of DNS-SD: those below `_<service>._<tag>`, which begins at the label `at`.
+fn parse_dns_sd<'q>(name: &'q QName, at: usize, is_local: bool) -> Option<QueryTarget<'q>> {
+    let ([b'_', service @ ..], [b'_', tag @ ..]) = (name.label(at), name.label(at + 1)) else { return None };
+    let first = name.label(0);
+    if is_dns_sd(service, tag) {
+        return Some(match (at, first) {
+            (0, _) if is_local => QueryTarget::EmptyNonTerminal,
+            (0, _) => QueryTarget::RemoteNonTerminal,
+            (1, b"_services") => QueryTarget::ServiceTypes { is_local },
+            (1, b"b" | b"db" | b"lb") => QueryTarget::BrowsingDomain { is_local },
+            _ => QueryTarget::NoMatch(NoMatchReason::UnknownBrowsingName),
+        });
+    }
+    match at {
+        1 if first == SUB => {
+            Some(if is_local { QueryTarget::EmptyNonTerminal } else { QueryTarget::RemoteNonTerminal })
+        }
+        1 => {
+            // The instance's label may be any text. Only the other labels are checked for being names.
+            let service = catalog_label(service);
+            let tags = match tag_of_protocol(tag) {
+                b"" => TagFilter::Any,
+                tag => TagFilter::One(catalog_label(tag)?),
+            };
+            let filter = InstanceFilter { label: Some(first), ..InstanceFilter::by_tags(tags) };
+            Some(QueryTarget::Service { name: service, filter, is_local })
+        }
+        2 if name.label(1) == SUB && tag == b"tcp" => {
+            Some(service_by_tag(name, service, first.strip_prefix(b"_").unwrap_or(first), is_local))
+        }
+        _ => None,
+    }
+}
+
+fn by_tags<'q>(name: Option<&'q str>, tags: TagFilter<'q>, is_local: bool) -> QueryTarget<'q> {
+    QueryTarget::Service { name, filter: InstanceFilter::by_tags(tags), is_local }
+}
+
+fn service_by_tag<'q>(name: &'q QName, service: &'q [u8], tag: &'q [u8], is_local: bool) -> QueryTarget<'q> {
+    match (catalog_name(name, service), catalog_name(name, tag)) {
+        (service, Some("")) => by_tags(service, TagFilter::Any, is_local),
+        (service, Some(tag)) => by_tags(service, TagFilter::One(tag), is_local),
+        (_, None) => by_tags(None, TagFilter::Any, is_local),
+    }
+}
+
+fn parse_node(name: &QName, parts: usize, scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'_> {
+    if parts == 0 || scope == DatacenterScope::Invalid {
+        return bare_keyword(scope, is_rfc_mode);
+    }
+    QueryTarget::Node { name: catalog_name(name, name.span(0, parts)), is_local: scope == DatacenterScope::Local }
+}
+
+fn parse_prepared_query(name: &QName, parts: usize, scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'_> {
+    if parts == 0 || scope == DatacenterScope::Invalid {
+        return bare_keyword(scope, is_rfc_mode);
+    }
+    let is_local = scope == DatacenterScope::Local;
+    // Consul has this since 1.14. The protocol label is ignored.
+    if is_rfc_mode
+        && parts >= 2
+        && name.label(parts - 1).starts_with(b"_")
+        && let [b'_', query @ ..] = name.span(0, parts - 1)
+    {
+        return QueryTarget::PreparedQuery { name: catalog_name(name, query), is_local };
+    }
+    QueryTarget::PreparedQuery { name: catalog_name(name, name.span(0, parts)), is_local }
+}
+
+fn parse_addr<'q>(name: &QName, parts: usize, scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'q> {
+    let digits = name.label(0);
+    if is_rfc_mode && (parts == 0 || scope == DatacenterScope::Invalid) {
+        // An address is the same in every datacenter.
+        return bare_keyword(
+            if scope == DatacenterScope::Remote { DatacenterScope::Local } else { scope },
+            is_rfc_mode,
+        );
+    }
+    if parts != 1 {
+        return QueryTarget::NoMatch(NoMatchReason::InvalidAddress);
+    }
+    let one = |address: Option<IpAddr>| {
+        address.map_or(QueryTarget::NoMatch(NoMatchReason::InvalidAddress), |one| QueryTarget::Addr(one, None))
+    };
+    // Compares halved lengths, as Consul does: one digit too many then fails in the decoding.
+    match digits.len() / 2 {
+        4 => one(hex::<4>(digits).map(|bytes| Ipv4Addr::from(bytes).into())),
+        16 => one(hex::<16>(digits).map(|bytes| Ipv6Addr::from(bytes).into())),
+        _ if !is_rfc_mode => QueryTarget::EmptyAnswer,
+        _ => parse_address_pair(digits).unwrap_or(QueryTarget::NoMatch(NoMatchReason::InvalidAddress)),
+    }
+}
+
+/// `<hex of IPv4>-<hex of IPv6>`: an instance with both addresses.
+fn parse_address_pair<'q>(digits: &[u8]) -> Option<QueryTarget<'q>> {
+    let (v4, v6) = digits.split_at_checked(8)?;
+    let v4 = Ipv4Addr::from(hex::<4>(v4)?);
+    let v6 = Ipv6Addr::from(hex::<16>(v6.strip_prefix(b"-")?)?);
+    Some(QueryTarget::Addr(v4.into(), Some(v6.into())))
+}
+
+/// The labels `part` of `name` as text; `None` if the name has bytes that no catalog name has ([`QName::has_escapes`]).
+fn catalog_name<'q>(name: &QName, part: &'q [u8]) -> Option<&'q str> {
+    if name.has_escapes() {
+        return None;
+    }
+    str::from_utf8(part).ok()
+}
+
+/// One label as text, whatever the other labels contain.
+fn catalog_label(label: &[u8]) -> Option<&str> {
+    str::from_utf8(label).ok().filter(|_| has_no_escapes(label))
+}
+
+/// The address of a name under `in-addr.arpa` or `ip6.arpa`. Only the canonical spelling of an address is accepted.
+fn parse_reverse(name: &QName) -> ReverseTarget {
+    let Some(before) = name.label_count().checked_sub(2) else { return ReverseTarget::Other };
+    let found = match name.label(before) {
+        b"in-addr" if before < 4 => {
+            (0..before).all(|at| decimal(name.label(at)).is_some()).then_some(ReverseTarget::AddressPrefix)
+        }
+        b"in-addr" if before == 4 => v4(name).map(|address| ReverseTarget::Address(address.into())),
+        b"ip6" if before < 32 => {
+            (0..before).all(|at| nibble(name.label(at)).is_some()).then_some(ReverseTarget::AddressPrefix)
+        }
+        b"ip6" if before == 32 => v6(name).map(|address| ReverseTarget::Address(address.into())),
+        b"in-addr" | b"ip6" => None,
+        _ => Some(ReverseTarget::Other),
+    };
+    found.unwrap_or(ReverseTarget::Invalid)
+}
+
+fn v4(name: &QName) -> Option<Ipv4Addr> {
+    let mut octets = [0; 4];
+    for (at, octet) in octets.iter_mut().rev().enumerate() {
+        *octet = decimal(name.label(at))?;
+    }
+    Some(octets.into())
+}
+
+fn v6(name: &QName) -> Option<Ipv6Addr> {
+    let mut octets = [0_u8; 16];
+    for (at, octet) in octets.iter_mut().rev().enumerate() {
+        *octet = nibble(name.label(at * 2 + 1))? << 4 | nibble(name.label(at * 2))?;
+    }
+    Some(octets.into())
+}
+
+fn decimal(label: &[u8]) -> Option<u8> {
+    let leading_zero = label.len() > 1 && label.first() == Some(&b'0');
+    if leading_zero || !label.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    str::from_utf8(label).ok()?.parse().ok()
+}
+
+fn nibble(label: &[u8]) -> Option<u8> {
+    match label {
+        [digit] => digit_value(*digit),
+        _ => None,
+    }
+}
+
+fn hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
+    if digits.len() != N * 2 {
+        return None;
+    }
+    let mut bytes = [0; N];
+    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        let [high, low] = pair else { return None };
+        *byte = digit_value(*high)? << 4 | digit_value(*low)?;
+    }
+    Some(bytes)
+}
+
+fn digit_value(digit: u8) -> Option<u8> {
+    u8::try_from(char::from(digit).to_digit(16)?).ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,366 @@
+//! Answers one request with one response: the whole pure path, and the buffers it works in.
+//!
+//! ```text
+//!   packet ─► DnsRequest ─► answer ─► truncation ─► response    no allocation once the buffers have grown
+//!                             └─► NeedsLookup: `serve::async_lookup` fetches what is missing and calls again
+//! ```
+//!
+//! All transports use it. Each thread has its own responder.
+
+mod lookup;
+mod reply;
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
+
+pub use self::lookup::{AsyncLookup, LookupFailure};
+pub use self::reply::reply_opt;
+
+use self::reply::{EmptyReply, WriteBuffers, has_bad_cookie, has_good_cookie, header_rcode, write_reply};
+use crate::{
+    answer::{Answer, AnswerBuffer, AnswerContext, InstancePicker, answer},
+    client::{DnsClient, DnsTransport},
+    counters::{QueryCounters, ServiceCounters},
+    query_stats::QuerySamples,
+    record_types::TypeName,
+    response_signer::ResponseSigner,
+    rrl::{self, ResponseRateLimiter},
+    truncation::MessageLimit,
+    wire::{
+        flag,
+        name::display_name,
+        rcode, read_u16,
+        request::{DnsRequest, RequestVerdict},
+        tsig::TsigRecord,
+    },
+};
+
+/// Whether the name of the last query exists, whatever the type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NameExistence {
+    /// It does not exist, or nobody knows.
+    #[default]
+    Missing,
+    /// It exists, at least because of names below it.
+    Exists,
+    /// It stands for instances, even if none has a record of the query's type.
+    HasInstances,
+}
+
+impl NameExistence {
+    fn of(answer: &Answer<'_>) -> Self {
+        match answer.rcode {
+            rcode::NOERROR if answer.has_instances => Self::HasInstances,
+            rcode::NOERROR => Self::Exists,
+            _ => Self::Missing,
+        }
+    }
+}
+
+/// The outcome of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResponderOutcome {
+    /// It gets no response.
+    Dropped,
+    Replied,
+    /// Nothing is written: the lookup has to be done first.
+    NeedsLookup(AsyncLookup),
+}
+
+/// The state and buffers of the pure path.
+pub struct Responder {
+    counters: QueryCounters,
+    service_counters: ServiceCounters,
+    limiter: ResponseRateLimiter,
+    samples: QuerySamples,
+    response_signer: ResponseSigner,
+    name_existence: NameExistence,
+    rate_divisor: u32,
+    request: DnsRequest,
+    picker: InstancePicker,
+    answer_buffer: AnswerBuffer,
+    write_buffers: WriteBuffers,
+}
+
+impl Responder {
+    /// Creates a responder. `seed` decides the random order of instances.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            counters: QueryCounters::default(),
+            service_counters: ServiceCounters::default(),
+            limiter: ResponseRateLimiter::default(),
+            samples: QuerySamples::default(),
+            response_signer: ResponseSigner::default(),
+            name_existence: NameExistence::default(),
+            rate_divisor: 1,
+            request: DnsRequest::default(),
+            picker: InstancePicker::new(seed),
+            answer_buffer: AnswerBuffer::default(),
+            write_buffers: WriteBuffers::default(),
+        }
+    }
+
+    /// Divides rate limits by `responders`, the number of responders that answer together.
+    pub fn with_rate_shared_by(self, responders: usize) -> Self {
+        Self { rate_divisor: u32::try_from(responders).unwrap_or(u32::MAX).max(1), ..self }
+    }
+
+    /// Whether the name of the last query exists. Signed responses do not show it: their code may be NOERROR for
+    /// a name that does not exist.
+    pub fn name_existence(&self) -> NameExistence {
+        self.name_existence
+    }
+
+    /// The counters since the start.
+    pub fn counters(&self) -> QueryCounters {
+        self.counters
+    }
+
+    /// Writes the response to `packet` into `out`, which is cleared first.
+    pub fn respond(
+        &mut self,
+        packet: &[u8],
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        out.clear();
+        let mut outcome = self.build_reply(packet, client, context, out);
+        if outcome == ResponderOutcome::Replied && context.config.policy.responses_per_second > 0 {
+            outcome = self.apply_rate_limit(client, context, out);
+        }
+        if outcome == ResponderOutcome::Replied {
+            self.counters.count_reply(out);
+            if context.config.policy.history {
+                self.sample_query(client, context.now, out);
+            }
+            if context.config.policy.log_queries {
+                self.log_query(client, out);
+            }
+        }
+        outcome
+    }
+
+    /// Samples the query for the statistics, if the response is authoritative and is NOERROR or NXDOMAIN.
+    fn sample_query(&mut self, client: &DnsClient, now: u32, reply: &[u8]) {
+        let flags = read_u16(reply, 2).unwrap_or(0);
+        let missing = flags & 15 == header_rcode(rcode::NXDOMAIN);
+        if flags & flag::AA != 0 && (missing || flags & 15 == 0) && self.samples.is_due(now) {
+            self.samples.push(now, self.request.qname.wire(), client.address, missing);
+        }
+    }
+
+    /// Logs the query and its response.
+    fn log_query(&self, client: &DnsClient, reply: &[u8]) {
+        let DnsRequest { qname, qtype, .. } = &self.request;
+        let flags = read_u16(reply, 2).unwrap_or(0);
+        let text = display_name(qname.wire());
+        tracing::info!(
+            client = %client.address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            transport = ?client.transport,
+            name = text,
+            r#type = %TypeName(*qtype),
+            rcode = flags & 15,
+            answers = read_u16(reply, 6).unwrap_or(0),
+            truncated = flags & flag::TC != 0,
+            bytes = reply.len(),
+            "DNS query"
+        );
+    }
+
+    /// Counts `replies` responses that took `time` each.
+    pub fn record_latency(&mut self, time: Duration, replies: u64) {
+        self.counters.record_latency(time, replies);
+    }
+
+    /// Queries sampled since these were last drained.
+    pub fn samples(&mut self) -> &mut QuerySamples {
+        &mut self.samples
+    }
+
+    /// Queries by service since these were last moved.
+    pub fn service_counters(&mut self) -> &mut ServiceCounters {
+        &mut self.service_counters
+    }
+
+    fn build_reply(
+        &mut self,
+        packet: &[u8],
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        match self.request.read(packet, context.config.policy.compat) {
+            RequestVerdict::Drop => ResponderOutcome::Dropped,
+            RequestVerdict::Reject { rcode, has_question } => self.reject(rcode, has_question, client, context, out),
+            RequestVerdict::Answer => {
+                let tsig = self.request.tsig.as_deref();
+                if tsig.is_some_and(|tsig| context.config.tsig_keys.has_key_of(tsig)) {
+                    return ResponderOutcome::NeedsLookup(AsyncLookup::CheckTsig);
+                }
+                self.answer_question(client, context, out)
+            }
+        }
+    }
+
+    /// Handles a request that is not a valid query: an update, or one that gets an error.
+    fn reject(
+        &mut self,
+        rcode: u8,
+        has_question: bool,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        let Self { request, write_buffers, .. } = self;
+        if rcode == rcode::NOTIMP && has_question && takes_update(request, context) {
+            // A client agent passes an update on with its signature, whatever keys it has itself.
+            let is_unknown = |tsig: &&TsigRecord| !context.config.tsig_keys.has_key_of(tsig);
+            return match request.tsig.as_deref().filter(is_unknown).filter(|_| context.catalog.is_complete()) {
+                Some(tsig) => {
+                    EmptyReply::unknown_key(request, tsig, client, context).write(
+                        request,
+                        client,
+                        write_buffers,
+                        context,
+                        out,
+                    );
+                    ResponderOutcome::Replied
+                }
+                None => ResponderOutcome::NeedsLookup(AsyncLookup::Update),
+            };
+        }
+        let bad_cookie = rcode == rcode::NOERROR && has_bad_cookie(request.edns.as_ref(), client, context);
+        let rcode = if bad_cookie { rcode::BADCOOKIE } else { rcode };
+        let flags = request.reject_flags(rcode) | header_rcode(rcode);
+        let edns = request.edns.filter(|_| context.config.policy.is_rfc_mode());
+        let opt = reply_opt(edns, rcode, None, client, context);
+        EmptyReply { has_question, flags, opt, tsig: None }.write(request, client, write_buffers, context, out);
+        ResponderOutcome::Replied
+    }
+
+    /// Answers the question of a request that is unsigned, or signed with an unknown key.
+    fn answer_question(
+        &mut self,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        let Self { counters, service_counters, request, picker, answer_buffer, write_buffers, .. } = self;
+        let top_level = request.qname.label(request.qname.label_count().saturating_sub(1));
+        counters.count_query(request.qtype, top_level == b"arpa");
+        let limit = MessageLimit::new(client, request.edns.as_ref(), request.qtype, context.config);
+        let mut response = answer_buffer.take();
+        answer(request, client.address, limit.answers_max, context, picker, &mut response);
+        self.name_existence = NameExistence::of(&response);
+        // A forwarded query keeps its signature: the recursor may know the key (RFC 8945 5.5).
+        let unknown_key = request.tsig.as_deref().filter(|_| !response.forward);
+        let outcome = match (unknown_key, AsyncLookup::needed_by(&mut response)) {
+            (Some(tsig), _) => {
+                EmptyReply::unknown_key(request, tsig, client, context).write(
+                    request,
+                    client,
+                    write_buffers,
+                    context,
+                    out,
+                );
+                ResponderOutcome::Replied
+            }
+            (None, Some(lookup)) => ResponderOutcome::NeedsLookup(lookup),
+            (None, None) => {
+                if let Some(service) = response.service {
+                    service_counters.count_query(service, response.answers.is_empty());
+                }
+                counters.stale += u64::from(response.is_stale);
+                counters.failed_open += u64::from(response.fails_open);
+                if let Some(signer) = context.signer {
+                    self.response_signer.sign_response(request, signer, context, &limit, &mut response);
+                    counters.signatures += self.response_signer.take_signatures_made();
+                }
+                write_reply(request, &response, limit, client, write_buffers, context, out);
+                ResponderOutcome::Replied
+            }
+        };
+        answer_buffer.put_back(response);
+        outcome
+    }
+
+    /// Applies response rate limiting to the response in `out`.
+    fn apply_rate_limit(
+        &mut self,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        let Self { counters, request, limiter, rate_divisor: divisor, write_buffers, .. } = self;
+        let Some(address) = client.address.filter(|_| client.transport == DnsTransport::Udp) else {
+            return ResponderOutcome::Replied;
+        };
+        if has_good_cookie(request.edns.as_ref(), address, context) {
+            return ResponderOutcome::Replied;
+        }
+        let max = (context.config.policy.responses_per_second / *divisor).max(1);
+        match limiter.check(address, response_class(request, out), max, context.now) {
+            rrl::RrlAction::Send => ResponderOutcome::Replied,
+            rrl::RrlAction::Drop => {
+                counters.limited += 1;
+                out.clear();
+                ResponderOutcome::Dropped
+            }
+            rrl::RrlAction::Slip => {
+                counters.limited += 1;
+                let ede = Some((0, &b"too many replies to this network: use TCP or a cookie"[..]));
+                let opt = reply_opt(request.edns, rcode::NOERROR, ede, client, context);
+                let flags = request.reply_flags() | flag::TC;
+                EmptyReply { has_question: true, flags, opt, tsig: None }.write(
+                    request,
+                    client,
+                    write_buffers,
+                    context,
+                    out,
+                );
+                ResponderOutcome::Replied
+            }
+        }
+    }
+
+    /// Writes the response to `packet` after a failed lookup.
+    pub fn respond_with_failure(
+        &mut self,
+        packet: &[u8],
+        failure: LookupFailure,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        let Self { request, write_buffers, .. } = self;
+        if request.read(packet, context.config.policy.compat) != RequestVerdict::Answer {
+            return ResponderOutcome::Dropped;
+        }
+        let ede = (failure.info_code, failure.extra_text.as_bytes());
+        let opt = reply_opt(request.edns, failure.rcode, Some(ede), client, context);
+        let origin_flag = if failure.is_authoritative { flag::AA } else { flag::RA };
+        let flags = request.reply_flags() | origin_flag | header_rcode(failure.rcode);
+        EmptyReply { has_question: true, flags, opt, tsig: None }.write(request, client, write_buffers, context, out);
+        ResponderOutcome::Replied
+    }
+}
+
+/// Whether an update is handled. Without permitted clients that is so on client agents, for the clients of the servers.
+fn takes_update(request: &DnsRequest, context: &AnswerContext<'_>) -> bool {
+    let is_for_servers = request.tsig.is_some() && !context.catalog.is_complete();
+    request.is_update() && (is_for_servers || !context.config.policy.updates.is_empty())
+}
+
+/// Classifies the response in `out` for rate limiting.
+fn response_class<'r>(request: &'r DnsRequest, out: &[u8]) -> rrl::ResponseClass<'r> {
+    let code = read_u16(out, 2).unwrap_or(0) & 15;
+    let has_answers = read_u16(out, 6).is_some_and(|answers| answers > 0);
+    match u8::try_from(code).unwrap_or(rcode::SERVFAIL) {
+        rcode::NOERROR if has_answers => rrl::ResponseClass::Answer(request.qname.wire(), request.qtype),
+        rcode::NOERROR | rcode::NXDOMAIN => rrl::ResponseClass::Negative,
+        _ => rrl::ResponseClass::Error,
+    }
+}

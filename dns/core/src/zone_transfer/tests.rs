@@ -1,0 +1,424 @@
+//! Incremental versions against zones built from scratch, and secondaries that follow at different speeds.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, LazyLock},
+    time::{Duration, Instant},
+};
+
+use aws_lc_rs::{rand::SystemRandom, signature::Ed25519KeyPair};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use hickory_proto::op::Message;
+use proptest::prelude::*;
+use usher_catalog::{
+    CatalogState, ChangeSet,
+    acl::Secret,
+    command::{Command, Deregistration, Registration},
+    signing_keys::{SigningChange, SigningKey},
+};
+use usher_model::{Check, HealthStatus, Service};
+
+use super::{
+    TransferMessages, ZoneBuilder, ZoneSource, ZoneVersion,
+    records::{RecordFields, each, name},
+    zone_content::ZonePart,
+    zone_diff::ZoneDiff,
+    zone_version::IxfrAnswer,
+};
+use crate::{
+    answer::{AnswerContext, ExternalNames, RemoteContext, read_scope::ReadScope},
+    answer_config::AnswerConfig,
+    policy::DnsPolicy,
+    wire::{name::display_name, rtype},
+};
+
+const ORIGIN: &[u8] = b"\x06consul";
+
+/// The keys of signed zones.
+static SIGNING_KEYS: LazyLock<Vec<SigningKey>> = LazyLock::new(|| {
+    let key = |signs_keys| {
+        let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).unwrap();
+        SigningKey { algorithm: 15, signs_keys, secret: Secret::new(STANDARD.encode(pair)), ..SigningKey::default() }
+    };
+    vec![key(true), key(false)]
+});
+
+/// A catalog, its zone, and the state of building it.
+struct ZoneFixture {
+    config: AnswerConfig,
+    origin: Vec<u8>,
+    external_names: ExternalNames,
+    state: Arc<CatalogState>,
+    index: u64,
+    builder: ZoneBuilder,
+    version: Option<Arc<ZoneVersion>>,
+    now: Instant,
+}
+
+impl ZoneFixture {
+    fn new(policy: DnsPolicy, origin: &[u8]) -> Self {
+        let (state, external_names) = (Arc::default(), ExternalNames::default());
+        let (builder, config) = (ZoneBuilder::default(), AnswerConfig::new(policy).unwrap());
+        let mut fixture = Self {
+            config,
+            origin: origin.to_vec(),
+            external_names,
+            state,
+            index: 0,
+            builder,
+            version: None,
+            #[expect(clippy::disallowed_methods, reason = "there is no other way to get an instant")]
+            now: Instant::now(),
+        };
+        fixture.register("n1", "10.0.0.1", Some(service("consul", "consul", "")));
+        fixture
+    }
+
+    /// Writes the keys, as the leader does, and the time as of which the zone is signed.
+    fn sign_at(&mut self, day: u64) {
+        let cas = self.state.signing_keys().unwrap().index;
+        let change = SigningChange { keys: SIGNING_KEYS.clone(), cas, transfers_signed_at: day * 24 * 60 * 60 };
+        self.apply(Command::Signing(change));
+    }
+
+    fn apply(&mut self, command: Command) {
+        self.index += 1;
+        let mut next = (*self.state).clone();
+        next.apply(self.index, command, &mut ChangeSet::default()).unwrap();
+        next.set_applied_index(self.index);
+        self.state = Arc::new(next);
+    }
+
+    fn register(&mut self, node: &str, address: &str, service: Option<Service>) {
+        let registration = Registration {
+            node: node.into(),
+            address: address.into(),
+            datacenter: "dc1".into(),
+            service,
+            ..Registration::default()
+        };
+        self.apply(Command::Register(registration));
+    }
+
+    fn source(&self) -> ZoneSource<'_> {
+        let context = AnswerContext {
+            catalog: &self.state,
+            config: &self.config,
+            read_scope: ReadScope::All,
+            acl_resolver: None,
+            external_names: &self.external_names,
+            now: 0,
+            stale_seconds: None,
+            signer: None,
+            remote: RemoteContext::default(),
+        };
+        ZoneSource { context, state: self.state.clone(), same_settings: true }
+    }
+
+    /// Builds the version of the current catalog.
+    fn publish(&mut self) {
+        let mut builder = std::mem::take(&mut self.builder);
+        let (previous, number) = (self.version.clone(), (self.index, false));
+        let next = ZoneVersion::next(previous.as_deref(), &mut builder, &self.source(), &self.origin, number, self.now);
+        self.builder = builder;
+        self.version = next.map(Arc::new).or(previous);
+    }
+
+    fn newest(&self) -> &Arc<ZoneVersion> {
+        self.version.as_ref().expect("a version")
+    }
+
+    /// The records of the newest version as text, without the SOA record.
+    fn text(&self) -> BTreeSet<String> {
+        transferred_records(self.newest(), None).into_iter().filter(|line| !line.contains(" SOA ")).collect()
+    }
+}
+
+fn service(id: &str, name: &str, address: &str) -> Service {
+    Service { id: id.into(), name: name.into(), address: address.into(), port: 80, ..Service::default() }
+}
+
+/// All records of a version.
+fn records(version: &ZoneVersion) -> BTreeSet<Vec<u8>> {
+    let mut records = BTreeSet::new();
+    let mut last = None;
+    while let Some((part, piece)) = version.after(last.as_ref()) {
+        for record in piece.records.iter() {
+            assert!(records.insert(record.to_vec()), "{} stands in two parts", display_name(name(record).unwrap()));
+        }
+        last = Some(part.clone());
+    }
+    records
+}
+
+/// The transferred records, parsed by hickory-proto.
+fn transferred_records(version: &Arc<ZoneVersion>, since: Option<u32>) -> Vec<String> {
+    let question = [&[1, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0][..], ORIGIN, &[0, 0, 252, 0, 1]].concat();
+    let messages = TransferMessages::new(version.clone(), since, &question, (None, || 0), ());
+    let read = messages.flat_map(|message| Message::from_vec(&message).expect("a message").answers);
+    read.map(|record| record.to_string()).collect()
+}
+
+/// Applies a random change to the catalog, chosen by three numbers.
+fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
+    let (action, one, other) = change;
+    let (node, id) = (format!("n{}", one % 5), format!("s{}", other % 7));
+    match action % 6 {
+        0 => fixture.apply(Command::Deregister(Deregistration { node, service_id: id, check_id: String::new() })),
+        1 if one % 5 > 1 => {
+            fixture.apply(Command::Deregister(Deregistration { node, ..Deregistration::default() }));
+        }
+        2 if fixture.state.node_entry(&node).is_some() => {
+            let status =
+                [HealthStatus::Passing, HealthStatus::Critical, HealthStatus::Warning][usize::from(other % 3)].clone();
+            let check = Check { id: "up".into(), name: "up".into(), status, ..Check::default() };
+            let address = format!("10.0.0.{}", one % 5);
+            let registration = Registration {
+                node,
+                address,
+                datacenter: "dc1".into(),
+                checks: vec![check],
+                ..Registration::default()
+            };
+            fixture.apply(Command::Register(registration));
+        }
+        _ => {
+            let address = match other % 4 {
+                0 => String::new(),
+                1 => format!("{}.service.consul", ["a", "b"][usize::from(one % 2)]),
+                2 => "db.example.com".to_owned(),
+                _ => format!("10.1.0.{}", one % 3),
+            };
+            // One name is that of a service, and of a tag of another.
+            let mut service = service(&id, ["a", "b", "c", "t1.b"][usize::from(other % 4)], &address);
+            service.tags = vec![format!("t{}", one % 3), "_odd.Tag".to_owned()];
+            service.port = i64::from(action % 9);
+            service.meta = BTreeMap::from([("v".to_owned(), (action % 2).to_string())]);
+            let address = format!("10.0.0.{}", one % 5);
+            fixture.register(&node, &address, Some(service));
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
+
+    #[test]
+    fn incremental_transfers_match_a_full_one(
+        is_signed in any::<bool>(),
+        steps in prop::collection::vec((any::<(u8, u8, u8)>(), 0..4_u8), 1..80),
+    ) {
+        let policy = DnsPolicy { dnssec: is_signed, sign_transfers: is_signed, ..DnsPolicy::default() };
+        let mut fixture = ZoneFixture::new(policy, ORIGIN);
+        let mut day = 20_000;
+        if is_signed {
+            fixture.publish();
+            prop_assert!(fixture.version.is_none(), "no version without keys");
+            fixture.sign_at(day);
+        }
+        fixture.publish();
+        // Each secondary has a serial, and the records it got by transfers.
+        let first = (fixture.newest().serial(), records(fixture.newest()));
+        let mut secondaries = [first.clone(), first.clone(), first];
+        for (change, secondary) in steps {
+            apply_random(&mut fixture, change);
+            if is_signed && change.0 % 8 == 0 {
+                day += 1;
+                fixture.sign_at(day);
+            }
+            if secondary == 3 {
+                continue;
+            }
+            fixture.publish();
+            let newest = fixture.newest();
+            let (serial, held) = &mut secondaries[usize::from(secondary)];
+            match newest.ixfr_since(*serial) {
+                IxfrAnswer::UpToDate => prop_assert_eq!(*serial, newest.serial()),
+                IxfrAnswer::WholeZone => *held = records(newest),
+                IxfrAnswer::Diff(ZoneDiff { removed, added }) => {
+                    for record in each(&removed) {
+                        prop_assert!(held.remove(record), "{} was there", display_name(name(record).unwrap()));
+                    }
+                    for record in each(&added) {
+                        prop_assert!(held.insert(record.to_vec()), "{} was not", display_name(name(record).unwrap()));
+                    }
+                }
+            }
+            *serial = newest.serial();
+            prop_assert_eq!(&*held, &records(newest));
+            let mut rebuilt = ZoneBuilder::default();
+            ZoneVersion::next(None, &mut rebuilt, &fixture.source(), ORIGIN, (fixture.index, false), fixture.now);
+            // Another server, which starts now, has the same records. Its serial is new, and so is the SOA's signature.
+            let [here, there] = [&fixture.builder, &rebuilt].map(|it| it.parts.without(&ZonePart::SoaSignature));
+            prop_assert_eq!(here, there);
+        }
+    }
+}
+
+#[test]
+fn the_records_of_large_services_rarely_change() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for number in 0..150 {
+        fixture.register(&format!("m{number}"), &format!("10.1.0.{number}"), Some(service("many", "many", "")));
+    }
+    fixture.publish();
+    let addresses = |fixture: &ZoneFixture| -> BTreeSet<String> {
+        fixture.text().into_iter().filter(|line| line.starts_with("many.service.consul. 0 IN A ")).collect()
+    };
+    let before = addresses(&fixture);
+    assert_eq!(before.len(), 100);
+    fixture.register("m150", "10.1.0.150", Some(service("many", "many", "")));
+    fixture.publish();
+    assert!(addresses(&fixture).difference(&before).count() <= 1);
+}
+
+#[test]
+fn a_transferred_zone_has_the_answered_records() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    let mut web = service("w1", "Web", "10.1.0.1");
+    web.tags = vec!["v1".into()];
+    web.meta = [("dns-alpn", "h2"), ("dns-tlsa", "3 1 0 0123")].map(|(key, value)| (key.into(), value.into())).into();
+    fixture.register("n1", "10.0.0.1", Some(web));
+    let mut mail = service("m1", "mail", "");
+    mail.meta = [("dns-tlsa".to_owned(), "3 1 0 45".to_owned())].into();
+    fixture.register("n1", "10.0.0.1", Some(mail));
+    fixture.register("n2", "10.0.0.2", Some(service("d1", "db", "db.example.com")));
+    fixture.publish();
+    let transferred = fixture.text();
+    for line in [
+        "consul. 0 IN NS n1.node.dc1.consul.",
+        "n1.node.dc1.consul. 0 IN A 10.0.0.1",
+        "web.service.consul. 0 IN A 10.1.0.1",
+        "web.service.dc1.consul. 0 IN A 10.1.0.1",
+        "v1.web.service.consul. 0 IN SRV 1 1 80 0a010001.addr.dc1.consul.",
+        "_web._v1.service.consul. 0 IN SRV 1 1 80 0a010001.addr.dc1.consul.",
+        "0a010001.addr.dc1.consul. 0 IN A 10.1.0.1",
+        "_services._dns-sd._udp.service.consul. 0 IN PTR _Web._tcp.service.consul.",
+        "_web._tcp.service.consul. 0 IN PTR w1._web._tcp.service.consul.",
+        "w1._web._tcp.service.consul. 0 IN SRV 1 1 80 0a010001.addr.dc1.consul.",
+        "_80._tcp.web.service.consul. 0 IN TLSA 3 1 0 0123",
+        "_80._tcp.n1.node.dc1.consul. 0 IN TLSA 3 1 0 45",
+        "db.service.consul. 0 IN CNAME db.example.com.",
+        "_db._tcp.service.consul. 0 IN SRV 1 1 80 db.example.com.",
+    ] {
+        assert!(transferred.contains(line), "{line} is not in {transferred:#?}");
+    }
+    assert!(
+        !transferred.iter().any(|line| line.starts_with("db.service.consul.") && !line.contains("CNAME")),
+        "{transferred:#?}"
+    );
+}
+
+#[test]
+fn a_zone_without_name_servers_has_no_version() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    fixture.apply(Command::Deregister(Deregistration { node: "n1".into(), ..Deregistration::default() }));
+    fixture.register("n2", "10.0.0.2", None);
+    fixture.publish();
+    assert!(fixture.version.is_none());
+    fixture.register("n1", "10.0.0.1", Some(service("consul", "consul", "")));
+    fixture.publish();
+    assert!(fixture.text().contains("n2.node.consul. 0 IN A 10.0.0.2"));
+}
+
+#[test]
+fn delegated_zones_are_not_transferred() {
+    let zone_cuts = vec!["dc1.consul".to_owned(), "10.in-addr.arpa".to_owned()];
+    let policy = DnsPolicy { zone_cuts, ..DnsPolicy::default() };
+    let mut whole = ZoneFixture::new(policy.clone(), ORIGIN);
+    whole.publish();
+    let transferred = whole.text();
+    assert!(transferred.contains("dc1.consul. 0 IN NS n1.node.dc1.consul."), "{transferred:#?}");
+    assert!(
+        transferred.contains("n1.node.dc1.consul. 0 IN A 10.0.0.1"),
+        "the server's address comes along: {transferred:#?}"
+    );
+    assert!(!transferred.contains("consul.service.dc1.consul. 0 IN A 10.0.0.1"), "{transferred:#?}");
+    let mut reverse = ZoneFixture::new(policy, b"\x0210\x07in-addr\x04arpa");
+    reverse.publish();
+    let transferred = reverse.text();
+    assert!(transferred.contains("1.0.0.10.in-addr.arpa. 0 IN PTR n1.node.dc1.consul."), "{transferred:#?}");
+}
+
+#[test]
+fn differences_are_kept_for_an_hour() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    fixture.publish();
+    let old = fixture.newest().serial();
+    fixture.register("n2", "10.0.0.2", None);
+    fixture.publish();
+    let newest = fixture.newest().serial();
+    let soa = |serial: u32| format!("consul. 0 IN SOA ns.consul. hostmaster.consul. {serial} 3600 600 86400 0");
+    let [a, b] = ["n2.node.dc1.consul. 0 IN A 10.0.0.2", "n2.node.consul. 0 IN A 10.0.0.2"].map(str::to_owned);
+    let difference = transferred_records(fixture.newest(), Some(old));
+    assert_eq!(difference, [soa(newest), soa(old), soa(newest), a, b, soa(newest)]);
+    assert_eq!(transferred_records(fixture.newest(), Some(newest)), [soa(newest)]);
+    assert_eq!(transferred_records(fixture.newest(), Some(newest + 1)), [soa(newest)], "another server is further");
+    assert!(transferred_records(fixture.newest(), Some(old.wrapping_sub(1))).len() > 6, "nobody knows that version");
+
+    fixture.publish();
+    assert_eq!(fixture.newest().serial(), newest, "a moment without a change makes no version");
+    fixture.now += Duration::from_secs(3601);
+    fixture.register("n3", "10.0.0.3", None);
+    fixture.publish();
+    assert_eq!(fixture.newest().ixfr_since(old), IxfrAnswer::WholeZone);
+    assert!(matches!(fixture.newest().ixfr_since(newest), IxfrAnswer::Diff(_)));
+}
+
+/// The records of a type, each with its owner and its data.
+fn records_of_type(fixture: &ZoneFixture, rtype: u16) -> Vec<(String, Vec<u8>)> {
+    let all = records(fixture.newest());
+    let of_type = all.iter().filter_map(|record| {
+        let fields = RecordFields::of(record).filter(|fields| fields.rtype == rtype)?;
+        Some((name_at_start(record), fields.data.to_vec()))
+    });
+    of_type.collect()
+}
+
+fn name_at_start(bytes: &[u8]) -> String {
+    display_name(name(bytes).unwrap().strip_suffix(&[0]).unwrap())
+}
+
+#[test]
+fn the_chain_of_a_signed_zone_has_every_name_but_glue() {
+    let zone_cuts = vec!["dc1.consul".to_owned()];
+    let policy = DnsPolicy { dnssec: true, sign_transfers: true, zone_cuts, ..DnsPolicy::default() };
+    let mut fixture = ZoneFixture::new(policy, ORIGIN);
+    fixture.register("n1", "10.0.0.1", Some(service("web", "web", "")));
+    fixture.sign_at(20_000);
+    fixture.publish();
+    let chain: BTreeMap<String, String> =
+        records_of_type(&fixture, rtype::NSEC).into_iter().map(|(owner, data)| (owner, name_at_start(&data))).collect();
+    let (mut at, mut seen) = ("consul.".to_owned(), BTreeSet::new());
+    while seen.insert(at.clone()) {
+        at.clone_from(&chain[&at]);
+    }
+    assert_eq!((at.as_str(), seen.len()), ("consul.", chain.len()), "{chain:#?}");
+    let count = |suffix: &str| chain.keys().filter(|owner| owner.ends_with(suffix)).count();
+    assert_eq!((count(".dc1.consul."), count("dc1.consul."), count("web.service.consul.")), (0, 1, 1), "{chain:#?}");
+    let signatures = records_of_type(&fixture, rtype::RRSIG).into_iter().filter(|(owner, _)| owner == "dc1.consul.");
+    let covered: BTreeSet<u16> = signatures.map(|(_, data)| u16::from_be_bytes([data[0], data[1]])).collect();
+    assert_eq!(covered, [rtype::DS, rtype::NSEC].into(), "its NS records are signed in its own zone");
+}
+
+/// Another server has the same version with a later serial if it started after it. It signs another SOA record.
+#[test]
+fn serials_between_signed_versions_get_the_whole_zone() {
+    let policy = DnsPolicy { dnssec: true, sign_transfers: true, ..DnsPolicy::default() };
+    let mut fixture = ZoneFixture::new(policy, ORIGIN);
+    fixture.sign_at(20_000);
+    fixture.publish();
+    let old = fixture.newest().serial();
+    fixture.index += 1;
+    for node in 0..20 {
+        fixture.register(&format!("m{node}"), "10.0.0.2", None);
+    }
+    fixture.publish();
+    let middle = fixture.newest().serial();
+    fixture.index += 1;
+    fixture.register("n2", "10.0.0.2", None);
+    fixture.publish();
+    assert!(matches!(fixture.newest().ixfr_since(middle), IxfrAnswer::Diff(_)));
+    assert_eq!(fixture.newest().ixfr_since(middle + 1), IxfrAnswer::WholeZone);
+    assert!(old < middle);
+}
