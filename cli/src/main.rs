@@ -2,18 +2,9 @@
 //!
 //! This is the top layer: it depends on every other crate, and none depends on it.
 
-pub mod auto_join;
-pub mod base64_text;
-pub mod client;
 pub mod commands;
-pub mod config;
 pub mod host_names;
-pub mod lock;
-pub mod mirror;
 pub mod output;
-pub mod registrar;
-pub mod subprocess;
-pub mod watch;
 
 use std::process::ExitCode;
 

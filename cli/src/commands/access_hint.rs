@@ -3,10 +3,8 @@
 
 use serde_json::Value;
 
-use crate::{
-    client::{ApiClient, ClientError},
-    output::Output,
-};
+use crate::output::Output;
+use usher_client::{ApiClient, ClientError};
 
 /// Status of requests about access control while it is off.
 const ACL_DISABLED: u16 = 401;

@@ -5,7 +5,8 @@ use std::{
     io::{self, Read},
 };
 
-use crate::{client::error::describe_io_error, commands::CommandError};
+use crate::commands::CommandError;
+use usher_client::error::describe_io_error;
 
 /// Maximum number of bytes that are read. It also limits files without an end.
 const SIZE_MAX: u64 = 1 << 30;

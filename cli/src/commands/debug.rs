@@ -16,10 +16,8 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
-use crate::{
-    client::{ApiClient, ClientError, api::AgentSelf, flags::HttpFlags, request_target::RequestTarget},
-    output::Output,
-};
+use crate::output::Output;
+use usher_client::{ApiClient, ClientError, api::AgentSelf, flags::HttpFlags, request_target::RequestTarget};
 
 /// Record an agent's activity, to investigate a problem
 ///

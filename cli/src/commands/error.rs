@@ -2,7 +2,8 @@
 
 use std::io;
 
-use crate::{client::ClientError, config::ConfigError};
+use usher_client::ClientError;
+use usher_config::ConfigError;
 
 /// Reason why a command failed.
 #[derive(Debug, thiserror::Error)]

@@ -6,10 +6,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::{CommandError, error::ErrorContext};
-use crate::{
-    client::{ApiClient, api::or_empty, flags::HttpFlags},
-    output::Output,
-};
+use crate::output::Output;
+use usher_client::{ApiClient, api::or_empty, flags::HttpFlags};
 
 /// Send an event to all agents
 ///

@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    client::{
-        ApiClient, ClientError,
-        flags::{ClusterFlags, HttpFlags},
-        settings::ClientSettings,
-    },
     commands::{CommandError, error::ErrorContext},
-    mirror::{self, Options, sync_status::SyncStatus},
     output::Output,
+};
+use usher_client::{
+    ApiClient, ClientError,
+    flags::{ClusterFlags, HttpFlags},
+    mirror::{self, Options, sync_status::SyncStatus},
+    settings::ClientSettings,
     subprocess::CommandSignals,
 };
 
@@ -128,7 +128,7 @@ async fn report(sync_status: &SyncStatus, usher: &ApiClient, out: &mut Output) {
         let (status, text) = sync_status.render();
         let has_changed = last != status && (sync_status.is_in_sync() || status != "passing");
         if has_changed {
-            out.problem(format!("{status}: {}", crate::output::one_line(&text)));
+            out.problem(format!("{status}: {}", usher_syntax::one_line(&text)));
             last = status;
         }
         if has_changed || Instant::now() >= next {

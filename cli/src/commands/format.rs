@@ -4,7 +4,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, ser::PrettyFormatter};
 
 use super::CommandError;
-use crate::{client::settings::process_environment, output::Output};
+use crate::output::Output;
+use usher_client::settings::process_environment;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum OutputFormat {

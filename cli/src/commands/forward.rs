@@ -7,20 +7,17 @@ use usher_dns_core::instance_query::{InstanceList, ListedInstance};
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
 
 use super::{
-    agent::{
-        forward_sockets::{ForwardSockets, InheritedForwardSockets},
-        forwards::instance_set,
-        open_files,
-    },
     error::{CommandError, ErrorContext},
     format::FormatFlags,
 };
-use crate::{
-    client::{ApiClient, flags::HttpFlags},
-    config::SocketPermissions,
-    output::{Output, columns::columns},
-    subprocess::CommandSignals,
+use crate::output::{Output, columns::columns};
+use usher_agent::{
+    forward_sockets::{ForwardSockets, InheritedForwardSockets},
+    forwards::instance_set,
+    open_files,
 };
+use usher_client::{ApiClient, flags::HttpFlags, subprocess::CommandSignals};
+use usher_config::SocketPermissions;
 
 /// Time between looks at the instances.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -221,7 +218,7 @@ struct FoundInstance {
     weight: u16,
 }
 
-async fn find_instances(client: &ApiClient, name: &str) -> Result<InstanceList, crate::client::ClientError> {
+async fn find_instances(client: &ApiClient, name: &str) -> Result<InstanceList, usher_client::ClientError> {
     let request = client.agent_request("/v1/agent/dns/instances").with("name", name);
     let found: FoundInstances = client.get(request).await?;
     let instance = |it: FoundInstance| ListedInstance {

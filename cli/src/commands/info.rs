@@ -3,10 +3,8 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
-use crate::{
-    client::{ApiClient, api::AgentSelf, flags::HttpFlags},
-    output::Output,
-};
+use crate::output::Output;
+use usher_client::{ApiClient, api::AgentSelf, flags::HttpFlags};
 
 /// Show statistics of a running agent, for operators
 ///

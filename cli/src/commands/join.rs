@@ -3,10 +3,9 @@
 use std::process::ExitCode;
 
 use super::{CommandError, error::ErrorContext};
-use crate::{
-    client::{ApiClient, flags::HttpFlags},
-    output::{Output, one_line},
-};
+use crate::output::Output;
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_syntax::one_line;
 
 /// Tell the agent to join a cluster
 ///

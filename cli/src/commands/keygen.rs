@@ -2,9 +2,6 @@
 
 use std::process::ExitCode;
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use rand::{TryRng, rngs::SysRng};
-
 use super::{CommandError, IgnoredArgs};
 use crate::output::Output;
 
@@ -24,15 +21,6 @@ pub struct Args {
 
 /// Runs the command.
 pub fn run(_args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
-    out.line(generate_key()?)?;
+    out.line(usher_gossip::generate_key())?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Generates a key.
-pub(super) fn generate_key() -> Result<String, CommandError> {
-    let mut key = [0; 32];
-    SysRng
-        .try_fill_bytes(&mut key)
-        .map_err(|error| CommandError::Other(format!("Error reading random data: {error}")))?;
-    Ok(BASE64_STANDARD.encode(key))
 }

@@ -6,10 +6,8 @@ use hyper::Method;
 use serde_json::json;
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags};
-use crate::{
-    client::{ApiClient, api::KeyringResponse, flags::HttpFlags, request_target::RequestTarget},
-    output::Output,
-};
+use crate::output::Output;
+use usher_client::{ApiClient, api::KeyringResponse, flags::HttpFlags, request_target::RequestTarget};
 
 const PATH: &str = "/v1/operator/keyring";
 /// Valid relay factors.

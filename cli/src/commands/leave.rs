@@ -3,10 +3,8 @@
 use std::process::ExitCode;
 
 use super::{CommandError, error::ErrorContext};
-use crate::{
-    client::{ApiClient, flags::HttpFlags},
-    output::Output,
-};
+use crate::output::Output;
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Tell the agent to leave the cluster and exit
 ///

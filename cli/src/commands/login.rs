@@ -18,7 +18,8 @@ use super::{
     data_arg,
     error::ErrorContext,
 };
-use crate::{client::error::describe_io_error, output::Output};
+use crate::output::Output;
+use usher_client::error::describe_io_error;
 
 /// Log in with a token that another system has signed
 ///

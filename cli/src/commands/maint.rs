@@ -5,10 +5,9 @@ use std::{collections::BTreeMap, process::ExitCode};
 use serde::de::IgnoredAny;
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
-use crate::{
-    client::{ApiClient, api, flags::HttpFlags},
-    output::{Output, one_line},
-};
+use crate::output::Output;
+use usher_client::{ApiClient, api, flags::HttpFlags};
+use usher_syntax::one_line;
 
 /// ID of the check of a node in maintenance.
 const NODE_CHECK: &str = "_node_maintenance";

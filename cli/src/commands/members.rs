@@ -14,10 +14,8 @@ use super::{
     error::ErrorContext,
     format::{FormatFlags, TableColumns},
 };
-use crate::{
-    client::{ApiClient, api::AgentMember, flags::HttpFlags},
-    output::{Output, columns::columns},
-};
+use crate::output::{Output, columns::columns};
+use usher_client::{ApiClient, api::AgentMember, flags::HttpFlags};
 
 /// Index of the column `Partition`, which Consul has since 1.11. Partitions are part of its enterprise edition.
 const PARTITION: usize = 7;

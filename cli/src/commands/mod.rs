@@ -13,7 +13,6 @@
 
 pub mod access_hint;
 pub mod acl;
-pub mod agent;
 pub mod argv;
 pub mod catalog;
 pub mod completion;
@@ -59,13 +58,11 @@ use futures_util::future::LocalBoxFuture;
 
 pub use self::error::CommandError;
 use self::{acl::AclClient, usage::UsageMessage};
-use crate::{
-    client::{
-        ApiClient,
-        flags::{ClusterFlags, HttpFlags},
-        settings::{ClientSettings, process_environment},
-    },
-    output::Output,
+use crate::output::Output;
+use usher_client::{
+    ApiClient,
+    flags::{ClusterFlags, HttpFlags},
+    settings::{ClientSettings, process_environment},
 };
 
 /// The complete command line.
@@ -91,7 +88,7 @@ struct Cli {
 enum Command {
     #[command(subcommand)]
     Acl(acl::Command),
-    Agent(agent::Args),
+    Agent(AgentArgs),
     #[command(subcommand)]
     Catalog(catalog::Command),
     Completion(completion::Args),
@@ -183,7 +180,7 @@ fn report_result(result: Result<ExitCode, CommandError>, out: &mut Output) -> Ex
         // The reader has closed the pipe, which is no error.
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
-            out.problem(crate::output::one_line(&error.to_string()));
+            out.problem(usher_syntax::one_line(&error.to_string()));
             ExitCode::FAILURE
         }
     }
@@ -193,7 +190,7 @@ impl Command {
     fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Acl(command) => command.run(out),
-            Self::Agent(args) => Ok(agent::run(&args)),
+            Self::Agent(args) => Ok(usher_agent::run(args.flags)),
             Self::Catalog(command) => command.run(out),
             Self::Completion(args) => completion::run(&args, out),
             Self::Debug(args) => block_on(debug::run(&args, &agent_client(&args.http)?, out)),
@@ -254,6 +251,24 @@ fn block_on_boxed(command: LocalBoxFuture<'_, Result<ExitCode, CommandError>>) -
         .build()
         .map_err(|error| CommandError::Other(format!("cannot start: {error}")))?;
     runtime.block_on(command)
+}
+
+/// Run an agent
+///
+/// Starts the agent and runs until it is interrupted. The agent answers DNS
+/// queries, serves the HTTP API and registers the services of this host. With
+/// -server it also stores the catalog.
+///
+/// Examples:
+///     usher agent -dev
+///     usher agent -server -bootstrap-expect=1 -data-dir=/var/lib/usher
+///     usher agent -config-dir=/etc/usher.d
+///     usher agent -secure -server -bootstrap-expect=3 -data-dir=/var/lib/usher
+#[derive(clap::Args, Clone, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct AgentArgs {
+    #[command(flatten)]
+    flags: usher_config::AgentFlags,
 }
 
 #[cfg(test)]

@@ -3,10 +3,8 @@
 use std::process::ExitCode;
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
-use crate::{
-    client::{ApiClient, flags::HttpFlags},
-    output::{Output, escape_controls_in},
-};
+use crate::output::{Output, escape_controls_in};
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Stream the log of a running agent until Ctrl-C
 ///
@@ -41,7 +39,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
 }
 
 async fn print_log(
-    response: impl Future<Output = Result<crate::client::ResponseStream, crate::client::ClientError>>,
+    response: impl Future<Output = Result<usher_client::ResponseStream, usher_client::ClientError>>,
     out: &mut Output,
 ) -> Result<ExitCode, CommandError> {
     let mut stream = response.await.context("Error starting monitor")?;

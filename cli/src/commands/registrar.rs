@@ -5,14 +5,12 @@ use std::{path::PathBuf, process::ExitCode};
 use clap::Subcommand;
 
 use super::{CommandError, agent_client, block_on};
-use crate::{
-    client::{
-        ApiClient, ClientError,
-        flags::HttpFlags,
-        settings::{ClientSettings, EnvLookup, TlsSettings, process_environment},
-    },
-    output::Output,
-    registrar::{Registrar, container::Options},
+use crate::output::Output;
+use usher_client::{
+    ApiClient, ClientError,
+    flags::HttpFlags,
+    registrar::{Registrar, RegistrarReport, container::Options},
+    settings::{ClientSettings, EnvLookup, TlsSettings, process_environment},
     subprocess::CommandSignals,
 };
 
@@ -112,8 +110,13 @@ async fn docker(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exit
     };
     let mut signals =
         CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+    let mut report = |report| match report {
+        // The registrar goes on without a reader.
+        RegistrarReport::Change(line) => drop(out.line(line)),
+        RegistrarReport::Problem(line) => out.problem(line),
+    };
     tokio::select! {
-        () = Registrar::new(&docker, usher, &options).run(out) => {}
+        () = Registrar::new(&docker, usher, &options).run(&mut report) => {}
         _ = signals.next() => {}
     }
     Ok(ExitCode::SUCCESS)

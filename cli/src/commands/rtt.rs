@@ -5,13 +5,11 @@ use std::process::ExitCode;
 use usher_model::coordinate::{Coordinate, DIMENSIONS};
 
 use super::{CommandError, error::ErrorContext};
-use crate::{
-    client::{
-        ApiClient,
-        api::{self, AgentSelf, DatacenterCoordinates, NodeCoordinate},
-        flags::HttpFlags,
-    },
-    output::Output,
+use crate::output::Output;
+use usher_client::{
+    ApiClient,
+    api::{self, AgentSelf, DatacenterCoordinates, NodeCoordinate},
+    flags::HttpFlags,
 };
 
 /// Estimate the round-trip time between two nodes

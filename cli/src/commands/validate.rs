@@ -2,11 +2,10 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use super::{CommandError, agent};
-use crate::{
-    config::{self, AgentFlags, SourceContent},
-    output::Output,
-};
+use super::CommandError;
+use crate::output::Output;
+use usher_agent as agent;
+use usher_config::{self as config, AgentFlags, SourceContent};
 
 /// Check configuration files and folders
 ///

@@ -5,9 +5,10 @@ use std::{process::ExitCode, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::error::{CommandError, ErrorContext};
-use crate::{
-    client::{ApiClient, ClientError, flags::ClusterFlags},
-    output::Output,
+use crate::output::Output;
+use usher_client::{
+    ApiClient, ClientError,
+    flags::ClusterFlags,
     subprocess::ChildCommand,
     watch::{
         command_handler::{self, HandlerError, HandlerOutput},

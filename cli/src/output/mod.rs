@@ -55,26 +55,5 @@ impl Output {
     }
 }
 
-/// Brings a text to one line: each line break becomes one space, together with the white space around it.
-pub fn one_line(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    lines.join(" ")
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn joins_lines() {
-        let table = [
-            ("one", "one"),
-            ("one\n", "one"),
-            ("1 error occurred:\n\t* Failed:  x\n\n", "1 error occurred: * Failed:  x"),
-            ("\n\r\n", ""),
-        ];
-        for (text, expected) in table {
-            assert_eq!(one_line(text), expected);
-        }
-    }
-}
+mod tests {}

@@ -28,7 +28,6 @@ pub use self::{
         options::{Options, UiOptions},
         request_limiter::{RateLimits, RequestLimiter},
         state::{ApiState, Control},
-        warnings::{WARNING_HEADER, WARNING_SEPARATOR},
     },
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     ui::is_ui_path,

@@ -347,6 +347,11 @@ impl KeyringReport {
     }
 }
 
+/// A new key of 32 bytes, in base64.
+pub fn generate_key() -> String {
+    base64::Engine::encode(&base64::prelude::BASE64_STANDARD, ::rand::random::<[u8; 32]>())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -81,7 +81,7 @@ use self::{
 };
 pub use self::{
     envelope::EncryptionPolicy,
-    keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport},
+    keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
     timing::GossipTuning,
 };
 use crate::{

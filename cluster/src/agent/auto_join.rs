@@ -7,18 +7,10 @@ use futures_util::future::BoxFuture;
 
 use super::join::{self, MAX_ADDRESSES};
 use usher_gossip::Gossip;
+use usher_net::AddressProvider;
 
 /// Time limit for one provider's reply.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
-
-/// A source of agent addresses.
-pub trait AddressProvider: Send + Sync {
-    /// Its name for logs, without secrets.
-    fn name(&self) -> &str;
-
-    /// The current addresses, each with or without a port.
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>>;
-}
 
 /// The agents to join.
 #[derive(Clone)]

@@ -47,18 +47,17 @@ use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-pub use self::{
-    auto_join::AddressProvider,
-    datacenter::Datacenter,
-    options::Options,
-    snapshot_service::{SnapshotError, SnapshotRestoreError},
-};
 use self::{
     coordinate_updates::CoordinateBatch,
     events::EventService,
     leader_forwarder::{ClientForwarder, LeaderForwarder, ServerForwarder},
     rpc_handler::ApiHandlerSlot,
     snapshot_service::SnapshotService,
+};
+pub use self::{
+    datacenter::Datacenter,
+    options::Options,
+    snapshot_service::{SnapshotError, SnapshotRestoreError},
 };
 pub use crate::leader::{AclReplicationStatus, ClusterHealth, DnssecAlgorithm, DnssecOptions, ServerHealth};
 pub use crate::outage::hold_back::HoldBackOptions;

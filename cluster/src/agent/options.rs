@@ -10,11 +10,10 @@ use std::{
 
 use ipnet::IpNet;
 
-use super::auto_join::AddressProvider;
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::{EncryptionPolicy, GossipTuning};
 use usher_model::definition::{CheckSpec, ServiceDefinition};
-use usher_net::tls::TlsConfigurator;
+use usher_net::{AddressProvider, tls::TlsConfigurator};
 
 /// Start options of an agent. The configuration builds them, already validated.
 #[derive(Clone)]

@@ -3,10 +3,8 @@
 use serde_json::{Map, Value};
 
 use super::render::AclOutputFlags;
-use crate::{
-    client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget},
-    commands::{CommandError, IgnoredArgs, cluster_client, error::ErrorContext},
-};
+use crate::commands::{CommandError, IgnoredArgs, cluster_client, error::ErrorContext};
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 
 /// Length of a complete ID.
 const ID_LENGTH: usize = 36;

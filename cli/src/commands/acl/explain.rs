@@ -10,10 +10,10 @@ use super::{
     render::{self, AclOutputFlags},
 };
 use crate::{
-    client::request_target::RequestTarget,
     commands::{CommandError, error::ErrorContext},
     output::Output,
 };
+use usher_client::request_target::RequestTarget;
 
 /// Accessor ID that stands for the token of the request.
 const SELF_TOKEN: &str = "self";

@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use crate::{
-    client::{ApiClient, flags::ClusterFlags},
     commands::{
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
     output::Output,
 };
+use usher_client::{ApiClient, flags::ClusterFlags};
 
 /// List the known datacenters, nearest first
 ///

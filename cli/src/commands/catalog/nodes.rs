@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use super::{KeyValue, join_pairs, no_match_message};
 use crate::{
-    client::{ApiClient, api::CatalogNode, flags::ClusterFlags},
     commands::{
         access_hint,
         error::{CommandError, ErrorContext},
@@ -12,6 +11,7 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
+use usher_client::{ApiClient, api::CatalogNode, flags::ClusterFlags};
 
 /// List the nodes of a datacenter
 ///

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use super::{KeyValue, no_match_message};
 use crate::{
-    client::{ApiClient, api::NodeServices, flags::ClusterFlags, request_target::RequestTarget},
     commands::{
         access_hint,
         error::{CommandError, ErrorContext},
@@ -12,6 +11,7 @@ use crate::{
     },
     output::{Output, columns::columns_with_gap},
 };
+use usher_client::{ApiClient, api::NodeServices, flags::ClusterFlags, request_target::RequestTarget};
 
 /// Number of spaces between a service and its tags.
 const GAP: usize = 6;
@@ -109,7 +109,7 @@ fn render_with_tags(services: ServiceTags) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::api::NodeService;
+    use usher_client::api::NodeService;
 
     fn instance(id: &str, service: &str, tags: &[&str]) -> (String, NodeService) {
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();

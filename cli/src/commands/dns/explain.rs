@@ -6,13 +6,13 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    client::{ApiClient, flags::HttpFlags},
     commands::{
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
     output::{Output, columns::columns},
 };
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Explain the response to a DNS query
 ///

@@ -6,13 +6,13 @@ use serde::Deserialize;
 
 use super::ClientQueries;
 use crate::{
-    client::{ApiClient, flags::HttpFlags},
     commands::{
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
     output::{Output, columns::columns},
 };
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Show how a name's instances changed in the last hour, and which clients queried it
 ///

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 use serde::Deserialize;
 
 use crate::{
-    client::{ApiClient, flags::HttpFlags},
     commands::{
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
     output::{Output, columns::columns},
 };
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// List the secondary name servers
 ///

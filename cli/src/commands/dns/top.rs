@@ -6,13 +6,13 @@ use serde::Deserialize;
 
 use super::ClientQueries;
 use crate::{
-    client::{ApiClient, flags::HttpFlags},
     commands::{
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
     output::{Output, columns::columns},
 };
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Maximum number of clients that are shown for each name.
 const ASKERS: usize = 3;

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use super::{KvFlags, cas_index, optional_key};
 use crate::{
-    client::ApiClient,
     commands::error::{CommandError, ErrorContext},
     output::Output,
 };
+use usher_client::ApiClient;
 use usher_syntax::values::go_uint;
 
 /// Delete a key, or all keys with a prefix

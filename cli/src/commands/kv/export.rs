@@ -7,10 +7,10 @@ use serde_json::{Serializer, ser::PrettyFormatter};
 
 use super::{KvFlags, import::ExportedPair, optional_key};
 use crate::{
-    client::{ApiClient, kv_pair::ApiKvPair},
     commands::error::{CommandError, ErrorContext},
     output::{Output, escape_controls},
 };
+use usher_client::{ApiClient, kv_pair::ApiKvPair};
 
 /// Approximate number of bytes that are written at once.
 const AT_ONCE: usize = 64 * 1024;

@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use super::{KvFlags, optional_key};
 use crate::{
-    client::{ApiClient, kv_pair::ApiKvPair},
     commands::{
         access_hint,
         error::{CommandError, ErrorContext},
@@ -15,6 +14,7 @@ use crate::{
     },
     output::{Output, columns::columns_with_gap, escape_controls_in},
 };
+use usher_client::{ApiClient, kv_pair::ApiKvPair};
 
 /// Number of spaces between names and values with `-detailed`.
 const GAP: usize = 6;

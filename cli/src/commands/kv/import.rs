@@ -9,14 +9,13 @@ use serde_json::{Value, json};
 
 use super::{KvFlags, too_many_arguments};
 use crate::{
-    base64_text,
-    client::{ApiClient, api::or_empty, kv_pair::ApiKvPair},
     commands::{
         data_arg,
         error::{CommandError, ErrorContext},
     },
     output::{Output, progress::ProgressLine},
 };
+use usher_client::{ApiClient, api::or_empty, kv_pair::ApiKvPair};
 
 /// Import keys from JSON
 ///
@@ -143,7 +142,7 @@ fn parse_entries(data: &[u8]) -> Result<Vec<ExportedPair>, String> {
     let entries: Option<Vec<ExportedPair>> =
         serde_json::from_str(&text).map_err(|error| format!("Cannot unmarshal data: {error}"))?;
     let checked = entries.unwrap_or_default().into_iter().map(|mut entry| {
-        entry.value = base64_text::without_line_ends(&entry.value);
+        entry.value = usher_syntax::without_line_ends(&entry.value);
         if entry.key.is_empty() {
             return Err("Error! Key \"\": Missing key name".to_owned());
         }

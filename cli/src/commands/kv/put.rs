@@ -8,14 +8,13 @@ use usher_syntax::{TextEncoding, values::go_uint};
 
 use super::{KvFlags, cas_index, check_key, too_many_arguments};
 use crate::{
-    base64_text,
-    client::ApiClient,
     commands::{
         data_arg,
         error::{CommandError, ErrorContext},
     },
     output::Output,
 };
+use usher_client::ApiClient;
 
 /// Write a key
 ///
@@ -126,5 +125,5 @@ fn value(args: &Args, word: &str) -> Result<Vec<u8>, CommandError> {
     }
     let failed = |problem: String| CommandError::Usage(format!("Error! Cannot base 64 decode data: {problem}"));
     let text = usher_syntax::decode_text(&value).map_err(|problem| failed(problem.to_string()))?;
-    BASE64_STANDARD.decode(base64_text::without_line_ends(&text)).map_err(|error| failed(error.to_string()))
+    BASE64_STANDARD.decode(usher_syntax::without_line_ends(&text)).map_err(|error| failed(error.to_string()))
 }

@@ -7,7 +7,7 @@ use std::{
 
 use rustix::process::Signal;
 
-use crate::subprocess::{ChildCommand, ChildProcess};
+use usher_client::subprocess::{ChildCommand, ChildProcess};
 
 /// Starts the program in its own process group. If it reads from the terminal it stays in the group of this process,
 /// because only the foreground group may read.

@@ -18,8 +18,11 @@ use rustix::process::Signal;
 use tokio::time::timeout;
 
 use super::error::{CommandError, ErrorContext};
-use crate::{
-    client::{ApiClient, api::AgentSelf, flags::ClusterFlags},
+use crate::output::Output;
+use usher_client::{
+    ApiClient,
+    api::AgentSelf,
+    flags::ClusterFlags,
     lock::{
         acquire::{Acquire, AcquireOutcome},
         cleanup::{Cleanup, CleanupOutcome},
@@ -29,7 +32,6 @@ use crate::{
         renewal::{self, SessionRenewal},
         session::LockSession,
     },
-    output::Output,
     subprocess::{ChildCommand, CommandSignals, describe_exit},
 };
 use usher_syntax::{duration, values::go_int};

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use serde_json::Value;
 
 use crate::{
-    client::{ApiClient, api::AutopilotConfiguration, flags::ClusterFlags},
     commands::{CommandError, IgnoredArgs, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::Output,
 };
+use usher_client::{ApiClient, api::AutopilotConfiguration, flags::ClusterFlags};
 use usher_syntax::duration;
 
 const PATH: &str = "/v1/operator/autopilot/configuration";

@@ -5,17 +5,17 @@ use std::process::ExitCode;
 use hyper::Method;
 
 use crate::{
-    client::{
-        ApiClient,
-        api::{RaftConfiguration, RaftServer},
-        flags::ClusterFlags,
-    },
     commands::{
         CommandError, IgnoredArgs, block_on, cluster_client,
         error::ErrorContext,
         format::{FormatFlags, TableColumns},
     },
     output::{Output, columns::columns},
+};
+use usher_client::{
+    ApiClient,
+    api::{RaftConfiguration, RaftServer},
+    flags::ClusterFlags,
 };
 
 /// List the Raft servers, remove one or transfer leadership

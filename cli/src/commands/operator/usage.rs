@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, process::ExitCode};
 use serde::Deserialize;
 
 use crate::{
-    client::{ApiClient, flags::ClusterFlags},
     commands::{CommandError, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::{Output, columns::columns_with_gap},
 };
+use usher_client::{ApiClient, flags::ClusterFlags};
 
 /// Count the entries of the catalog
 ///

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use serde_json::Value;
 
 use crate::{
-    client::{ApiClient, flags::HttpFlags},
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::{Output, columns::columns},
 };
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Exit code if agents differ.
 const DIFFERENT: u8 = 2;

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::rotate::replace_gossip_key;
 use crate::{
-    client::{ApiClient, api::AgentMember, flags::HttpFlags},
     commands::{CommandError, error::ErrorContext},
     output::Output,
 };
+use usher_client::{ApiClient, api::AgentMember, flags::HttpFlags};
 
 /// Revoke the token and the certificates of a lost host
 ///

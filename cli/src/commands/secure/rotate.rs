@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    client::{ApiClient, api::KeyringResponse, flags::HttpFlags},
-    commands::{CommandError, IgnoredArgs, error::ErrorContext, keygen},
+    commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::Output,
 };
+use usher_client::{ApiClient, api::KeyringResponse, flags::HttpFlags};
 
 /// Time for client agents to get their new secrets.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -79,7 +79,7 @@ pub(super) async fn replace_gossip_key(client: &ApiClient) -> Result<(), Command
     const FAILED: &str = "Error replacing the gossip key";
     let request = || client.agent_request("/v1/operator/keyring");
     let pools: Vec<KeyringResponse> = client.get(request()).await.context(FAILED)?;
-    let new = keygen::generate_key().map_err(|error| CommandError::Other(format!("{FAILED}: {error}")))?;
+    let new = usher_gossip::generate_key();
     let former = pools.iter().flat_map(|pool| pool.keys.keys());
     let mut former: Vec<&String> = former.collect();
     former.sort_unstable();

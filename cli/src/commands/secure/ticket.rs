@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use usher_syntax::{duration, values::go_duration};
 
 use crate::{
-    client::{ApiClient, flags::HttpFlags},
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::Output,
 };
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Make a ticket with which a host joins a secured cluster
 ///

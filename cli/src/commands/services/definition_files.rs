@@ -4,7 +4,8 @@ use std::{path::PathBuf, slice};
 
 use usher_model::definition::ServiceDefinition;
 
-use crate::{commands::error::CommandError, config, output::Output};
+use crate::{commands::error::CommandError, output::Output};
+use usher_config as config;
 
 /// Services in files and folders, in order. Prints their warnings.
 pub fn load_definitions(paths: &[PathBuf], out: &mut Output) -> Result<Vec<ServiceDefinition>, CommandError> {

@@ -7,10 +7,10 @@ use tokio::time::sleep;
 
 use super::definition_files;
 use crate::{
-    client::{ApiClient, ClientError, flags::ClusterFlags},
     commands::error::{CommandError, ErrorContext},
     output::Output,
 };
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_syntax::{duration, values::go_duration};
 
 /// Fields of the agent's response that a registration copies. The name has another key there.

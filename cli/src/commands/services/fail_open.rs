@@ -5,12 +5,12 @@ use std::{process::ExitCode, time::Duration};
 use serde_json::json;
 
 use crate::{
-    client::{ApiClient, ClientError, flags::ClusterFlags},
     commands::error::CommandError,
-    output::{Output, columns::columns, one_line},
+    output::{Output, columns::columns},
 };
 use usher_api::FailOpenView;
-use usher_syntax::{duration, values::go_duration};
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_syntax::{duration, one_line, values::go_duration};
 
 /// Path of the rules in the API.
 const PATH: &str = "/v1/catalog/fail-open";

@@ -6,13 +6,13 @@ use usher_model::{ServiceAddress, definition::ServiceDefinition};
 
 use super::{check_flags::CheckFlags, definition_files, lease, request_body::registration_body};
 use crate::{
-    client::{ApiClient, ClientError, api::AgentMember, flags::ClusterFlags},
     commands::{
         catalog::KeyValue,
         error::{CommandError, ErrorContext},
     },
     output::Output,
 };
+use usher_client::{ApiClient, ClientError, api::AgentMember, flags::ClusterFlags};
 use usher_syntax::values::go_int;
 
 /// Register services with the agent

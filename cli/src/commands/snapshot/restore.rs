@@ -8,10 +8,10 @@ use hyper::body::Frame;
 use tokio::io::AsyncReadExt;
 
 use crate::{
-    client::{ApiClient, flags::ClusterFlags},
     commands::{CommandError, error::ErrorContext},
     output::{Output, progress::ProgressLine},
 };
+use usher_client::{ApiClient, flags::ClusterFlags};
 
 /// Maximum size of a chunk in bytes.
 const CHUNK: usize = 64 * 1024;

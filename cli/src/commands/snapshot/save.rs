@@ -12,10 +12,10 @@ use std::{
 use usher_cluster::archive;
 
 use crate::{
-    client::{ApiClient, api::AgentSelf, flags::ClusterFlags},
     commands::{CommandError, error::ErrorContext},
     output::{Output, progress::ProgressLine},
 };
+use usher_client::{ApiClient, api::AgentSelf, flags::ClusterFlags};
 
 /// Save the state of the cluster to a file
 ///

@@ -2,12 +2,9 @@
 
 use std::process::ExitCode;
 
-use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    NameConstraints,
-};
+use usher_net::tls::issuing;
 
-use super::certificate_files::{DAYS, save, set_validity, unusable};
+use super::certificate_files::save;
 use crate::{commands::CommandError, output::Output};
 
 /// Create an authority that signs the certificates of agents
@@ -23,7 +20,7 @@ use crate::{commands::CommandError, output::Output};
 #[command(verbatim_doc_comment)]
 pub struct Args {
     /// Validity in days.
-    #[arg(long, default_value_t = DAYS)]
+    #[arg(long, default_value_t = issuing::DEFAULT_DAYS)]
     days: u32,
     /// Domain of the agents.
     #[arg(long, default_value = "consul")]
@@ -41,68 +38,9 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     if !args.additional_name_constraint.is_empty() && !args.name_constraint {
         return Err(CommandError::Usage("-additional-name-constraint needs -name-constraint".into()));
     }
-    let (certificate, key) = sign_authority(args)?;
-    let file = |suffix: &str| format!("{}-agent-{suffix}.pem", args.domain);
-    save((&file("ca"), &certificate), (&file("ca-key"), &key), out)?;
+    let permitted =
+        [&args.domain, "localhost"].into_iter().chain(args.additional_name_constraint.iter().map(String::as_str));
+    let authority = issuing::create_authority(args.days, &Vec::from_iter(permitted.filter(|_| args.name_constraint)))?;
+    save(&authority, &["ca", "ca-key"].map(|suffix| format!("{}-agent-{suffix}.pem", args.domain)), out)?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Creates an authority and returns its certificate and key in PEM.
-pub(in crate::commands) fn create_authority() -> Result<(String, String), CommandError> {
-    let args =
-        Args { days: DAYS, domain: String::new(), name_constraint: false, additional_name_constraint: Vec::new() };
-    let (certificate, key) = sign_authority(&args)?;
-    Ok((certificate.pem(), key.serialize_pem()))
-}
-
-/// An authority that takes the place of another one. Everything is in PEM.
-pub(in crate::commands) struct SuccessorAuthority {
-    pub(in crate::commands) certificate: String,
-    pub(in crate::commands) key: String,
-    /// The same authority, signed by the former one.
-    pub(in crate::commands) cross_certificate: String,
-}
-
-/// Creates the authority that takes the place of the one with this certificate and key.
-pub(in crate::commands) fn create_successor(
-    former: &str,
-    former_key: &str,
-) -> Result<SuccessorAuthority, CommandError> {
-    let former_key = KeyPair::from_pem(former_key).map_err(|error| unusable(&error))?;
-    let former = Issuer::from_ca_cert_pem(former, former_key).map_err(|error| unusable(&error))?;
-    let args =
-        Args { days: DAYS, domain: String::new(), name_constraint: false, additional_name_constraint: Vec::new() };
-    let params = authority_params(&args)?;
-    let key = KeyPair::generate().map_err(|error| unusable(&error))?;
-    let certificate = params.self_signed(&key).map_err(|error| unusable(&error))?;
-    let cross_certificate = params.signed_by(&key, &former).map_err(|error| unusable(&error))?;
-    Ok(SuccessorAuthority {
-        certificate: certificate.pem(),
-        key: key.serialize_pem(),
-        cross_certificate: cross_certificate.pem(),
-    })
-}
-
-fn sign_authority(args: &Args) -> Result<(Certificate, KeyPair), CommandError> {
-    let params = authority_params(args)?;
-    let key = KeyPair::generate().map_err(|error| unusable(&error))?;
-    let certificate = params.self_signed(&key).map_err(|error| unusable(&error))?;
-    Ok((certificate, key))
-}
-
-fn authority_params(args: &Args) -> Result<CertificateParams, CommandError> {
-    let mut params = CertificateParams::default();
-    set_validity(&mut params, args.days)?;
-    // A unique name distinguishes authorities that are trusted at the same time.
-    let name = format!("Usher Agent CA {:016x}", rand::random::<u64>());
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    if args.name_constraint {
-        let names =
-            [&args.domain, "localhost"].into_iter().chain(args.additional_name_constraint.iter().map(String::as_str));
-        let permitted_subtrees = names.map(|name| GeneralSubtree::DnsName(name.to_owned())).collect();
-        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
-    }
-    Ok(params)
 }

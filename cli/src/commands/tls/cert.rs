@@ -1,17 +1,19 @@
 //! `usher tls cert create`: creates a certificate for an agent or for a client of the API.
 
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::IpAddr,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
-use rcgen::{
-    Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType,
+use rcgen::{Issuer, KeyPair};
+use usher_net::tls::{
+    certificate,
+    issuing::{self, CertificateSubject},
+    pem,
 };
-use usher_net::tls::{certificate, pem};
 
-use super::certificate_files::{DAYS, save, set_validity, unusable};
+use super::certificate_files::save;
 use crate::{commands::CommandError, output::Output};
 
 /// Create a certificate signed by the authority
@@ -80,44 +82,9 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     }
     out.step(format!("==> Using {} and {}", ca.display(), key.display()))?;
 
-    let (certificate, key) = sign(args, kind, &issuer)?;
-    let [file, key_file] = free_files(&format!("{}-{kind}-{}", args.dc, args.domain));
-    save((&file, &certificate), (&key_file, &key), out)?;
+    let certificate = issuing::create_certificate(args.subject(kind)?, args.days, &issuer)?;
+    save(&certificate, &free_files(&format!("{}-{kind}-{}", args.dc, args.domain)), out)?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Creates a server certificate and its key, signed by the given authority. Everything is in PEM.
-pub(in crate::commands) fn create_server_certificate(
-    ca: &str,
-    ca_key: &str,
-    datacenter: &str,
-    domain: &str,
-) -> Result<(String, String), CommandError> {
-    let key = KeyPair::from_pem(ca_key).map_err(|error| unusable(&error))?;
-    let issuer = Issuer::from_ca_cert_pem(ca, key).map_err(|error| unusable(&error))?;
-    let args = Args {
-        server: true,
-        client: false,
-        cli: false,
-        ca: None,
-        key: None,
-        days: DAYS,
-        dc: datacenter.to_owned(),
-        domain: domain.trim_matches('.').to_owned(),
-        node: None,
-        additional_dnsname: Vec::new(),
-        additional_ipaddress: Vec::new(),
-    };
-    let (certificate, key) = sign(&args, "server", &issuer)?;
-    Ok((certificate.pem(), key.serialize_pem()))
-}
-
-fn sign(args: &Args, kind: &str, issuer: &Issuer<'_, KeyPair>) -> Result<(Certificate, KeyPair), CommandError> {
-    let mut params = args.params(kind)?;
-    set_validity(&mut params, args.days)?;
-    let key = KeyPair::generate().map_err(|error| unusable(&error))?;
-    let certificate = params.signed_by(&key, issuer).map_err(|error| unusable(&error))?;
-    Ok((certificate, key))
 }
 
 /// Loads the authority, after checking that its certificate and key match.
@@ -153,11 +120,10 @@ impl Args {
         }
     }
 
-    fn params(&self, kind: &str) -> Result<CertificateParams, CommandError> {
+    fn subject(&self, kind: &str) -> Result<CertificateSubject, CommandError> {
         let common_name = format!("{kind}.{}.{}", self.dc, self.domain);
         let mut names = self.additional_dnsname.clone();
         names.extend(self.node.iter().filter(|_| self.server).map(|node| format!("{node}.{common_name}")));
-        names.extend([common_name.clone(), "localhost".to_owned()]);
         let mut addresses = Vec::new();
         for text in &self.additional_ipaddress {
             let address: IpAddr = text
@@ -165,23 +131,6 @@ impl Args {
                 .map_err(|_| CommandError::Usage(format!("-additional-ipaddress: {text:?} is no IP address")))?;
             addresses.push(address);
         }
-        if !self.cli {
-            addresses.push(Ipv4Addr::LOCALHOST.into());
-        }
-
-        let mut params = CertificateParams::default();
-        for name in names {
-            let name = name.as_str().try_into().map_err(|error| unusable(&error))?;
-            params.subject_alt_names.push(SanType::DnsName(name));
-        }
-        params.subject_alt_names.extend(addresses.into_iter().map(SanType::IpAddress));
-        params.distinguished_name.push(DnType::CommonName, common_name);
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if !self.cli {
-            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-        }
-        Ok(params)
+        Ok(CertificateSubject { common_name, names, addresses, is_agent: !self.cli })
     }
 }

@@ -4,11 +4,6 @@ mod ca;
 mod cert;
 mod certificate_files;
 
-pub(super) use self::{
-    ca::{create_authority, create_successor},
-    cert::create_server_certificate,
-};
-
 use std::process::ExitCode;
 
 use super::CommandError;

@@ -31,8 +31,8 @@ use super::{
     route::{AnsweredBy, Route, RouteHandler, UI_PATH},
     state::ApiState,
     wan_addresses,
-    warnings::WARNING_HEADER,
 };
+use usher_model::api::WARNING_HEADER;
 
 /// Header with the caller's token.
 pub(crate) const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");

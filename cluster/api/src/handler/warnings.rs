@@ -2,13 +2,10 @@
 //! bodies unchanged.
 
 use usher_cluster::agent::Agent;
+use usher_model::api::{WARNING_HEADER, WARNING_SEPARATOR};
 
 use super::reply::Reply;
 
-/// Header of a response with its warnings.
-pub const WARNING_HEADER: &str = "x-usher-warning";
-/// Text between two warnings in the header.
-pub const WARNING_SEPARATOR: &str = " | ";
 /// Maximum number of warnings of one request, and of characters of each. The rest is left out, because proxies limit
 /// the size of headers.
 const MAX_WARNINGS: usize = 8;

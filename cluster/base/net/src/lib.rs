@@ -5,3 +5,14 @@
 
 pub mod tls;
 pub mod transport;
+
+use futures_util::future::BoxFuture;
+
+/// A source of agent addresses.
+pub trait AddressProvider: Send + Sync {
+    /// Its name for logs, without secrets.
+    fn name(&self) -> &str;
+
+    /// The current addresses, each with or without a port.
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>>;
+}

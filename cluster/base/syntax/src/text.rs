@@ -88,6 +88,17 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextDe
     char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| TextDecodeError::Utf16)
 }
 
+/// Brings a text to one line: each line break becomes one space, together with the white space around it.
+pub fn one_line(text: &str) -> String {
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    lines.join(" ")
+}
+
+/// Base64 without the line ends that `base64 FILE` and MIME write, which Go ignores as well.
+pub fn without_line_ends(text: &str) -> String {
+    text.replace(['\r', '\n'], "")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -135,5 +146,18 @@ mod tests {
         assert_eq!(latin.to_string(), "it is not UTF-8: line 2 has the byte 0xE4. Save it as UTF-8");
         assert_eq!(decode_text(b"\xFF\xFEa"), Err(TextDecodeError::Utf16));
         assert_eq!(decode_text(b"\xFF\xFE\x00\xD8a\x00"), Err(TextDecodeError::Utf16), "half a pair");
+    }
+
+    #[test]
+    fn joins_lines() {
+        let table = [
+            ("one", "one"),
+            ("one\n", "one"),
+            ("1 error occurred:\n\t* Failed:  x\n\n", "1 error occurred: * Failed:  x"),
+            ("\n\r\n", ""),
+        ];
+        for (text, expected) in table {
+            assert_eq!(one_line(text), expected);
+        }
     }
 }

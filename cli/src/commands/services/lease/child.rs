@@ -8,7 +8,7 @@ use std::{
 
 use rustix::process::Signal;
 
-use crate::subprocess::{ChildCommand, ChildProcess, SIGNAL_EXIT_BASE};
+use usher_client::subprocess::{ChildCommand, ChildProcess, SIGNAL_EXIT_BASE};
 
 /// Exit codes of shells for a program that was not found, and for one that could not be run.
 const NOT_FOUND: u8 = 127;

@@ -23,9 +23,11 @@ use self::{
 };
 use super::request_body::registration_body;
 use crate::{
-    client::{ApiClient, ClientError},
     commands::error::{CommandError, ErrorContext},
     output::Output,
+};
+use usher_client::{
+    ApiClient, ClientError,
     subprocess::{CommandSignals, signal_exit_code},
 };
 use usher_syntax::{duration, values::go_duration};

@@ -15,6 +15,7 @@ mod certificate_signer;
 mod client_verifier;
 mod config;
 mod error;
+pub mod issuing;
 pub mod pem;
 mod server_verifier;
 

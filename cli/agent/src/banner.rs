@@ -1,0 +1,86 @@
+//! Banner that the agent prints at its start, with the labels and the layout that Consul's users and scripts know.
+
+use std::path::PathBuf;
+
+use usher_gossip::membership::API_VERSION;
+
+use usher_config::{Config, VERSION};
+
+/// Whether this is a build of cargo's profile `dev`, which `cargo run` makes.
+const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
+const UNOPTIMISED_NOTE: &str =
+    "unoptimised and slow; for real use run 'cargo install --locked --path cli', or a release";
+
+/// Lines of the banner.
+pub(crate) fn lines(config: &Config, node_id: &str) -> Vec<String> {
+    let port = |port: Option<u16>| port.map_or(-1, i64::from);
+    let clients: Vec<String> = config.http.client_addrs.iter().map(ToString::to_string).collect();
+    let gossip = config.agent.encrypt.is_some() || has_keys(config);
+    let segment = if config.agent.server { "<all>" } else { "" };
+    let entry = |name: &str, value: String| format!("{name:>18}: {value}");
+    let mut lines = vec![
+        entry("Version", format!("'{VERSION}' (API of Consul {API_VERSION})")),
+        entry("Node ID", format!("'{node_id}'")),
+        entry("Node name", format!("'{}'", config.agent.node_name)),
+        entry("Datacenter", format!("'{}' (Segment: '{segment}')", config.agent.datacenter)),
+        entry("Server", format!("{} (Bootstrap: {})", config.agent.server, config.bootstrap)),
+        entry(
+            "Client Addr",
+            format!(
+                "[{}] (HTTP: {}, HTTPS: {}, gRPC: -1, DNS: {})",
+                clients.join(" "),
+                port(config.http.port),
+                port(config.http.encrypted.port),
+                port(config.dns.port)
+            ),
+        ),
+        entry(
+            "Cluster Addr",
+            format!(
+                "{} (LAN: {}, WAN: {})",
+                config.agent.advertise,
+                config.agent.serf_lan_port,
+                port(config.agent.serf_wan_port)
+            ),
+        ),
+        entry(
+            "Encrypt",
+            format!(
+                "Gossip: {gossip}, TLS-Outgoing: {}, TLS-Incoming: {}, Auto-Encrypt-TLS: {}",
+                config.tls.verify_outgoing, config.tls.verify_incoming, config.tls.auto_encrypt
+            ),
+        ),
+    ];
+    lines.extend(IS_UNOPTIMISED.then(|| entry("Build", UNOPTIMISED_NOTE.to_owned())));
+    lines
+}
+
+/// Whether a key ring file exists. It takes precedence over the configured key.
+fn has_keys(config: &Config) -> bool {
+    let kept = |folder: &PathBuf| folder.join("serf/local.keyring").exists();
+    !config.agent.disable_keyring_file && config.agent.data_dir.as_ref().is_some_and(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use usher_config::{self as config, AgentFlags};
+
+    #[test]
+    fn the_banner_of_an_agent_for_development() {
+        let flags = AgentFlags { dev: true, hcl: vec!["node_name = \"n1\"".into()], ..AgentFlags::default() };
+        let banner = lines(&config::load(&flags).unwrap(), "an-id").join("\n");
+        let expected = format!(
+            "           Version: '{VERSION}' (API of Consul {API_VERSION})
+           Node ID: 'an-id'
+         Node name: 'n1'
+        Datacenter: 'dc1' (Segment: '<all>')
+            Server: true (Bootstrap: false)
+       Client Addr: [127.0.0.1] (HTTP: 8500, HTTPS: -1, gRPC: -1, DNS: 8600)
+      Cluster Addr: 127.0.0.1 (LAN: 8301, WAN: 8302)
+           Encrypt: Gossip: false, TLS-Outgoing: false, TLS-Incoming: false, Auto-Encrypt-TLS: false"
+        );
+        let note = if IS_UNOPTIMISED { format!("\n             Build: {UNOPTIMISED_NOTE}") } else { String::new() };
+        assert_eq!(banner, expected + &note);
+    }
+}

@@ -1,0 +1,141 @@
+//! Forwarded ports of the agent: their sockets, and the instances that the agent's DNS finds for them.
+
+use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
+
+use tracing::{debug, info, warn};
+use usher_dns::serve::DnsHandle;
+use usher_dns_core::instance_query::{InstanceList, ListedInstance};
+use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
+use usher_platform::tasks;
+
+use super::{
+    forward_sockets::{ForwardSockets, InheritedForwardSockets},
+    listeners::BindError,
+};
+use usher_config::Config;
+
+/// The forwards of an agent.
+#[derive(Default)]
+pub(crate) struct AgentForwards {
+    forwarder: Arc<Forwarder>,
+    sockets: BTreeMap<ListenAddress, ForwardSockets>,
+}
+
+/// Sockets of new forwards. Nothing accepts connections on them yet.
+pub(crate) struct OpenedSockets(BTreeMap<ListenAddress, ForwardSockets>);
+
+impl AgentForwards {
+    /// For the agent's API.
+    pub(crate) fn forwarder(&self) -> &Arc<Forwarder> {
+        &self.forwarder
+    }
+
+    /// Opens the sockets of the forwards that are new in `config`, unless they are among those `inherited` from the
+    /// previous process.
+    pub(crate) fn open(&self, config: &Config, inherited: Vec<OwnedFd>) -> Result<OpenedSockets, BindError> {
+        let all = config.forward.forwards.iter().map(|forward| &forward.listen);
+        let new = all.filter(|listen| !self.sockets.contains_key(listen));
+        let mut inherited = InheritedForwardSockets::new(inherited, new.clone());
+        let open = |listen: &ListenAddress| {
+            Ok((listen.clone(), ForwardSockets::open(listen, config.http.sockets, &mut inherited)?))
+        };
+        Ok(OpenedSockets(new.map(open).collect::<Result<_, _>>()?))
+    }
+
+    /// Closes all connections. New ones wait for the next process, if a service manager keeps the sockets.
+    pub(crate) fn stop(self) {
+        // Only starting forwards can fail.
+        let _none = self.forwarder.replace(Vec::new(), ForwardOptions::default());
+        self.sockets.into_values().for_each(ForwardSockets::hand_over);
+    }
+
+    /// Replaces the forwards by those in `config`, for which `opened` has the new sockets.
+    pub(crate) fn replace(
+        &mut self,
+        config: &Config,
+        OpenedSockets(opened): OpenedSockets,
+        dns: Option<&DnsHandle>,
+    ) -> io::Result<()> {
+        let with_listeners = |forward: &ForwardSpec| {
+            let listeners = opened.get(&forward.listen).map(ForwardSockets::listeners).transpose()?;
+            Ok((forward.clone(), listeners.unwrap_or_default()))
+        };
+        let forwards = config.forward.forwards.iter().map(with_listeners).collect::<io::Result<_>>()?;
+        let feeds = self.forwarder.replace(forwards, config.forward.options.clone())?;
+        self.sockets.retain(|listen, _| config.forward.forwards.iter().any(|forward| forward.listen == *listen));
+        self.sockets.extend(opened);
+        for (forward, feed) in feeds {
+            info!(target: "agent", listen = %forward.listen, to = forward.target, "Forwarding");
+            // Without DNS the configuration has no forwards.
+            if let Some(dns) = dns {
+                tasks::spawn(follow(dns.clone(), forward.target, feed));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Tells the forward the instances of its target as long as it wants to know.
+async fn follow(dns: DnsHandle, target: String, feed: InstanceFeed) {
+    let query = match dns.instance_query(&target) {
+        Ok(query) => query,
+        Err(error) => return warn!(target: "agent", %error, "Cannot forward"),
+    };
+    let mut instances = dns.follow_instances(query);
+    loop {
+        let found = tokio::select! {
+            found = instances.next() => found,
+            () = feed.ended() => return,
+        };
+        match found {
+            Ok(found) => feed.send(instance_set(found)),
+            // The instances so far are the best guess.
+            Err(reason) => debug!(target: "agent", name = target, %reason, "Cannot find the instances of a forward"),
+        }
+    }
+}
+
+/// Instances in the order in which DNS clients use them: by priority, then by distance if the name asks for the nearest.
+pub fn instance_set(found: InstanceList) -> InstanceSet {
+    let is_nearest_first = found.is_nearest_first;
+    let instance = |(position, listed): (u64, ListedInstance)| {
+        let addresses: Vec<SocketAddr> =
+            listed.addresses.iter().map(|address| SocketAddr::new(*address, listed.port)).collect();
+        Instance {
+            name: addresses.first().map_or_else(|| format!("{}:{}", listed.host, listed.port), ToString::to_string),
+            addresses,
+            rank: u64::from(listed.priority) << 32 | if is_nearest_first { position } else { 0 },
+            weight: listed.weight,
+        }
+    };
+    InstanceSet {
+        instances: (0..).zip(found.instances).map(instance).collect(),
+        failed: found.critical,
+        reason: found.reason,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn priority_decides_before_distance() {
+        let listed = |address: &str, host: &str, priority| ListedInstance {
+            addresses: address.parse().into_iter().collect(),
+            host: host.to_owned(),
+            port: 80,
+            priority,
+            weight: 1,
+        };
+        let instances = vec![listed("10.0.0.2", "", 1), listed("::1", "", 1), listed("", "db.example", 2)];
+        let ranks = |is_nearest_first| {
+            let list = InstanceList { instances: instances.clone(), is_nearest_first, ..InstanceList::default() };
+            instance_set(list).instances.into_iter().map(|it| (it.name, it.rank)).collect::<Vec<_>>()
+        };
+        let names = ["10.0.0.2:80", "[::1]:80", "db.example:80"].map(str::to_owned);
+        let expected = |ranks: [u64; 3]| names.clone().into_iter().zip(ranks).collect::<Vec<_>>();
+        assert_eq!(ranks(false), expected([1 << 32, 1 << 32, 2 << 32]));
+        assert_eq!(ranks(true), expected([1 << 32, (1 << 32) + 1, (2 << 32) + 2]));
+    }
+}

@@ -1,0 +1,227 @@
+//! Client sockets of the agent. They are opened first, so that a port in use stops the start before anything is written.
+
+use std::{
+    fmt, fs, io,
+    net::{SocketAddr, TcpListener, UdpSocket},
+    os::unix::{
+        fs::{FileTypeExt as _, PermissionsExt as _},
+        net::{UnixListener, UnixStream},
+    },
+    path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
+};
+
+use socket2::{Domain, Socket, Type};
+use usher_dns::serve::{InheritedSockets, expand_wildcard};
+use usher_net::tls::TlsConfigurator;
+
+use usher_api::{HttpListener, ListenSocket};
+use usher_config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
+
+/// Length of the queue of connections that are not accepted yet.
+const BACKLOG: i32 = 512;
+/// Maximum wait for a UDP port in use. After a kill, a port was seen in use for 0.1 s.
+const UDP_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time between attempts to bind a port in use.
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A socket cannot be opened.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {protocol} {place}: {source}")]
+pub struct BindError {
+    protocol: &'static str,
+    place: String,
+    source: io::Error,
+}
+
+impl BindError {
+    pub(crate) fn at(protocol: &'static str, place: impl fmt::Display) -> impl FnOnce(io::Error) -> Self {
+        let place = place.to_string();
+        move |source| Self { protocol, place, source }
+    }
+}
+
+/// HTTP sockets of an agent.
+#[derive(Debug)]
+pub(crate) struct HttpSockets {
+    pub(crate) listeners: Vec<HttpListener>,
+    pub(crate) socket_files: Vec<UnixSocketFile>,
+}
+
+/// File of a unix socket. It is removed on drop.
+#[derive(Debug)]
+pub(crate) struct UnixSocketFile(PathBuf);
+
+impl UnixSocketFile {
+    /// Leaves the file in place, for a socket that outlives the process.
+    pub(crate) fn keep(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for UnixSocketFile {
+    fn drop(&mut self) {
+        // The file may be gone already.
+        let _gone = fs::remove_file(&self.0);
+    }
+}
+
+/// Opens the HTTP sockets, and the HTTPS sockets with `tls`. Must be called within the runtime.
+pub(crate) fn open_http(config: &Config, tls: &TlsConfigurator) -> Result<HttpSockets, BindError> {
+    let mut sockets = HttpSockets { listeners: Vec::new(), socket_files: Vec::new() };
+    for (listening, tls) in [(&config.http.addrs, None), (&config.http.encrypted.addrs, Some(tls))] {
+        let mut add = |listener| sockets.listeners.push(HttpListener { socket: listener, tls: tls.cloned() });
+        let mut addresses = Vec::new();
+        for listen in listening {
+            match listen {
+                HttpListenAddr::Tcp(address) => addresses.push(*address),
+                HttpListenAddr::Unix(path) => {
+                    let failed = BindError::at("unix socket", path.display());
+                    let (listener, path) = bind_unix(path, config.http.sockets).map_err(failed)?;
+                    let failed = BindError::at("unix socket", path.0.display());
+                    add(serve_unix(listener).map_err(failed)?);
+                    sockets.socket_files.push(path);
+                }
+            }
+        }
+        for address in expand_wildcard(&addresses) {
+            add(open_tcp(address).map_err(BindError::at("tcp", address))?);
+        }
+    }
+    Ok(sockets)
+}
+
+fn open_tcp(address: SocketAddr) -> io::Result<ListenSocket> {
+    let listener = bind_tcp(address)?;
+    listener.set_nonblocking(true)?;
+    Ok(ListenSocket::Tcp(tokio::net::TcpListener::from_std(listener)?))
+}
+
+pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = socket(address, Type::STREAM)?;
+    // Allows a restart while connections of the last agent are still closing.
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
+
+pub(crate) fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = socket(address, Type::DGRAM)?;
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+/// A socket for one address family. IPv4 and IPv6 have sockets of their own.
+fn socket(address: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    Ok(socket)
+}
+
+fn serve_unix(listener: UnixListener) -> io::Result<ListenSocket> {
+    listener.set_nonblocking(true)?;
+    Ok(ListenSocket::Unix(tokio::net::UnixListener::from_std(listener)?))
+}
+
+pub(crate) fn bind_unix(path: &Path, owner: SocketPermissions) -> io::Result<(UnixListener, UnixSocketFile)> {
+    remove_stale(path)?;
+    let listener = UnixListener::bind(path)?;
+    Ok((listener, own_socket_file(path, owner)?))
+}
+
+/// Takes over the file of a unix socket, and sets its owner and mode.
+pub(crate) fn own_socket_file(path: &Path, owner: SocketPermissions) -> io::Result<UnixSocketFile> {
+    let path = UnixSocketFile(path.to_owned());
+    if let Some(mode) = owner.mode {
+        fs::set_permissions(&path.0, fs::Permissions::from_mode(mode))?;
+    }
+    if owner.user.is_some() || owner.group.is_some() {
+        std::os::unix::fs::chown(&path.0, owner.user, owner.group)?;
+    }
+    Ok(path)
+}
+
+/// Removes the socket file of a killed agent, which is one that accepts no connections.
+fn remove_stale(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+        Ok(metadata) if !metadata.file_type().is_socket() => {
+            Err(io::Error::new(io::ErrorKind::AlreadyExists, "a file with this name exists and is not a socket"))
+        }
+        Ok(_) if UnixStream::connect(path).is_ok() => Err(io::Error::from(io::ErrorKind::AddrInUse)),
+        Ok(_) => fs::remove_file(path),
+    }
+}
+
+/// Checks that DNS can listen. Its sockets are opened later, when the catalog can answer, except for the inherited ones.
+pub(crate) fn probe_dns(
+    addresses: &[SocketAddr],
+    encrypted: &EncryptedDns,
+    inherited: &InheritedSockets,
+) -> Result<(), BindError> {
+    for address in expand_wildcard(addresses).into_iter().filter(|address| !inherited.has(*address)) {
+        wait_for_udp(address).map_err(BindError::at("udp", address))?;
+        bind_tcp(address).map_err(BindError::at("tcp", address))?;
+    }
+    for address in [&encrypted.tls, &encrypted.https].into_iter().flat_map(|addresses| expand_wildcard(addresses)) {
+        bind_tcp(address).map_err(BindError::at("tcp", address))?;
+    }
+    for address in expand_wildcard(&encrypted.quic) {
+        bind_udp(address).map_err(BindError::at("udp", address))?;
+    }
+    Ok(())
+}
+
+/// Waits up to [`UDP_RELEASE_TIMEOUT`] until UDP can be bound at `address`. The system takes a while to release the
+/// io_uring sockets of a killed agent, and a socket opened beside one of them would share its datagrams.
+fn wait_for_udp(address: SocketAddr) -> io::Result<()> {
+    let end = Instant::now() + UDP_RELEASE_TIMEOUT;
+    loop {
+        match bind_udp(address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < end => {
+                thread::sleep(BIND_RETRY_INTERVAL)
+            }
+            Err(error) => return Err(error),
+            Ok(_) => return Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_socket_is_replaced_a_used_one_and_a_file_are_not() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("usher.sock");
+        let owner = SocketPermissions { mode: Some(0o600), ..SocketPermissions::default() };
+
+        // A killed agent leaves its socket file.
+        drop(UnixListener::bind(&path).unwrap());
+        assert!(path.exists());
+        let (_listener, file) = bind_unix(&path, owner).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(bind_unix(&path, owner).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        drop(file);
+        assert!(!path.exists());
+
+        fs::write(&path, "precious").unwrap();
+        assert_eq!(bind_unix(&path, owner).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read_to_string(&path).unwrap(), "precious");
+    }
+
+    #[test]
+    fn a_port_in_use_is_found_before_dns_starts() {
+        let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = taken.local_addr().unwrap();
+        let inherited = InheritedSockets::default();
+        let error = probe_dns(&[address], &EncryptedDns::default(), &inherited).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("cannot listen on udp {address}: ")), "{error}");
+    }
+}

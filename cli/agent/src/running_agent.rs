@@ -1,0 +1,428 @@
+//! A running agent: its parts, its reloads and its end.
+
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use sd_notify::NotifyState;
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinHandle,
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+use usher_cluster::agent::{Agent, Options, ReloadableConfig};
+use usher_dns::serve::{DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity};
+use usher_gossip::membership::MemberStatus;
+use usher_platform::tasks;
+
+use super::{
+    AgentError, auto_reload, banner,
+    certificates::AgentCertificates,
+    dns_updates,
+    file_stamps::FileStamps,
+    forwards::AgentForwards,
+    join_strings, listeners,
+    pid_file::PidFile,
+    print_error, secret_renewal,
+    signals::{AgentSignal, AgentSignals},
+    socket_handover, startup_hints,
+};
+use usher_api::{
+    self as http, ApiState, ClusterSecrets, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter, SecretsStep,
+};
+use usher_client::watch::agent::RunningWatches;
+use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
+use usher_telemetry::{
+    audit::{AuditLog, AuditOptions},
+    logging::LogHub,
+    metrics::AgentMetrics,
+};
+
+/// Maximum number of queued control requests from the HTTP API. Further senders wait.
+const CONTROL_QUEUE: usize = 8;
+/// Maximum time of a graceful leave.
+const LEAVE_TIME: Duration = Duration::from_secs(15);
+/// Maximum time that open HTTP requests may take to end.
+const DRAIN_TIME: Duration = Duration::from_secs(5);
+
+/// All parts of a running agent.
+pub(crate) struct RunningAgent {
+    flags: AgentFlags,
+    config: Config,
+    log: LogHub,
+    agent: Agent,
+    /// `None` if DNS is disabled.
+    dns: Option<DnsServer>,
+    forwards: AgentForwards,
+    certificates: AgentCertificates,
+    api: Arc<ApiState>,
+    http: JoinHandle<()>,
+    stop_http: CancellationToken,
+    control: mpsc::Receiver<Control>,
+    signals: AgentSignals,
+    watches: RunningWatches,
+    _socket_files: Vec<listeners::UnixSocketFile>,
+    _pid_file: Option<PidFile>,
+}
+
+impl RunningAgent {
+    /// Starts every part. When this returns, the agent answers queries.
+    pub(crate) async fn start(flags: AgentFlags, config: Config, log: LogHub) -> Result<Self, AgentError> {
+        let signals = AgentSignals::listen()?;
+        let stamps = FileStamps::read(config_files(&flags));
+        config.agent.health.probe.tls.check().map_err(AgentError::Certificates)?;
+        let certificates = AgentCertificates::load(&config)?;
+        let mut forwards = AgentForwards::default();
+        let forward_sockets = forwards.open(&config, socket_handover::inherited_forward_sockets()?)?;
+        let http_sockets = listeners::open_http(&config, &certificates.https)?;
+        let inherited = socket_handover::inherited_sockets()?;
+        listeners::probe_dns(&config.dns.addrs, &config.dns.encrypted, &inherited)?;
+        let metrics = AgentMetrics::new(config.http.metrics.clone());
+        metrics.install().map_err(AgentError::Metrics)?;
+
+        let options = Options { tls: certificates.internal_rpc.clone(), ..config.agent.clone() };
+        let agent = Agent::start(options).await?;
+        // Written after the start, because if another agent holds the data directory, the file belongs to that one.
+        let pid_file = match &config.process.pid_file {
+            None => None,
+            Some(path) => Some(
+                PidFile::write(path)
+                    .map_err(|source| AgentError::PidFile { path: path.display().to_string(), source })?,
+            ),
+        };
+        let is_handover = !inherited.is_empty();
+        let dns = start_dns(&config, certificates.dns_identity(), inherited, &agent, &log).await?;
+        if is_handover {
+            socket_handover::forget_inherited();
+        }
+        forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref())?;
+        let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
+        let stop_http = CancellationToken::new();
+        let api = Arc::new(ApiState {
+            agent: agent.clone(),
+            dns: dns.as_ref().map(DnsServer::handle),
+            forwarder: forwards.forwarder().clone(),
+            log: log.clone(),
+            events: EventBuffer::default(),
+            options: ArcSwap::from_pointee(config.http.options.clone()),
+            live_pages: LivePages::default(),
+            eureka_deltas: EurekaDeltas::default(),
+            request_limiter: RequestLimiter::default(),
+            metrics,
+            control: control_sender.clone(),
+            debug_config: config.debug_config(agent.node_id()),
+            stopping: stop_http.clone(),
+        });
+        let http = tasks::spawn(http::serve(http_sockets.listeners, api.clone(), stop_http.clone()));
+        certificates.watch_files(stop_http.clone());
+        if config.process.auto_reload {
+            tasks::spawn(auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone()));
+        }
+        let mut running = Self {
+            flags,
+            config,
+            log,
+            agent,
+            dns,
+            forwards,
+            certificates,
+            api,
+            http,
+            stop_http,
+            control,
+            signals,
+            watches: RunningWatches::default(),
+            _socket_files: http_sockets.socket_files,
+            _pid_file: pid_file,
+        };
+        running.watch_servers();
+        running.announce();
+        running.watches.update(&running.config.watches, &running.config.http.addrs);
+        Ok(running)
+    }
+
+    /// Starts the task that warns while there is no leader or server.
+    fn watch_servers(&self) {
+        let (agent, stop) = (self.agent.clone(), self.stop_http.clone());
+        if !self.config.agent.server {
+            tasks::spawn(startup_hints::warn_while_serverless(agent, stop));
+        } else if agent.options().bootstrap_expect == 0 {
+            tasks::spawn(startup_hints::warn_while_leaderless(agent, stop));
+        }
+    }
+
+    /// Lets the strings for further agents follow the gossip key.
+    pub(crate) fn keep_join_strings_current(&self) {
+        tasks::spawn(join_strings::keep_current(self.config.clone(), self.stop_http.clone()));
+    }
+
+    /// Announces on standard output, in the log and to the service manager that the agent runs.
+    fn announce(&self) {
+        for line in banner::lines(&self.config, self.agent.node_id()) {
+            self.log.print(line);
+        }
+        self.log.print("\n==> Log data will now stream in as it occurs:\n");
+        self.log.release_stdout();
+        for warning in &self.config.warnings {
+            warn!(target: "agent", "{warning}");
+        }
+        for refused in &self.config.refused_definitions {
+            error!(target: "agent", "Invalid definition, not registered: {refused}");
+        }
+        for address in &self.config.dns.addrs {
+            info!(target: "agent", %address, network = "udp", "Started DNS server");
+            info!(target: "agent", %address, network = "tcp", "Started DNS server");
+        }
+        let EncryptedDns { tls, https, quic, .. } = &self.config.dns.encrypted;
+        for (addresses, network) in [(tls, "tls"), (https, "https"), (quic, "quic")] {
+            for address in addresses {
+                info!(target: "agent", %address, network, "Started DNS server");
+            }
+        }
+        for listen in &self.config.http.addrs {
+            let network = if matches!(listen, HttpListenAddr::Tcp(_)) { "tcp" } else { "unix" };
+            info!(target: "agent", address = %listen, network, "Started HTTP server");
+        }
+        for listen in &self.config.http.encrypted.addrs {
+            info!(target: "agent", address = %listen, network = "tls", "Started HTTPS server");
+        }
+        self.log.print("==> Usher agent running!");
+        notify_service_manager(&[NotifyState::Ready]);
+    }
+
+    /// Runs until the agent has to end, stops every part and returns the exit code.
+    pub(crate) async fn until_end(mut self) -> u8 {
+        let code = self.handle_events().await;
+        self.stop().await;
+        info!(target: "agent", code, "Exit code");
+        code
+    }
+
+    async fn handle_events(&mut self) -> u8 {
+        loop {
+            let agent = self.agent.clone();
+            tokio::select! {
+                request = self.signals.next() => match request {
+                    AgentSignal::Reload => {
+                        info!(target: "agent", signal = request.name(), "Caught");
+                        if let Err(error) = self.reload().await {
+                            error!(target: "agent", %error, "Failed to reload the configuration");
+                        }
+                    }
+                    request => return self.handle_termination(request).await,
+                },
+                Some(request) = self.control.recv() => match request {
+                    Control::Reload(sender) => reply(sender, self.reload().await),
+                    Control::RenewSecrets(step, sender) => reply(sender, self.renew_secrets(step).await),
+                    Control::Leave(sender) => {
+                        let left = self.leave().await;
+                        reply(sender, ());
+                        return left;
+                    }
+                },
+                reason = agent.wait_for_failure() => {
+                    error!(target: "agent", reason, "Fatal error, the agent exits");
+                    self.log.flush();
+                    print_error(&reason);
+                    return 1;
+                }
+            }
+        }
+    }
+
+    async fn handle_termination(&mut self, request: AgentSignal) -> u8 {
+        info!(target: "agent", signal = request.name(), "Caught");
+        let graceful = match request {
+            AgentSignal::Interrupt => !self.config.process.skip_leave_on_interrupt,
+            _ => self.config.process.leave_on_terminate,
+        };
+        if !graceful {
+            info!(target: "agent", "Graceful shutdown disabled. Exiting");
+            return 1;
+        }
+        info!(target: "agent", "Gracefully shutting down agent...");
+        self.leave().await
+    }
+
+    /// Leaves the cluster. A signal or the timeout ends the attempt.
+    async fn leave(&mut self) -> u8 {
+        let agent = self.agent.clone();
+        let drain = self.config.process.leave_drain;
+        let leaving = async {
+            let is_alone = agent.members_lan().iter().filter(|member| member.status == MemberStatus::Alive).count() < 2;
+            agent.leave().await;
+            // Clients need the time to switch to other agents. Without other members there is nothing to wait for.
+            if !is_alone {
+                tokio::time::sleep(drain).await;
+            }
+        };
+        tokio::select! {
+            () = leaving => 0,
+            request = self.signals.next_termination() => {
+                info!(target: "agent", signal = request.name(), "Caught second signal, exiting");
+                1
+            }
+            () = tokio::time::sleep(LEAVE_TIME + drain) => {
+                warn!(target: "agent", "Timeout on graceful leave. Exiting");
+                1
+            }
+        }
+    }
+
+    /// Stops every part, the HTTP API first. A signal ends the wait.
+    async fn stop(self) {
+        notify_service_manager(&[NotifyState::Stopping]);
+        info!(target: "agent", "Requesting shutdown");
+        self.stop_http.cancel();
+        let Self { dns, forwards, agent, http, mut signals, watches, .. } = self;
+        drop(watches);
+        let ending = async {
+            if tokio::time::timeout(DRAIN_TIME, http).await.is_err() {
+                warn!(target: "agent", "requests in progress did not finish in time");
+            }
+            if let Some(dns) = dns {
+                socket_handover::leave_sockets(&dns);
+                dns.shutdown().await;
+            }
+            // After DNS, whose sockets matter more if the service manager has no room for all.
+            forwards.stop();
+            agent.shutdown().await;
+        };
+        tokio::select! {
+            () = ending => info!(target: "agent", "shutdown complete"),
+            request = signals.next_termination() => {
+                warn!(target: "agent", signal = request.name(), "Caught another signal, exiting before the shutdown is complete");
+            }
+        }
+    }
+
+    /// Reloads the configuration, and notifies the service manager before and after.
+    async fn reload(&mut self) -> Result<(), String> {
+        let since = NotifyState::monotonic_usec_now().map_err(|error| error.to_string())?;
+        notify_service_manager(&[NotifyState::Reloading, since]);
+        let result = self.apply_changed_config().await;
+        notify_service_manager(&[NotifyState::Ready]);
+        result
+    }
+
+    /// Takes a step in replacing the agent's secrets, and uses those that its files have then.
+    async fn renew_secrets(&mut self, step: SecretsStep) -> Result<Option<ClusterSecrets>, String> {
+        let changes_files = !matches!(step, SecretsStep::Read | SecretsStep::Make);
+        let folder = self.config.agent.data_dir.as_ref().ok_or("the agent has no data directory")?.join("secure");
+        let (datacenter, domain) = (self.config.agent.datacenter.clone(), self.config.tls.domain.clone());
+        let taken = tokio::task::spawn_blocking(move || {
+            secret_renewal::take_step(&folder, (&datacenter, &domain), step).map_err(|error| error.to_string())
+        });
+        let secrets = taken.await.map_err(|error| error.to_string())??;
+        if changes_files {
+            self.reload().await?;
+            join_strings::write(&self.config).map_err(|error| error.to_string())?;
+        }
+        Ok(secrets)
+    }
+
+    /// Applies the settings that can change at run time.
+    async fn apply_changed_config(&mut self) -> Result<(), String> {
+        info!(target: "agent", "Reloading configuration...");
+        let (flags, before) = (self.flags.clone(), self.config.clone());
+        let (next, changes) = tokio::task::spawn_blocking(move || before.reload(&flags))
+            .await
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.to_string())?;
+        // Checks keep using the files that were named at the start.
+        let tls = self.agent.options().health.probe.tls.clone();
+        if next.agent.health.probe.tls != tls {
+            warn!(target: "agent", "Checks over TLS use the changed certificate files after a restart");
+        }
+        tokio::task::spawn_blocking(move || tls.check())
+            .await
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.to_string())?;
+        let certificates = self.certificates.prepare(&next).await?;
+        let forward_sockets = self.forwards.open(&next, Vec::new()).map_err(|error| error.to_string())?;
+        let audit = reopen_audit_log(self.log.clone(), next.audit.clone()).await?;
+        let declared = ReloadableConfig {
+            services: next.agent.services.clone(),
+            checks: next.agent.checks.clone(),
+            node_meta: next.agent.node_meta.clone(),
+            discard_check_output: next.agent.health.discard_output,
+        };
+        self.agent.reload(declared).await?;
+        self.agent
+            .acl_resolver()
+            .reload_agent_tokens(&self.config.agent.acl.agent_tokens, &next.agent.acl.agent_tokens);
+        self.log.set_level(next.log.level);
+        self.log.set_audit_log(audit);
+        if let Some(dns) = &self.dns {
+            dns.reconfigure(next.dns.policy.clone());
+        }
+        let dns = self.dns.as_ref().map(DnsServer::handle);
+        self.forwards.replace(&next, forward_sockets, dns.as_ref()).map_err(|error| error.to_string())?;
+        self.certificates.activate(certificates);
+        self.api.options.store(Arc::new(next.http.options.clone()));
+        self.watches.update(&next.watches, &next.http.addrs);
+        log_changes(&changes);
+        for warning in next.warnings.iter().filter(|warning| !self.config.warnings.contains(warning)) {
+            warn!(target: "agent", "{warning}");
+        }
+        self.config = next;
+        Ok(())
+    }
+}
+
+/// Opens the files of the audit log, even if its settings are unchanged: another program may have moved them away.
+async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<Option<AuditLog>, String> {
+    let reopen = move || {
+        // The events so far come first in a file that stays.
+        if let Some(audit) = log.audit_log() {
+            audit.flush();
+        }
+        options.as_ref().map(AuditLog::open).transpose()
+    };
+    let opened = tokio::task::spawn_blocking(reopen).await.map_err(|error| error.to_string())?;
+    opened.map_err(|error| error.to_string())
+}
+
+/// Notifies the service manager, if it expects that (`Type=notify` in systemd).
+fn notify_service_manager(state: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(state) {
+        warn!(target: "agent", %error, "cannot notify the service manager");
+    }
+}
+
+async fn start_dns(
+    config: &Config,
+    identity: Option<TlsIdentity>,
+    inherited: InheritedSockets,
+    agent: &Agent,
+    log: &LogHub,
+) -> Result<Option<DnsServer>, AgentError> {
+    let EncryptedDns { tls, https, quic, .. } = config.dns.encrypted.clone();
+    let encrypted = identity.map(|identity| EncryptedListeners { tls, https, quic, identity });
+    if config.dns.addrs.is_empty() && encrypted.is_none() {
+        return Ok(None);
+    }
+    let catalog = agent.catalog().clone();
+    let policy = config.dns.policy.clone();
+    let listeners = DnsListeners { plain: &config.dns.addrs, encrypted: encrypted.as_ref(), inherited };
+    let server =
+        DnsServer::start_with(config.dns.backend, listeners, policy, catalog, agent.acl_resolver().clone()).await?;
+    server.accept_updates(dns_updates::route(agent, log));
+    Ok(Some(server))
+}
+
+/// Sends a reply. The receiver may be gone.
+fn reply<T>(sender: oneshot::Sender<T>, value: T) {
+    let _gone = sender.send(value);
+}
+
+/// Logs the settings that a reload has changed, and those that need a restart.
+fn log_changes(changes: &[SettingChange]) {
+    for SettingChange { setting, value, in_force } in changes {
+        if *in_force {
+            info!(target: "agent", setting, value, "Reloaded");
+        } else {
+            warn!(target: "agent", setting, value, "Changed setting takes effect after a restart");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Auto-join by droplets of DigitalOcean: `provider=digitalocean region=fra1 tag_name=usher api_token=…`.
+
+use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
+use usher_net::AddressProvider;
+
+use super::{
+    ProviderArgs,
+    cloud_api::{CloudApi, PAGES_MAX, required_arg},
+};
+use crate::request_target::RequestTarget;
+
+const PER_PAGE: usize = 200;
+
+pub(super) struct DigitalOcean {
+    api: CloudApi,
+    token: String,
+    region: String,
+    tag: String,
+}
+
+#[derive(Deserialize)]
+struct DropletPage {
+    droplets: Vec<Droplet>,
+}
+
+/// While a droplet is being created, it has no networks yet.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Droplet {
+    region: Region,
+    networks: Networks,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Region {
+    slug: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Networks {
+    v4: Vec<Network>,
+}
+
+#[derive(Deserialize)]
+struct Network {
+    ip_address: String,
+    #[serde(rename = "type")]
+    kind: String,
+}
+
+impl DigitalOcean {
+    pub(super) fn new(args: &mut ProviderArgs) -> Result<Self, String> {
+        Ok(Self {
+            api: CloudApi::new("https://api.digitalocean.com", args)?,
+            token: required_arg(args, "api_token")?,
+            region: args.remove("region").unwrap_or_default(),
+            tag: args.remove("tag_name").unwrap_or_default(),
+        })
+    }
+
+    async fn find_addresses(&self) -> Result<Vec<String>, String> {
+        let mut found = Vec::new();
+        for number in 1..=PAGES_MAX {
+            let page = RequestTarget::new("/v2/droplets")
+                .with("per_page", &PER_PAGE.to_string())
+                .with("page", &number.to_string());
+            let page: DropletPage = self.api.get(&self.token, page.with_nonempty("tag_name", &self.tag)).await?;
+            let is_last = page.droplets.len() < PER_PAGE;
+            let wanted = page.droplets.into_iter().filter(|it| self.region.is_empty() || it.region.slug == self.region);
+            found.extend(wanted.filter_map(|it| it.networks.v4.into_iter().find(|it| it.kind == "private")));
+            if is_last {
+                break;
+            }
+        }
+        Ok(found.into_iter().map(|network| network.ip_address).collect())
+    }
+}
+
+impl AddressProvider for DigitalOcean {
+    fn name(&self) -> &str {
+        "provider=digitalocean"
+    }
+
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+        self.find_addresses().boxed()
+    }
+}

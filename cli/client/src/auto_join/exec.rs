@@ -1,0 +1,66 @@
+//! Auto-join by a program that prints the addresses of agents.
+
+use std::{process::Stdio, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::process::Command;
+use usher_net::AddressProvider;
+
+/// Maximum run time of the program.
+const TIME: Duration = Duration::from_secs(30);
+
+/// The program to run.
+pub(super) struct ExecProvider {
+    command: String,
+    name: String,
+}
+
+impl ExecProvider {
+    pub(super) fn new(command: &str) -> Self {
+        // The name has only the first word, because the others may be secrets.
+        let name = format!("exec={}", command.split_whitespace().next().unwrap_or_default());
+        Self { command: command.to_owned(), name }
+    }
+
+    async fn run(&self) -> Result<Vec<String>, String> {
+        let mut shell = Command::new("/bin/sh");
+        shell.arg("-c").arg(&self.command).stdin(Stdio::null()).kill_on_drop(true);
+        let ended = tokio::time::timeout(TIME, shell.output()).await;
+        let output = ended.map_err(|_| format!("it took more than {} s", TIME.as_secs()))?;
+        let output = output.map_err(|error| format!("it cannot be started: {error}"))?;
+        if !output.status.success() {
+            let message = String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_owned();
+            return Err(format!("{}: {message}", output.status));
+        }
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        Ok(text.split([' ', '\t', '\r', '\n', ',']).filter(|word| !word.is_empty()).map(str::to_owned).collect())
+    }
+}
+
+impl AddressProvider for ExecProvider {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+        self.run().boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_output_is_split_into_addresses() {
+        assert_eq!(
+            ExecProvider::new("echo 10.0.0.1; echo '10.0.0.2:1,a '").run().await.unwrap(),
+            ["10.0.0.1", "10.0.0.2:1", "a"]
+        );
+        assert_eq!(ExecProvider::new("true").run().await.unwrap(), [""; 0]);
+        assert_eq!(
+            ExecProvider::new("echo no rights >&2; exit 3").run().await.unwrap_err(),
+            "exit status: 3: no rights"
+        );
+    }
+}

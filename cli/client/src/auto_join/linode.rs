@@ -1,0 +1,88 @@
+//! Auto-join by Linode instances: `provider=linode region=eu-central tag_name=usher address_type=private_v4 api_token=…`.
+
+use std::net::Ipv4Addr;
+
+use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
+use usher_net::AddressProvider;
+
+use super::{
+    ProviderArgs,
+    cloud_api::{AddressType, CloudApi, PAGES_MAX, required_arg_or_variable},
+};
+use crate::{request_target::RequestTarget, settings::EnvLookup};
+
+const PER_PAGE: usize = 500;
+
+pub(super) struct Linode {
+    api: CloudApi,
+    token: String,
+    region: String,
+    tag: String,
+    address: AddressType,
+}
+
+#[derive(Deserialize)]
+struct LinodePage {
+    data: Vec<LinodeInstance>,
+    pages: usize,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LinodeInstance {
+    region: String,
+    tags: Vec<String>,
+    ipv4: Vec<Ipv4Addr>,
+    ipv6: Option<String>,
+}
+
+impl Linode {
+    pub(super) fn new(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Self, String> {
+        let address = AddressType::from_arg(args, "address_type")?;
+        Ok(Self {
+            api: CloudApi::new("https://api.linode.com", args)?,
+            token: required_arg_or_variable(args, "api_token", "LINODE_TOKEN", environment)?,
+            region: args.remove("region").unwrap_or_default(),
+            tag: args.remove("tag_name").unwrap_or_default(),
+            address,
+        })
+    }
+
+    async fn find_addresses(&self) -> Result<Vec<String>, String> {
+        let mut found = Vec::new();
+        for number in 1..=PAGES_MAX {
+            let page = RequestTarget::new("/v4/linode/instances").with("page_size", &PER_PAGE.to_string());
+            let page: LinodePage = self.api.get(&self.token, page.with("page", &number.to_string())).await?;
+            found.extend(page.data.iter().filter(|it| self.is_selected(it)).filter_map(|it| self.address_of(it)));
+            if number >= page.pages {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn is_selected(&self, instance: &LinodeInstance) -> bool {
+        (self.region.is_empty() || instance.region == self.region)
+            && (self.tag.is_empty() || instance.tags.contains(&self.tag))
+    }
+
+    fn address_of(&self, instance: &LinodeInstance) -> Option<String> {
+        let v4 = |private: bool| instance.ipv4.iter().find(|it| it.is_private() == private).map(ToString::to_string);
+        match self.address {
+            AddressType::Private => v4(true),
+            AddressType::Public => v4(false),
+            AddressType::PublicV6 => instance.ipv6.as_deref()?.split('/').next().map(str::to_owned),
+        }
+    }
+}
+
+impl AddressProvider for Linode {
+    fn name(&self) -> &str {
+        "provider=linode"
+    }
+
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+        self.find_addresses().boxed()
+    }
+}

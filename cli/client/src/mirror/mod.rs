@@ -1,0 +1,170 @@
+//! Mirrors two clusters into each other, so that both answer every name while hosts move from Consul to Usher.
+//!
+//! ```text
+//!   Consul ─► side_state: its current data ─┐
+//!                                           ├─► plan: operations to write ─► transactions
+//!   Usher  ─► side_state ───────────────────┘
+//! ```
+//!
+//! - [`catalog`]: nodes with their services and checks. Copies have a mark and are never copied again, so there are no
+//!   loops. Pure.
+//! - [`keys`]: keys below a prefix, which belong to one side. Pure.
+//! - [`left_members`]: members of Consul that moved. [`side_state`]: blocking queries. [`transactions`]: writes.
+//! - [`sync_status`]: how far each part is behind, and its errors.
+//!
+//! Both sides have the same API, so both directions use the same code.
+
+pub mod catalog;
+pub mod keys;
+mod left_members;
+mod side_state;
+pub mod sync_status;
+mod transactions;
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout},
+};
+
+use self::{
+    catalog::{KnownCopies, MirroredNode},
+    side_state::SideState,
+    sync_status::{PartReporter, SyncStatus},
+    transactions::RefusedOperations,
+};
+use crate::{ApiClient, kv_pair::ApiKvPair};
+
+/// Maximum wait until the other side's data shows what was written.
+const ECHO: Duration = Duration::from_secs(2);
+/// Pause after an error.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Selection of the data to mirror.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Whether to mirror the catalog of Usher to Consul as well.
+    pub both: bool,
+    /// Prefixes of keys that belong to Consul.
+    pub keys: Vec<String>,
+    /// Prefixes of keys that belong to Usher.
+    pub keys_back: Vec<String>,
+}
+
+/// Operations that bring one side up to date.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MirrorPlan {
+    /// Operations for transactions. Those in one group are written together.
+    pub operation_groups: Vec<Vec<Value>>,
+    pub mirrored: usize,
+    /// Number of entries that are left alone, because both sides have them as their own.
+    pub shared: usize,
+}
+
+/// Mirrors until it is dropped.
+pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_status: &SyncStatus) {
+    let nodes = |client: &ApiClient| client.cluster_request("/v1/internal/ui/nodes");
+    let (consul_state, usher_state) =
+        (watch::Sender::new(SideState::<MirroredNode>::default()), watch::Sender::new(SideState::default()));
+    let (mut in_usher, mut in_consul) = (KnownCopies::default(), KnownCopies::default());
+    let catalog = async {
+        tokio::join!(
+            side_state::keep_up_to_date(consul, nodes(consul), &consul_state),
+            side_state::keep_up_to_date(usher, nodes(usher), &usher_state),
+            sync_side(
+                &consul_state,
+                &usher_state,
+                usher,
+                sync_status.add_part("catalog", "Consul", "Usher"),
+                |from, to| catalog::plan(from, to, catalog::ORIGIN_CONSUL, &mut in_usher)
+            ),
+            async {
+                if options.both {
+                    let part = sync_status.add_part("catalog", "Usher", "Consul");
+                    let moved = sync_status.add_part("members that left", "Consul", "Usher");
+                    tokio::join!(
+                        sync_side(&usher_state, &consul_state, consul, part, |from, to| catalog::plan(
+                            from,
+                            to,
+                            catalog::ORIGIN_USHER,
+                            &mut in_consul
+                        )),
+                        left_members::prune_left_members(consul, moved),
+                    );
+                }
+            },
+        )
+    };
+    let consul_keys = options.keys.iter().map(|prefix| (prefix, [consul, usher], ["Consul", "Usher"]));
+    let usher_keys = options.keys_back.iter().map(|prefix| (prefix, [usher, consul], ["Usher", "Consul"]));
+    let keys = consul_keys.chain(usher_keys).map(|(prefix, [from, to], [name_from, name_to])| {
+        let part = sync_status.add_part(&format!("keys below {prefix:?}"), name_from, name_to);
+        async move {
+            let (source, target) =
+                (watch::Sender::new(SideState::<ApiKvPair>::default()), watch::Sender::new(SideState::default()));
+            let below =
+                |client: &ApiClient| client.cluster_request("/v1/kv").key(prefix).with_flag("recurse").allow_missing();
+            tokio::join!(
+                side_state::keep_up_to_date(from, below(from), &source),
+                side_state::keep_up_to_date(to, below(to), &target),
+                sync_side(&source, &target, to, part, keys::plan),
+            )
+        }
+    });
+    let keys = futures_util::future::join_all(keys);
+    tokio::join!(catalog, keys);
+}
+
+/// Brings one side up to date with the other at every change of either.
+async fn sync_side<T>(
+    from: &watch::Sender<SideState<T>>,
+    to: &watch::Sender<SideState<T>>,
+    client: &ApiClient,
+    part: PartReporter<'_>,
+    mut plan: impl FnMut(&[T], &[T]) -> MirrorPlan,
+) {
+    let (mut from, mut to) = (from.subscribe(), to.subscribe());
+    let mut refused = RefusedOperations::default();
+    loop {
+        let states = (from.borrow_and_update().clone(), to.borrow_and_update().clone());
+        let problem = [states.0.problem, states.1.problem].into_iter().flatten().next();
+        if let (None, Some(source), Some(target)) = (&problem, states.0.items, states.1.items) {
+            let MirrorPlan { operation_groups, mirrored, shared } = plan(&source, &target);
+            let pending = refused.select(operation_groups, Instant::now());
+            if pending.is_empty() && refused.are_confirmed() {
+                part.set_in_sync(mirrored, shared, refused.summary());
+            } else if pending.is_empty() {
+                part.set_behind();
+            } else {
+                // Operations that are only retried are reported as refused, not as late.
+                if !pending.is_retry() {
+                    part.set_behind();
+                }
+                match transactions::apply_all(client, pending, &mut refused).await {
+                    Ok(Some(written)) => {
+                        let awaited = written.max(states.1.index + 1);
+                        let is_shown = |state: &SideState<T>| state.index >= awaited || state.problem.is_some();
+                        _ = timeout(ECHO, to.wait_for(is_shown)).await;
+                    }
+                    Ok(None) => {}
+                    Err(error) => {
+                        part.set_failed(&error.to_string());
+                        tokio::time::sleep(RETRY).await;
+                    }
+                }
+                continue;
+            }
+        } else if let Some(problem) = problem {
+            part.set_failed(&problem);
+        }
+        // The senders live longer than this function.
+        let retry_at = refused.next_retry();
+        tokio::select! {
+            _ = from.changed() => {}
+            _ = to.changed() => {}
+            () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {}
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Validates the merged configuration as a whole: dependent defaults, addresses, limits.
+//!
+//! Pure, except that it looks at the data directory and the host's accounts. The host's interfaces are a parameter.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use serde_json::{Map, Value};
+use usher_cluster::agent::Options;
+use usher_model::definition::CheckSpec;
+
+use super::{
+    Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
+    address::{self, Interface},
+    audit, cluster, definitions, dns, forward, health, http, identity, invalid,
+    keys::{Ports, Settings},
+    listen::{self, ListenAddresses, enabled_port},
+    log,
+    sources::{self, MergedConfig},
+    telemetry, tls, unbuilt_protection, watches,
+};
+
+/// Period over which a server gathers coordinates before it writes them, as in Consul.
+const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
+const COORDINATE_PERIOD_DEV: Duration = Duration::from_millis(100);
+
+/// Builds the configuration from the merged settings.
+pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Result<Config, ConfigError> {
+    let MergedConfig { mut value, mut warnings, refused_definitions, contents, .. } = merged;
+    let mut settings = parse_settings(&mut value, host)?;
+    let https = tls::https_options(&settings, &mut warnings)?;
+    let internal_rpc = tls::internal_rpc_options(&settings, &mut warnings)?;
+    tls::apply_defaults(&mut settings);
+
+    settings.datacenter = identity::datacenter(&settings.datacenter)?;
+    let data_dir = data_dir(&settings.data_dir, dev, &mut warnings)?;
+    settings.node_name = identity::node_name(&settings.node_name, &mut warnings)?;
+    // The node keeps this name while the agent runs, even if the host's name changes.
+    value.insert("node_name".to_owned(), settings.node_name.as_str().into());
+    identity::check_node_meta(&settings.node_meta)?;
+    let (bootstrap, bootstrap_expect) = bootstrap(&settings, dev, &mut warnings)?;
+    let addresses = ListenAddresses::build(&settings, host, &mut warnings)?;
+    warn_unused_ports(&settings.ports, dev, &mut warnings);
+    dns::warn_of_conflicts(&settings, &mut warnings);
+    let mut agent = Options {
+        data_dir,
+        bootstrap_expect,
+        tagged_addresses: listen::tagged_addresses(&settings, host, &mut warnings)?,
+        coordinate_period: if dev { COORDINATE_PERIOD_DEV } else { COORDINATE_PERIOD },
+        ..agent_options(&settings, &addresses, &mut warnings)?
+    };
+    agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
+    warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
+    let dns = DnsSettings {
+        policy: dns::policy(&settings)?,
+        port: enabled_port(settings.ports.dns),
+        encrypted: dns::encrypted(&settings, &addresses.dns_ips, &agent.acl.agent_tokens.dns_clients)?,
+        addrs: addresses.dns,
+        backend: dns::backend(&settings)?,
+    };
+    let config = Config {
+        dev,
+        bootstrap,
+        forward: forward::forward_settings(&settings, &dns.policy, dns.is_enabled())?,
+        dns,
+        http: HttpSettings {
+            options: http::http_options(&settings, dev, &mut warnings)?,
+            port: enabled_port(settings.ports.http),
+            client_addrs: addresses.client,
+            addrs: addresses.http,
+            encrypted: HttpsSettings { port: enabled_port(settings.ports.https), addrs: addresses.https, tls: https },
+            sockets: listen::unix_sockets(&settings.unix_sockets)?,
+            metrics: telemetry::metrics_filter(&settings.telemetry, &mut warnings),
+        },
+        tls: internal_rpc,
+        log: log::log_options(&settings)?,
+        audit: audit::audit_options(&settings.audit, &mut warnings)?,
+        process: process_settings(&settings),
+        watches: watches::watches(&settings.watches)?,
+        warnings,
+        refused_definitions,
+        contents,
+        agent,
+        values: value,
+        interfaces: host.to_vec(),
+    };
+    listen::check_distinct(&config)?;
+    Ok(config)
+}
+
+/// Parses the merged values after expanding templates and older keys. An error if they ask for protection that is not
+/// built.
+fn parse_settings(values: &mut Map<String, Value>, host: &[Interface]) -> Result<Settings, ConfigError> {
+    expand_address_lists(values, host)?;
+    acl::apply_legacy_keys(values);
+    let settings = sources::parse_settings(values)?;
+    let unbuilt = unbuilt_protection::find_unbuilt(values);
+    if !unbuilt.is_empty() && !settings.run_unprotected {
+        return Err(ConfigError::Unprotected(unbuilt));
+    }
+    Ok(settings)
+}
+
+/// Options of the agent that depend only on the settings and its addresses.
+fn agent_options(
+    settings: &Settings,
+    addresses: &ListenAddresses,
+    warnings: &mut Vec<Warning>,
+) -> Result<Options, ConfigError> {
+    let allow_remote_scripts = settings.enable_script_checks;
+    let allow_local_scripts = allow_remote_scripts || settings.enable_local_script_checks;
+    let services = definitions::services(settings)?;
+    let checks: Vec<CheckSpec> = settings.checks.iter().cloned().map(CheckSpec::from).collect();
+    // Scripts that are not allowed stop the start: they are more than a slip in one definition.
+    let disallowed = definitions::disallowed_scripts(&services, &checks, allow_local_scripts);
+    if !disallowed.is_empty() {
+        return Err(ConfigError::Refused(disallowed));
+    }
+    Ok(Options {
+        node_name: settings.node_name.clone(),
+        node_id: identity::node_id(&settings.node_id)?,
+        datacenter: settings.datacenter.clone(),
+        server: settings.server,
+        bind: addresses.bind,
+        serf_lan: Some(addresses.serf_lan),
+        serf_wan: Some(addresses.serf_wan),
+        advertise: addresses.advertise,
+        advertise_wan: addresses.advertise_wan,
+        server_port: settings.ports.server,
+        serf_lan_port: settings.ports.serf_lan,
+        serf_wan_port: enabled_port(settings.ports.serf_wan),
+        node_meta: settings.node_meta.clone(),
+        raft_multiplier: settings.performance.raft_multiplier,
+        rpc_hold: settings.performance.rpc_hold_timeout.to_duration(),
+        snapshot_threshold: settings.raft_snapshot_threshold,
+        trailing_logs: settings.raft_trailing_logs,
+        services,
+        checks,
+        health: health::build(settings)?,
+        enable_local_script_checks: allow_local_scripts,
+        enable_remote_script_checks: allow_remote_scripts,
+        version: VERSION.to_owned(),
+        acl: acl::acl_options(settings, warnings)?,
+        dnssec: dns::signing(settings)?,
+        ..cluster::cluster_options(settings, warnings)?
+    })
+}
+
+fn process_settings(settings: &Settings) -> ProcessSettings {
+    ProcessSettings {
+        pid_file: (!settings.pid_file.is_empty()).then(|| PathBuf::from(&settings.pid_file)),
+        auto_reload: settings.auto_reload_config,
+        leave_on_terminate: settings.leave_on_terminate.unwrap_or(!settings.server),
+        skip_leave_on_interrupt: settings.skip_leave_on_interrupt.unwrap_or(settings.server),
+        leave_drain: settings.performance.leave_drain_time.to_duration(),
+    }
+}
+
+fn data_dir(given: &str, dev: bool, warnings: &mut Vec<Warning>) -> Result<Option<PathBuf>, ConfigError> {
+    if dev {
+        if !given.is_empty() {
+            warnings.push(Warning(
+                "with -dev, data_dir stores only the tokens of the agent. All other state is kept in memory".into(),
+            ));
+        }
+        return Ok(None);
+    }
+    if given.is_empty() {
+        return Err(invalid("data_dir cannot be empty"));
+    }
+    let path = PathBuf::from(given);
+    match fs::metadata(&path) {
+        Ok(metadata) if !metadata.is_dir() => Err(invalid(format!("data_dir \"{given}\" is not a directory"))),
+        // A missing directory is created at the start.
+        _ => Ok(Some(path)),
+    }
+}
+
+/// Whether to bootstrap alone, and the number of servers expected for the bootstrap.
+fn bootstrap(settings: &Settings, dev: bool, warnings: &mut Vec<Warning>) -> Result<(bool, u32), ConfigError> {
+    let expect = settings.bootstrap_expect;
+    if expect > 0 && settings.bootstrap {
+        return Err(invalid("'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive"));
+    }
+    let alone = settings.bootstrap || expect == 1;
+    if alone && !settings.server {
+        return Err(invalid("'bootstrap = true' requires 'server = true'"));
+    }
+    if expect > 0 && !settings.server {
+        return Err(invalid("'bootstrap_expect > 0' requires 'server = true'"));
+    }
+    if expect > 1 && dev {
+        return Err(invalid("'bootstrap_expect > 0' not allowed in dev mode"));
+    }
+    let mut warn = |text: String| warnings.push(Warning(text));
+    match expect {
+        0 => {}
+        1 => warn("BootstrapExpect is set to 1; this is the same as Bootstrap mode.".into()),
+        2 => warn("bootstrap_expect = 2: A cluster with 2 servers will provide no failure tolerance.".into()),
+        _ if expect.is_multiple_of(2) => warn(
+            "bootstrap_expect is even number: A cluster with an even number of servers does not achieve optimum \
+             fault tolerance."
+                .into(),
+        ),
+        _ => {}
+    }
+    if alone {
+        warn("bootstrap = true: do not enable unless necessary".into());
+    }
+    if expect > 1 {
+        warn(format!("bootstrap_expect > 0: expecting {expect} servers"));
+    }
+    Ok((alone, if alone || (dev && settings.server) { 1 } else { expect }))
+}
+
+fn warn_unused_ports(ports: &Ports, dev: bool, warnings: &mut Vec<Warning>) {
+    for (key, port) in [("ports.grpc", ports.grpc), ("ports.grpc_tls", ports.grpc_tls)] {
+        if port > 0 && !dev {
+            let why = "it belongs to the service mesh, which is not part of this product";
+            warnings.push(Warning(format!("{key} has no effect: {why}")));
+        }
+    }
+}
+
+/// Expands the templates in lists of hosts.
+fn expand_address_lists(values: &mut Map<String, Value>, host: &[Interface]) -> Result<(), ConfigError> {
+    for key in ["recursors", "retry_join", "retry_join_wan", "start_join", "start_join_wan"] {
+        let Some(Value::Array(list)) = values.get_mut(key) else { continue };
+        let texts: Vec<String> = list.iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        let expanded = address::expand_list(&texts, host).map_err(|source| ConfigError::Address { key, source })?;
+        *list = expanded.into_iter().map(Value::from).collect();
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Services and checks in configuration files. Pure.
+
+use std::time::Duration;
+
+use usher_local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
+use usher_model::{
+    HealthStatus, INVALID_DEFINITIONS,
+    definition::{CheckSpec, ServiceDefinition},
+    discoverability::DottedNames,
+};
+use usher_syntax::schema::InputSource;
+
+use super::{ConfigError, SourceContent, Warning, identity, invalid, keys::Settings};
+
+/// Maximum number of invalid definitions that are reported to the catalog, and of characters of each. The log has all.
+const MAX_REPORTED: usize = 20;
+const MAX_REPORTED_CHARS: usize = 400;
+/// TTL of the check that reports them: longer than an agent runs.
+const REPORT_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+/// Definitions of services, which are validated except for their checks.
+pub(crate) fn services(settings: &Settings) -> Result<Vec<ServiceDefinition>, ConfigError> {
+    let mut services = Vec::with_capacity(settings.services.len());
+    for service in &settings.services {
+        let service = service.clone().into_definition(InputSource::File);
+        if service.weights.is_some_and(|weights| weights.passing < 1) {
+            let text =
+                format!("Invalid weight definition for service {}: Passing must be greater than 0", service.name);
+            return Err(invalid(text));
+        }
+        if service.weights.is_some_and(|weights| weights.warning < 0) {
+            let text = format!(
+                "Invalid weight definition for service {}: Warning must be greater or equal than 0",
+                service.name
+            );
+            return Err(invalid(text));
+        }
+        identity::check_meta(&service.meta)
+            .map_err(|problem| invalid(format!("invalid meta for service {}: {problem}", service.name)))?;
+        services.push(service);
+    }
+    Ok(services)
+}
+
+/// Warnings of services that DNS cannot answer as they are meant, each with its source.
+pub(crate) fn warnings(
+    services: &[ServiceDefinition],
+    contents: &[SourceContent],
+    dotted_names: DottedNames,
+) -> Vec<Warning> {
+    let of_service = |service: &ServiceDefinition| {
+        let id = if service.id.is_empty() { &service.name } else { &service.id };
+        let with_source = |warning: String| match contents.iter().rfind(|content| content.services.contains(id)) {
+            Some(content) => Warning(format!("{}: {warning}", content.source)),
+            None => Warning(warning),
+        };
+        service_warnings(service, dotted_names).into_iter().map(with_source).collect::<Vec<_>>()
+    };
+    services.iter().flat_map(of_service).collect()
+}
+
+/// The check that reports invalid definitions to the catalog, if there are any. As a check of the configuration it goes
+/// with the reload that mends them.
+pub(crate) fn report_of_invalid(refused: &[String]) -> Option<CheckSpec> {
+    let line = |reason: &String| reason.replace('\n', " ").chars().take(MAX_REPORTED_CHARS).collect::<String>();
+    (!refused.is_empty()).then(|| CheckSpec {
+        id: INVALID_DEFINITIONS.to_owned(),
+        name: "Invalid definitions are left out".to_owned(),
+        notes: refused.iter().take(MAX_REPORTED).map(line).collect::<Vec<_>>().join("\n"),
+        status: Some(HealthStatus::Passing),
+        ttl: Some(REPORT_TTL),
+        ..CheckSpec::default()
+    })
+}
+
+/// Errors of definitions that run scripts although scripts are disabled. Their other errors are reported with their files.
+pub(crate) fn disallowed_scripts(services: &[ServiceDefinition], checks: &[CheckSpec], allowed: bool) -> Vec<String> {
+    let disabled =
+        |result: Result<(), LocalError>| result.err().filter(|it| matches!(it, LocalError::ScriptsDisabled(_)));
+    let service = |it: &ServiceDefinition| {
+        disabled(validate_declared_service(it, allowed)).map(|error| format!("service \"{}\": {error}", it.name))
+    };
+    let check = |it: &CheckSpec| {
+        disabled(validate_declared_check(it, allowed)).map(|error| format!("check \"{}\": {error}", it.name))
+    };
+    services.iter().filter_map(service).chain(checks.iter().filter_map(check)).collect()
+}

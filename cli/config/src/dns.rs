@@ -1,0 +1,413 @@
+//! DNS settings, and the certificate of encrypted DNS. Pure, except that it reads zone files.
+
+use std::{
+    fmt::Display,
+    fs,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
+use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
+use usher_dns::serve::DatagramBackend;
+use usher_dns_core::{
+    answer_config::AnswerConfig,
+    policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy},
+    zone_file::{IncludeFiles, ZoneFile},
+};
+use usher_model::discoverability::DottedNames;
+use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
+
+use super::{
+    ConfigError, Warning,
+    address::{self, AddressError},
+    keys::Settings,
+    listen::{enabled_port, socket_addrs},
+};
+
+/// Default port of name servers.
+const DNS_PORT: u16 = 53;
+/// The file with the addresses of this host's resolvers.
+const RESOLV_CONF: &str = "/etc/resolv.conf";
+/// The address of systemd-resolved.
+const SYSTEMD_RESOLVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
+/// Maximum size of a zone file in bytes: enough for the 4,000,000 records that a zone may have.
+const ZONE_FILE_MAX: u64 = 256 * 1024 * 1024;
+
+/// Addresses of the encrypted DNS listeners. Empty when off, which is the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EncryptedDns {
+    pub tls: Vec<SocketAddr>,
+    pub https: Vec<SocketAddr>,
+    pub quic: Vec<SocketAddr>,
+    /// Certificate of these listeners. Set if any of them is on.
+    pub certificate: Option<CertificateFiles>,
+    /// Authorities whose certificates identify DNS clients. Empty if no setting needs client certificates.
+    pub authorities: CertificateAuthorities,
+}
+
+pub(crate) fn policy(settings: &Settings) -> Result<DnsPolicy, ConfigError> {
+    let dns = &settings.dns_config;
+    let zone = |name: &str| name.trim_matches('.').to_lowercase();
+    let compat = compat_mode(settings)?;
+    let defaults = match compat {
+        CompatMode::Consul => DnsPolicy::consul_defaults(),
+        CompatMode::Rfc => DnsPolicy::default(),
+    };
+    let policy = DnsPolicy {
+        compat,
+        node_name: settings.node_name.clone(),
+        datacenter: settings.datacenter.clone(),
+        domain: zone(&settings.domain),
+        alt_domain: zone(&settings.alt_domain),
+        node_ttl: dns.node_ttl.to_duration(),
+        service_ttl: dns.service_ttl.iter().map(|(name, ttl)| (name.clone(), ttl.to_duration())).collect(),
+        failover: dns.failover.iter().map(|(name, others)| (name.clone(), others.clone())).collect(),
+        stale_max: dns.max_stale.to_duration(),
+        only_passing: dns.only_passing,
+        truncation: match dns.enable_truncate {
+            None => defaults.truncation,
+            Some(false) => TcPolicy::Never,
+            Some(true) => TcPolicy::Always,
+        },
+        udp_payload_size: dns.udp_payload_size.or(defaults.udp_payload_size),
+        keys: dns.keys.iter().map(|(name, shared)| (name.clone(), Secret::new(shared))).collect(),
+        dnssec: dns.dnssec.enabled,
+        sign_transfers: dns.dnssec.sign_transfers,
+        updates: updates(settings)?,
+        transfers: transfers(settings)?,
+        notify: notify_targets(&dns.notify)?,
+        zones: settings.zones.iter().map(|(name, path)| zone_file(name, path)).collect::<Result<_, _>>()?,
+        cookie_secret: cookie_secret(&dns.cookie_secret)?,
+        log_queries: dns.log_queries,
+        history: dns.history,
+        minimal_any: dns.minimal_any,
+        responses_per_second: dns.responses_per_second,
+        zone_cuts: dns.zone_cuts.iter().map(|name| zone(name)).collect(),
+        name_servers: dns.name_servers.iter().map(|name| zone(name)).collect(),
+        udp_answer_limit: dns.udp_answer_limit,
+        a_record_limit: dns.a_record_limit,
+        disable_compression: dns.disable_compression,
+        node_meta_txt: dns.enable_additional_node_meta_txt,
+        translate_wan_addrs: settings.translate_wan_addrs,
+        soa: SoaTimers {
+            refresh: dns.soa.refresh,
+            retry: dns.soa.retry,
+            expire: dns.soa.expire,
+            min_ttl: dns.soa.min_ttl,
+        },
+        recursors: recursors(&settings.recursors)?,
+        domain_recursors: dns
+            .domain_recursors
+            .iter()
+            .map(|(name, addresses)| Ok((zone(name), recursors(addresses)?)))
+            .collect::<Result<_, ConfigError>>()?,
+        recursor_retry_nxdomain: dns.recursor_retry_nxdomain,
+        host_resolvers: match &dns.host_resolvers {
+            Some(addresses) => host_resolvers(addresses)?,
+            None => resolvers_in(&fs::read_to_string(RESOLV_CONF).unwrap_or_default()),
+        },
+        recursor_timeout: dns.recursor_timeout.to_duration(),
+        recursor_random: parse_choice(
+            "dns_config.recursor_strategy",
+            &dns.recursor_strategy,
+            [("sequential", false), ("random", true)],
+        )?,
+        recursor_cache_size: dns.recursor_cache_size.unwrap_or(defaults.recursor_cache_size),
+        recursor_stale_max: dns.recursor_stale_max.to_duration(),
+    };
+    AnswerConfig::new(policy.clone()).map_err(|error| ConfigError::Invalid(error.to_string()))?;
+    Ok(policy)
+}
+
+/// Warns of combinations of settings that do not have the intended effect.
+pub(crate) fn warn_of_conflicts(settings: &Settings, warnings: &mut Vec<Warning>) {
+    let dns = &settings.dns_config;
+    if !dns.notify.is_empty() && dns.transfers.is_empty() {
+        warnings.push(Warning("dns_config.notify has no effect: dns_config.transfers has no zone".into()));
+    }
+    if dns.dnssec.enabled && !dns.dnssec.sign_transfers && !dns.transfers.is_empty() {
+        let words = "transferred zones are not signed, so resolvers that validate reject the answers of secondary \
+                     servers: set dns_config.dnssec.sign_transfers";
+        warnings.push(Warning(format!("dns_config.transfers with dnssec: {words}")));
+    }
+    if dns.dnssec.sign_transfers && dns.transfers.is_empty() {
+        let words = "dns_config.dnssec.sign_transfers has no effect: dns_config.transfers has no zone";
+        warnings.push(Warning(words.into()));
+    }
+}
+
+/// Clients that may send DNS updates.
+fn updates(settings: &Settings) -> Result<Vec<DnsClientMatcher>, ConfigError> {
+    let clients = |text: &String| {
+        let invalid = |reason: &str| ConfigError::Invalid(format!("dns_config.updates: {text:?} {reason}"));
+        let clients: DnsClientMatcher =
+            text.parse().map_err(|error| invalid(&format!("is not a valid client: {error}")))?;
+        let is_known = is_known_key(&clients, settings);
+        if is_known { Ok(clients) } else { Err(invalid("is not a key in dns_config.keys")) }
+    };
+    settings.dns_config.updates.iter().map(clients).collect()
+}
+
+/// DNSSEC signing options.
+pub(crate) fn signing(settings: &Settings) -> Result<DnssecOptions, ConfigError> {
+    let dnssec = &settings.dns_config.dnssec;
+    let algorithms = [("ecdsap256sha256", DnssecAlgorithm::P256), ("ed25519", DnssecAlgorithm::Ed25519)];
+    Ok(DnssecOptions {
+        enabled: dnssec.enabled,
+        signs_transfers: dnssec.sign_transfers,
+        algorithm: parse_choice("dns_config.dnssec.algorithm", &dnssec.algorithm.to_lowercase(), algorithms)?,
+        zsk_lifetime: dnssec.zsk_lifetime.to_duration(),
+        ksk_lifetime: dnssec.ksk_lifetime.to_duration(),
+    })
+}
+
+/// Clients that may transfer each zone.
+fn transfers(settings: &Settings) -> Result<Vec<(String, Vec<DnsClientMatcher>)>, ConfigError> {
+    let clients = |zone: &str, text: &str| {
+        let invalid = |reason: &str| ConfigError::Invalid(format!("dns_config.transfers: {zone:?}: {text:?} {reason}"));
+        let clients: DnsClientMatcher =
+            text.parse().map_err(|error| invalid(&format!("is not a valid client: {error}")))?;
+        match is_known_key(&clients, settings) {
+            true => Ok(clients),
+            false => Err(invalid("is not a key in dns_config.keys")),
+        }
+    };
+    let mut zones = Vec::new();
+    for (zone, matchers) in &settings.dns_config.transfers {
+        let matchers: Result<_, ConfigError> = matchers.iter().map(|text| clients(zone, text)).collect();
+        zones.push((zone.trim_matches('.').to_lowercase(), matchers?));
+    }
+    Ok(zones)
+}
+
+/// Whether the TSIG key of a matcher is in `dns_config.keys`. Other matchers need no key.
+pub(crate) fn is_known_key(clients: &DnsClientMatcher, settings: &Settings) -> bool {
+    let DnsClientMatcher::TsigKey(key) = clients else { return true };
+    settings.dns_config.keys.keys().any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(key))
+}
+
+fn compat_mode(settings: &Settings) -> Result<CompatMode, ConfigError> {
+    let modes = [("rfc", CompatMode::Rfc), ("consul", CompatMode::Consul)];
+    parse_choice("dns_config.compat", &settings.dns_config.compat, modes)
+}
+
+/// Whether DNS finds services whose names have dots.
+pub(crate) fn dotted_names(settings: &Settings) -> Result<DottedNames, ConfigError> {
+    Ok(if compat_mode(settings)? == CompatMode::Rfc { DottedNames::Found } else { DottedNames::NotFound })
+}
+
+/// Name servers that receive NOTIFY messages.
+fn notify_targets(targets: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
+    let wrong = |text: &str| {
+        ConfigError::Invalid(format!("dns_config.notify: {text:?} is not an IP address with an optional port"))
+    };
+    targets.iter().map(|text| parse_name_server(text).map_err(|_| wrong(text))).collect()
+}
+
+pub(crate) fn backend(settings: &Settings) -> Result<DatagramBackend, ConfigError> {
+    let dns = &settings.dns_config;
+    let batched = if dns.io_uring { DatagramBackend::IoUring } else { DatagramBackend::Mmsg };
+    let choices = [("batched", batched), ("hickory", DatagramBackend::Hickory)];
+    parse_choice("dns_config.udp_backend", &dns.udp_backend, choices)
+}
+
+/// Reads a zone file.
+fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
+    let wrong = |problem: &dyn Display| ConfigError::Invalid(format!("zones: {name:?}: {path}: {problem}"));
+    let length = fs::metadata(path).map_err(|error| wrong(&error))?.len();
+    if length > ZONE_FILE_MAX {
+        return Err(wrong(&format!("it has {length} bytes, but the maximum is {ZONE_FILE_MAX}")));
+    }
+    let bytes = fs::read(path).map_err(|error| wrong(&error))?;
+    let text = usher_syntax::decode_text(&bytes).map_err(|error| wrong(&error))?;
+    // Files from Windows have CRLF line endings.
+    let (text, name) = (text.replace("\r\n", "\n"), name.trim_matches('.').to_lowercase());
+    ZoneFile::read(name, path.into(), &text, &mut IncludedFiles { bytes_left: ZONE_FILE_MAX })
+        .map_err(|error| ConfigError::Invalid(error.to_string()))
+}
+
+/// Reads the files that a zone file includes.
+struct IncludedFiles {
+    bytes_left: u64,
+}
+
+impl IncludeFiles for IncludedFiles {
+    fn read(&mut self, path: &Path) -> Result<String, String> {
+        let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
+        // Reading a pipe could take for ever.
+        if !metadata.is_file() {
+            return Err("it is not a file".into());
+        }
+        let left = self.bytes_left.checked_sub(metadata.len());
+        self.bytes_left = left.ok_or(format!("included files have at most {ZONE_FILE_MAX} bytes in all"))?;
+        let bytes = fs::read(path).map_err(|error| error.to_string())?;
+        usher_syntax::decode_text(&bytes).map_err(|error| error.to_string())
+    }
+}
+
+/// The value of a keyword. An empty text means the first one.
+fn parse_choice<T: Copy>(key: &str, text: &str, words: [(&str, T); 2]) -> Result<T, ConfigError> {
+    let [(first, default), (second, _)] = words;
+    if text.is_empty() {
+        return Ok(default);
+    }
+    let known = words.into_iter().find(|(word, _)| *word == text).map(|(_, value)| value);
+    known.ok_or_else(|| ConfigError::Invalid(format!("{key} cannot be {text:?}: it is {first:?} or {second:?}")))
+}
+
+fn cookie_secret(text: &str) -> Result<Option<[u8; 16]>, ConfigError> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    // The text is a secret, so the error does not contain it.
+    let secret = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32 && !text.starts_with('+'));
+    let wrong = || ConfigError::Invalid("dns_config.cookie_secret is not 32 hexadecimal digits".into());
+    Ok(Some(secret.ok_or_else(wrong)?.to_be_bytes()))
+}
+
+/// Parses the addresses of recursors: `1.1.1.1`, `1.1.1.1:53`, `::1` or `[::1]:53`.
+fn recursors(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
+    let invalid = |text: &str| ConfigError::Invalid(format!("Invalid recursor address: {text}"));
+    addresses.iter().map(|text| parse_name_server(text).map_err(|_| invalid(text))).collect()
+}
+
+/// Parses the addresses in `dns_config.host_resolvers`.
+fn host_resolvers(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
+    let wrong = |text: &str| {
+        ConfigError::Invalid(format!("dns_config.host_resolvers: {text:?} is not an IP address with an optional port"))
+    };
+    addresses.iter().map(|text| parse_name_server(text).map_err(|_| wrong(text))).collect()
+}
+
+/// This host's resolvers: those in the content of `resolv.conf`, and the one of systemd-resolved, which answers
+/// programs whatever resolvers that file has.
+fn resolvers_in(resolv_conf: &str) -> Vec<SocketAddr> {
+    let named = |line: &str| line.trim().strip_prefix("nameserver")?.split_whitespace().next()?.parse::<IpAddr>().ok();
+    let mut resolvers: Vec<IpAddr> = resolv_conf.lines().filter_map(named).collect();
+    if !resolvers.contains(&SYSTEMD_RESOLVED) {
+        resolvers.push(SYSTEMD_RESOLVED);
+    }
+    resolvers.into_iter().map(|address| SocketAddr::new(address, DNS_PORT)).collect()
+}
+
+/// Parses the address of a name server. The default port is 53.
+fn parse_name_server(text: &str) -> Result<SocketAddr, AddressError> {
+    text.parse().or_else(|_| Ok(SocketAddr::new(address::ip(text)?, DNS_PORT)))
+}
+
+/// Listeners of encrypted DNS on `ips`, the addresses of plain DNS.
+pub(crate) fn encrypted(
+    settings: &Settings,
+    ips: &[IpAddr],
+    clients: &[(DnsClientMatcher, Secret)],
+) -> Result<EncryptedDns, ConfigError> {
+    let ports = &settings.ports;
+    let all =
+        [("ports.dns_tls", ports.dns_tls), ("ports.dns_https", ports.dns_https), ("ports.dns_quic", ports.dns_quic)];
+    let [tls, https, quic] = all.map(|(_, value)| socket_addrs(ips, enabled_port(value)));
+    let on = all.into_iter().find(|(_, value)| enabled_port(*value).is_some());
+    let files = on.map(|(key, _)| certificate_files(settings, key)).transpose()?;
+    let zone_transfers = transfers(settings)?;
+    let mut known =
+        clients.iter().map(|(clients, _)| clients).chain(zone_transfers.iter().flat_map(|(_, matchers)| matchers));
+    let needs_authorities = files.is_some() && known.any(DnsClientMatcher::is_by_certificate);
+    let authorities = if needs_authorities { authorities(settings)? } else { CertificateAuthorities::default() };
+    Ok(EncryptedDns { tls, https, quic, certificate: files, authorities })
+}
+
+/// Authorities that sign client certificates. `tls.defaults` is already merged into `ca_file` and `ca_path`.
+fn authorities(settings: &Settings) -> Result<CertificateAuthorities, ConfigError> {
+    let named = |path: &String| (!path.is_empty()).then(|| PathBuf::from(path));
+    let (file, folder) = (named(&settings.ca_file), named(&settings.ca_path));
+    let authorities = CertificateAuthorities { file, folder, settings: ["ca_file", "ca_path"] };
+    if authorities.is_configured() {
+        return Ok(authorities);
+    }
+    let text = "clients with cert: in acl.tokens.dns_clients or dns_config.transfers need trusted authorities: set \
+                ca_file or ca_path";
+    Err(ConfigError::Invalid(text.to_owned()))
+}
+
+/// Certificate and key of encrypted DNS: those in `dns_config`, else the agent's.
+fn certificate_files(settings: &Settings, port: &str) -> Result<CertificateFiles, ConfigError> {
+    let one = |own: &str, own_name: &'static str, agents: &str, agents_name: &'static str| {
+        let (path, name) = if own.is_empty() { (agents, agents_name) } else { (own, own_name) };
+        if path.is_empty() {
+            let text = format!("{port} needs a certificate and its key: neither {own_name} nor {agents_name} is set");
+            return Err(ConfigError::Invalid(text));
+        }
+        Ok((PathBuf::from(path), name))
+    };
+    let dns = &settings.dns_config;
+    let (certificate, certificate_name) =
+        one(&dns.cert_file, "dns_config.cert_file", &settings.cert_file, "cert_file")?;
+    let (key, key_name) = one(&dns.key_file, "dns_config.key_file", &settings.key_file, "key_file")?;
+    Ok(CertificateFiles { certificate, key, setting_names: [certificate_name, key_name] })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn built(ports: [i64; 3], own: [&str; 2], agents: [&str; 2]) -> Result<EncryptedDns, String> {
+        let mut settings = Settings::default();
+        [settings.ports.dns_tls, settings.ports.dns_https, settings.ports.dns_quic] = ports;
+        [settings.dns_config.cert_file, settings.dns_config.key_file] = own.map(str::to_owned);
+        [settings.cert_file, settings.key_file] = agents.map(str::to_owned);
+        encrypted(&settings, &[Ipv4Addr::LOCALHOST.into()], &[]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn files_of_dns_count_before_those_of_the_agent() {
+        assert_eq!(built([-1, 0, -1], ["", ""], ["", ""]), Ok(EncryptedDns::default()));
+        let names = |own, agents| {
+            let files = built([-1, -1, 853], own, agents).unwrap().certificate.unwrap();
+            (files.certificate.display().to_string(), files.key.display().to_string(), files.setting_names)
+        };
+        let agents = ["c", "k"];
+        assert_eq!(names(["", ""], agents), ("c".into(), "k".into(), ["cert_file", "key_file"]));
+        let own = ["dns_config.cert_file", "dns_config.key_file"];
+        assert_eq!(names(["C", "K"], agents), ("C".into(), "K".into(), own));
+        assert_eq!(names(["C", "K"], ["", ""]), ("C".into(), "K".into(), own));
+    }
+
+    #[test]
+    fn domains_have_recursors_of_their_own() {
+        let mut settings = Settings { domain: "consul.".into(), datacenter: "dc1".into(), ..Settings::default() };
+        let recursors = vec!["10.0.0.53".to_owned(), "10.0.1.53:5353".to_owned()];
+        settings.dns_config.domain_recursors =
+            [("Corp.example.".to_owned(), recursors), ("lan".to_owned(), Vec::new())].into();
+        let addresses = ["10.0.0.53:53", "10.0.1.53:5353"].map(|text| text.parse().unwrap()).to_vec();
+        assert_eq!(
+            policy(&settings).unwrap().domain_recursors,
+            [("corp.example".to_owned(), addresses), ("lan".to_owned(), Vec::new())]
+        );
+    }
+
+    #[test]
+    fn the_resolvers_of_this_host_are_found() {
+        let found = |text: &str| resolvers_in(text).iter().map(ToString::to_string).collect::<Vec<_>>();
+        let text = "search corp.example\n# nameserver 10.0.0.9\nnameserver 10.0.0.53\nnameserver\t2001:db8::53 \n\
+                    nameserver fe80::1%eth0\noptions edns0\n";
+        assert_eq!(found(text), ["10.0.0.53:53", "[2001:db8::53]:53", "127.0.0.53:53"]);
+        assert_eq!(found("nameserver 127.0.0.53"), ["127.0.0.53:53"]);
+    }
+
+    #[test]
+    fn a_port_without_a_certificate_is_refused() {
+        for (ports, port) in [([853, -1, -1], "ports.dns_tls"), ([-1, 443, 853], "ports.dns_https")] {
+            for (own, agents, missing) in [
+                (["", ""], ["", ""], "cert_file"),
+                (["", ""], ["c", ""], "key_file"),
+                (["C", ""], ["", ""], "key_file"),
+            ] {
+                let error = built(ports, own, agents).unwrap_err();
+                let wanted = format!(
+                    "{port} needs a certificate and its key: neither dns_config.{missing} nor {missing} is set"
+                );
+                assert_eq!(error, wanted);
+            }
+        }
+    }
+}

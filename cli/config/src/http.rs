@@ -1,0 +1,101 @@
+//! Options of the HTTP API and the web page. Pure.
+
+use std::time::Duration;
+
+use usher_api::{Options, RateLimits, UiOptions, is_ui_path};
+
+use super::{
+    ConfigError, Warning,
+    address::networks,
+    dns, invalid,
+    key::DurationNs,
+    keys::{RequestLimits, Settings},
+    listen::enabled_port,
+    telemetry::metrics_sinks,
+};
+
+/// Options of the API from the settings.
+pub(crate) fn http_options(
+    settings: &Settings,
+    dev: bool,
+    warnings: &mut Vec<Warning>,
+) -> Result<Options, ConfigError> {
+    Ok(Options {
+        response_headers: settings.http_config.response_headers.clone().into_iter().collect(),
+        block_endpoints: settings.http_config.block_endpoints.clone(),
+        host_names: settings.http_config.host_names.clone(),
+        allow_write_http_from: networks("allow_write_http_from", &settings.http_config.allow_write_http_from)?,
+        max_header_bytes: settings.http_config.max_header_bytes,
+        idle_timeout: nonzero(settings.http_config.idle_timeout),
+        read_timeout: nonzero(settings.http_config.read_timeout),
+        write_timeout: nonzero(settings.http_config.write_timeout),
+        http_max_request_body_size: settings.limits.http_max_request_body_size,
+        enable_debug: settings.enable_debug,
+        discovery_max_stale: settings.discovery_max_stale.to_duration(),
+        http_max_conns_per_client: usize::try_from(settings.limits.http_max_conns_per_client).unwrap_or(0),
+        https_handshake_timeout: settings.limits.https_handshake_timeout.to_duration(),
+        default_query_time: settings.default_query_time.to_duration(),
+        max_query_time: settings.max_query_time.to_duration(),
+        kv_max_value_size: settings.limits.kv_max_value_size,
+        txn_max_req_len: settings.limits.txn_max_req_len,
+        metrics_sinks: metrics_sinks(settings),
+        rate_limits: rates(&settings.limits.request_limits)?,
+        session_ttl_min: settings.session_ttl_min.to_duration(),
+        translate_wan_addrs: settings.translate_wan_addrs,
+        dotted_names: dns::dotted_names(settings)?,
+        pretty: dev,
+        ui: UiOptions {
+            dashboard: dashboard(settings, warnings),
+            path: settings.ui_config.enabled.unwrap_or(settings.ui).then(|| page_path(settings)).transpose()?,
+            dns_port: enabled_port(settings.ports.dns),
+            domain: settings.domain.trim_matches('.').to_lowercase(),
+        },
+    })
+}
+
+/// A timeout. Zero means no limit.
+fn nonzero(time: DurationNs) -> Option<Duration> {
+    Some(time.to_duration()).filter(|time| !time.is_zero())
+}
+
+/// Converts rates to the time between requests. A rate of zero or less means no limit, as in Consul.
+fn rates(limits: &RequestLimits) -> Result<RateLimits, ConfigError> {
+    let interval = |rate: Option<f64>| match rate {
+        Some(rate) if rate > 0.0 => Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX),
+        _ => Duration::ZERO,
+    };
+    let (read, write) = (interval(limits.read_rate), interval(limits.write_rate));
+    match limits.mode.as_str() {
+        "disabled" | "" => Ok(RateLimits::default()),
+        mode @ ("permissive" | "enforcing") => Ok(RateLimits { enforced: mode == "enforcing", read, write }),
+        mode => Err(invalid(format!(
+            "limits.request_limits.mode cannot be {mode:?}: it is \"disabled\", \"permissive\" or \"enforcing\""
+        ))),
+    }
+}
+
+/// URL template of a service's dashboard. An invalid one is ignored with a warning.
+fn dashboard(settings: &Settings, warnings: &mut Vec<Warning>) -> Option<String> {
+    let template = settings.ui_config.dashboard_url_templates.get("service")?;
+    if ["http://", "https://"].iter().any(|scheme| template.starts_with(scheme)) {
+        return Some(template.clone());
+    }
+    warnings.push(Warning(format!(
+        "ui_config.dashboard_url_templates.service has no effect: {template:?} begins neither with http:// nor with https://"
+    )));
+    None
+}
+
+/// Path of the web page, with a slash at both ends.
+fn page_path(settings: &Settings) -> Result<String, ConfigError> {
+    let given = settings.ui_config.content_path.as_ref().unwrap_or(&settings.ui_content_path);
+    let parts: Vec<&str> = given.split('/').filter(|part| !part.is_empty()).collect();
+    let path = format!("/{}/", parts.join("/"));
+    match parts.first() {
+        Some(first) if is_ui_path(&path) && !["v1", "debug"].contains(first) => Ok(path),
+        _ => Err(invalid(format!(
+            "ui_content_path cannot be \"{given}\": it can contain letters, digits, '-', '_' and '/', and must not be \
+             a path of the API"
+        ))),
+    }
+}

@@ -1,0 +1,557 @@
+//! All settings of the agent. Times are in nanoseconds.
+//!
+//! Their order is that of `docs/configuration.md`, whose tables a test compares with them.
+
+mod acl;
+mod audit;
+mod forward;
+mod unsupported;
+mod watch;
+
+use std::collections::BTreeMap;
+
+use usher_dns_core::policy::{UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
+use usher_model::{
+    definition::MAX_OUTPUT_BYTES,
+    schema::{RawCheck, RawService},
+};
+
+pub(crate) use self::{
+    acl::{Acl, AclTokens},
+    audit::{Audit, AuditSink},
+    forward::ForwardConfig,
+    watch::WatchConfig,
+};
+use super::key::{
+    DurationNs, KeyTable,
+    Reload::{NotForChecks, Now, Replaced},
+    SettingGroup, settings,
+};
+use usher_api::MAX_VALUE_LIMIT;
+
+/// Table of the top-level keys.
+pub(crate) const AGENT_TABLE: &KeyTable = Settings::TABLE;
+
+settings! {
+    /// The top-level settings.
+    pub(crate) struct Settings { ineffective: unsupported::AGENT }
+    node_name: String { default_text: "the host's name", flags: &["node"], help: "Name of this node." }
+    node_id: String { default_text: "generated at the first start", flags: &["node-id"], help: "UUID of this node." }
+    node_meta: BTreeMap<String, String> { reload: Now, flags: &["node-meta"], debug: "NodeMeta",
+        help: "Metadata of this node: up to 64 pairs, with keys of up to 128 and values of up to 512 bytes." }
+    datacenter: String { default: "dc1", flags: &["datacenter"], help: "Datacenter of the agent." }
+    data_dir: String { flags: &["data-dir"], help: "Folder where the agent keeps its state. Required without `-dev`." }
+    server: bool { dev: "true", flags: &["server"], debug: "ServerMode",
+        help: "Run as a server, which stores the catalog and takes part in Raft." }
+    secure: Option<bool> { default_text: "`true` if `data_dir` is that of a secured agent", flags: &["secure"],
+        help: "[Secure the agent](security.md): the first start creates certificates, keys and tokens in `data_dir`. Further agents join with `USHER_JOIN` or `secure_join_file`." }
+    secure_join_file: String { flags: &["secure-join-file"],
+        help: "File with the string that joins a secured agent to its cluster. Only the first start reads it." }
+    pid_file: String { flags: &["pid-file"], debug: "PidFile", help: "File that holds the process ID." }
+    auto_reload_config: bool { flags: &["auto-reload-config"], help: "Reload the configuration when its files change." }
+    enable_debug: bool { dev: "true", reload: Now, debug: "EnableDebug", help: "Serve profiles at `/debug/pprof/`." }
+    leave_on_terminate: Option<bool> { default_text: "`true` on clients, `false` on servers",
+        help: "Leave the cluster on SIGTERM." }
+    skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
+        help: "Do not leave the cluster on SIGINT." }
+    run_unprotected: bool {
+        help: "Start even if the configuration asks for protection that is [not built](#protection-that-is-not-built)." }
+    bind_addr: String { default: "0.0.0.0", dev: "127.0.0.1", flags: &["bind"],
+        help: "Listen address for gossip and RPC between agents." }
+    serf_lan: Option<String> { default_text: "`bind_addr`", flags: &["serf-lan-bind"],
+        help: "Listen address for gossip within the datacenter." }
+    serf_wan: Option<String> { default_text: "`bind_addr`", flags: &["serf-wan-bind"],
+        help: "Listen address for gossip between datacenters." }
+    client_addr: String { default: "127.0.0.1", flags: &["client"],
+        help: "Listen addresses for DNS and HTTP, separated by spaces. `::` stands for IPv6 and IPv4." }
+    addresses: Addresses {}
+    advertise_addr: Option<String> { default_text: "`bind_addr`, or the private address of the host", flags: &["advertise"],
+        help: "Address at which other agents reach this one." }
+    advertise_addr_wan: Option<String> { default_text: "`advertise_addr`", flags: &["advertise-wan"],
+        help: "Address at which agents of other datacenters reach this one." }
+    advertise_addr_ipv4: Option<String> { help: "Additional IPv4 address of the node, with the tag `lan_ipv4`." }
+    advertise_addr_ipv6: Option<String> { help: "Additional IPv6 address of the node, with the tag `lan_ipv6`." }
+    advertise_addr_wan_ipv4: Option<String> {
+        help: "Additional public IPv4 address of the node, with the tag `wan_ipv4`." }
+    advertise_addr_wan_ipv6: Option<String> {
+        help: "Additional public IPv6 address of the node, with the tag `wan_ipv6`." }
+    tagged_addresses: BTreeMap<String, String> { help: "Additional addresses of the node, by custom tag." }
+    translate_wan_addrs: bool { reload: Now, debug: "TranslateWANAddrs",
+        help: "Return the public addresses of nodes and services in other datacenters." }
+    ports: Ports {}
+    unix_sockets: UnixSockets {}
+    bootstrap_expect: u32 { default: "0", flags: &["bootstrap-expect"],
+        help: "Number of servers that bootstrap the cluster once all of them are present. With 0 the server waits until a cluster adds it." }
+    bootstrap: bool { flags: &["bootstrap"],
+        help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
+    retry_join: Vec<String> { secret: true, flags: &["retry-join"],
+        help: "Agents to join. Attempts continue until one is reached, and resume while no server is alive." }
+    retry_interval: DurationNs { default: "30s", flags: &["retry-interval"], debug: "RetryJoinIntervalLAN",
+        help: "Time between attempts to join. The first attempts follow each other faster." }
+    retry_max: i64 { default: "0", flags: &["retry-max"], debug: "RetryJoinMaxAttemptsLAN",
+        help: "Maximum number of attempts to join before the agent exits. 0 for no limit." }
+    start_join: Vec<String> { flags: &["join"], debug: "StartJoinAddrsLAN",
+        help: "Older name of `retry_join`, with the same effect." }
+    rejoin_after_leave: bool { flags: &["rejoin"], debug: "RejoinAfterLeave",
+        help: "Join the previously known agents at the start, even if this agent has left the cluster." }
+    reconnect_timeout: DurationNs { default: "72h", debug: "ReconnectTimeoutLAN",
+        help: "Time after which a failed member is removed. Until then the agent tries to reach it." }
+    advertise_reconnect_timeout: DurationNs {
+        help: "Time after which other agents remove this client agent once it has failed. Overrides their `reconnect_timeout`." }
+    retry_join_wan: Vec<String> { secret: true, flags: &["retry-join-wan"],
+        help: "Servers of other datacenters to join. Attempts continue until one is reached." }
+    start_join_wan: Vec<String> { flags: &["join-wan"], debug: "StartJoinAddrsWAN",
+        help: "Older name of `retry_join_wan`, with the same effect." }
+    retry_interval_wan: DurationNs { default: "30s", flags: &["retry-interval-wan"], debug: "RetryJoinIntervalWAN",
+        help: "Time between attempts to join other datacenters." }
+    retry_max_wan: i64 { default: "0", flags: &["retry-max-wan"], debug: "RetryJoinMaxAttemptsWAN",
+        help: "Maximum number of attempts to join other datacenters before the agent exits. 0 for no limit." }
+    reconnect_timeout_wan: DurationNs { default: "72h", debug: "ReconnectTimeoutWAN",
+        help: "Time after which a failed server of another datacenter is removed. Until then the agent tries to reach it." }
+    serf_lan_allowed_cidrs: Vec<String> { flags: &["serf-lan-allowed-cidrs"], debug: "SerfAllowedCIDRsLAN",
+        help: "Networks whose agents may take part in the datacenter's gossip. Must be equal on all agents. Empty for all networks." }
+    serf_wan_allowed_cidrs: Vec<String> { flags: &["serf-wan-allowed-cidrs"], debug: "SerfAllowedCIDRsWAN",
+        help: "Networks whose servers may take part in gossip between datacenters. Must be equal on all servers. Empty for all networks." }
+    encrypt: String { secret: true, flags: &["encrypt"],
+        help: "Gossip key, as generated by `usher keygen`. Only applies until the agent has a key ring." }
+    encrypt_wan: String { secret: true, default_text: "`encrypt`",
+        help: "Gossip key between datacenters. Needed if each datacenter has its own `encrypt`." }
+    encrypt_verify_incoming: bool { default: "true", debug: "EncryptVerifyIncoming",
+        help: "With a gossip key, refuse unencrypted gossip. Use `false` [while keys are rolled out](operations.md#encrypt-gossip)." }
+    encrypt_verify_outgoing: bool { default: "true", debug: "EncryptVerifyOutgoing",
+        help: "With a gossip key, send no unencrypted gossip. Use `false` [while keys are rolled out](operations.md#encrypt-gossip)." }
+    disable_keyring_file: bool { flags: &["disable-keyring-file"], debug: "DisableKeyringFile",
+        help: "Keep the key ring in memory only." }
+    gossip_lan: GossipPace {}
+    gossip_wan: GossipPace {}
+    disable_coordinates: bool { debug: "DisableCoordinates",
+        help: "Do not publish network coordinates, from which round-trip times are estimated." }
+    acl: Acl {}
+    primary_datacenter: String { help: "Datacenter where ACL policies, roles and tokens are written." }
+    performance: Performance {}
+    raft_snapshot_threshold: u64 { default: "16384", min: Some(1), debug: "RaftSnapshotThreshold",
+        help: "Number of log entries between Raft snapshots." }
+    raft_trailing_logs: u64 { default: "10240", min: Some(1), debug: "RaftTrailingLogs",
+        help: "Number of log entries that are kept after a Raft snapshot." }
+    hold_back: HoldBack {}
+    autopilot: Autopilot {}
+    domain: String { default: "consul.", reload: Now, flags: &["domain"], help: "Domain that DNS answers for." }
+    alt_domain: String { reload: Now, flags: &["alt-domain"], debug: "DNSAltDomain",
+        help: "Second domain that DNS answers for." }
+    recursors: Vec<String> { reload: Now, flags: &["recursor"],
+        help: "DNS servers for names outside the domains of this server." }
+    zones: BTreeMap<String, String> { reload: Now,
+        help: "Additional [zone files](dns.md#names-in-files) to serve: `\"corp.example\" = \"/etc/usher.d/corp.zone\"`." }
+    dns_config: DnsConfig {}
+    forward: BTreeMap<String, String> { reload: Now,
+        help: "[Places of this host from which connections go to a service](forward.md): `\"127.0.0.1:5432\" = \"db\"`." }
+    forward_config: ForwardConfig {}
+    http_config: HttpConfig {}
+    default_query_time: DurationNs { default: "300s", reload: Now, flags: &["default-query-time"], debug: "DefaultQueryTime",
+        help: "Wait time of blocking queries that do not set one." }
+    max_query_time: DurationNs { default: "600s", reload: Now, flags: &["max-query-time"], debug: "MaxQueryTime",
+        help: "Maximum wait time of a blocking query." }
+    discovery_max_stale: DurationNs { default: "0s", reload: Now, debug: "DiscoveryMaxStale",
+        help: "Maximum staleness of responses to reads without a consistency mode. With 0 the leader answers them." }
+    session_ttl_min: DurationNs { default: "10s", reload: Now, debug: "SessionTTLMin",
+        help: "Minimum TTL of a session." }
+    limits: Limits {}
+    ui: bool { dev: "true", reload: Now, flags: &["ui"], help: "Serve the [web page](web-page.md)." }
+    ui_content_path: String { default: "/ui/", reload: Now, flags: &["ui-content-path"], help: "Path of the web page." }
+    ui_config: UiConfig {}
+    log_level: String { default: "INFO", dev: "DEBUG", reload: Now, flags: &["log-level"],
+        help: "Minimum level of log lines: `TRACE`, `DEBUG`, `INFO`, `WARN` or `ERR`." }
+    log_json: bool { flags: &["log-json"], help: "Write the log as JSON." }
+    log_file: String { flags: &["log-file"],
+        help: "Also write the log to this file. A path that ends in `/` is a folder, where the file is `usher.log`." }
+    log_rotate_bytes: i64 { default: "0", flags: &["log-rotate-bytes"],
+        help: "Maximum size of a log file in bytes before a new one begins. 0 for no limit. Older files have a time in their names." }
+    log_rotate_duration: DurationNs { default: "24h", flags: &["log-rotate-duration"],
+        help: "Maximum age of a log file before a new one begins." }
+    log_rotate_max_files: i64 { default: "0", flags: &["log-rotate-max-files"],
+        help: "Number of older log files to keep. 0 for all, -1 for none." }
+    enable_syslog: bool { flags: &["syslog"], help: "Also write the log to syslog, as `usher`." }
+    syslog_facility: String { default: "LOCAL0", help: "Syslog facility: `LOCAL0` to `LOCAL7`, `DAEMON`, `USER`, …" }
+    audit: Audit {}
+    telemetry: Telemetry {}
+    cert_file: String { reload: NotForChecks, help: "Certificate of the agent, with its chain." }
+    key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
+    ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
+        help: "File with the certificates of trusted authorities." }
+    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted authorities." }
+    verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
+        help: "Require a certificate from a trusted authority from clients of the HTTP API, and from agents that connect to a server." }
+    verify_incoming_https: Option<bool> { reload: Now, default_text: "`false`",
+        help: "Require a certificate from a trusted authority from clients of the HTTP API." }
+    verify_incoming_rpc: Option<bool> { reload: Now, default_text: "`false`",
+        help: "Require a certificate from a trusted authority from agents that connect to a server." }
+    verify_outgoing: Option<bool> { reload: Now, default_text: "`false`", help: "Connect to servers over TLS only." }
+    verify_server_hostname: Option<bool> { reload: Now, default_text: "`false`",
+        help: "Connect to servers over TLS only, and require a certificate for `server.DATACENTER.DOMAIN` from every server." }
+    tls_min_version: String { reload: Now, default_text: "`TLSv1_2`", debug: "TLSMinVersion",
+        help: "Minimum version of TLS: `TLSv1_2` or `TLSv1_3`." }
+    tls: Tls {}
+    auto_encrypt: AutoEncrypt {}
+    server_name: String { default_text: "the host of the check", debug: "ServerName",
+        help: "Name that checks expect in a certificate." }
+    enable_agent_tls_for_checks: bool { debug: "EnableAgentTLSForChecks",
+        help: "Use the agent's certificate and trusted authorities for checks over TLS." }
+    services: Vec<RawService> { reload: Now, help: "List of service definitions." }
+    checks: Vec<RawCheck> { reload: Now, help: "List of check definitions." }
+    enable_script_checks: bool { flags: &["enable-script-checks"],
+        help: "Allow checks to run scripts, including checks that are registered over HTTP." }
+    enable_local_script_checks: bool { flags: &["enable-local-script-checks"],
+        help: "Allow checks in configuration files to run scripts." }
+    check_output_max_size: usize { default: "4096", min: Some(1), max: Some(MAX_OUTPUT_BYTES as i64),
+        flags: &["check_output_max_size"], debug: "CheckOutputMaxSize",
+        help: "Maximum number of bytes that are kept of a check's output, up to 1 MiB." }
+    check_update_interval: DurationNs { default: "5m", debug: "CheckUpdateInterval",
+        help: "Maximum delay of a catalog update if only the output of a check has changed." }
+    check_deregister_interval_min: DurationNs { default: "1s", debug: "CheckDeregisterIntervalMin",
+        help: "Minimum of `deregister_critical_service_after`." }
+    discard_check_output: bool { reload: Now, debug: "DiscardCheckOutput", help: "Do not keep the output of checks." }
+    watches: Vec<WatchConfig> { reload: Now, help: "List of watches with their handlers." }
+    protocol: i64 { flags: &["protocol"] }
+    raft_protocol: i64 { flags: &["raft-protocol"] }
+}
+
+settings! {
+    /// Listen addresses for clients.
+    pub(crate) struct Addresses { ineffective: unsupported::ADDRESSES }
+    dns: Option<String> { default_text: "`client_addr`", help: "Listen addresses for DNS only." }
+    http: Option<String> { default_text: "`client_addr`", help: "Listen addresses for HTTP only, or `unix://PATH`." }
+    https: Option<String> { default_text: "`client_addr`", help: "Listen addresses for HTTPS only, or `unix://PATH`." }
+}
+
+settings! {
+    /// Port numbers. Zero or less disables a port.
+    pub(crate) struct Ports { ineffective: unsupported::PORTS }
+    dns: i64 { default: "8600", max: Some(65_535), flags: &["dns-port"], help: "Port of DNS. -1 disables it." }
+    dns_tls: i64 { default: "-1", max: Some(65_535), help: "Port of DNS over TLS. -1 disables it." }
+    dns_https: i64 { default: "-1", max: Some(65_535), help: "Port of DNS over HTTPS. -1 disables it." }
+    dns_quic: i64 { default: "-1", max: Some(65_535), help: "Port of DNS over QUIC. -1 disables it." }
+    http: i64 { default: "8500", max: Some(65_535), flags: &["http-port"],
+        help: "Port of the HTTP API. -1 disables it." }
+    server: u16 { default: "8300", min: Some(1), flags: &["server-port"], help: "Port of RPC between agents." }
+    serf_lan: u16 { default: "8301", min: Some(1), flags: &["serf-lan-port"],
+        help: "Port of gossip within the datacenter." }
+    serf_wan: i64 { default: "8302", max: Some(65_535), flags: &["serf-wan-port"],
+        help: "Port of gossip between datacenters. -1 disables it." }
+    grpc: i64 { default: "-1", max: Some(65_535), flags: &["grpc-port"] }
+    grpc_tls: i64 { default: "-1", max: Some(65_535), flags: &["grpc-tls-port"] }
+    https: i64 { default: "-1", max: Some(65_535), flags: &["https-port"],
+        help: "Port of the HTTP API [over TLS](tls.md), by convention 8501. -1 disables it." }
+}
+
+settings! {
+    /// Owner and permissions of unix sockets.
+    pub(crate) struct UnixSockets {}
+    user: String { default_text: "the agent's", help: "User that owns unix sockets, by name or ID." }
+    group: String { default_text: "the agent's", help: "Group that owns unix sockets, by name or ID." }
+    mode: String { help: "Permissions of unix sockets, in octal." }
+}
+
+settings! {
+    /// Timing of Raft and of requests to the leader.
+    pub(crate) struct Performance { ineffective: unsupported::PERFORMANCE }
+    raft_multiplier: u32 { default: "5", dev: "1", min: Some(1), max: Some(10), debug: "RaftMultiplier",
+        help: "Multiplier for the timing of Raft elections, 1 to 10." }
+    rpc_hold_timeout: DurationNs { default: "7s", debug: "RPCHoldTimeout",
+        help: "Maximum time for which a request waits for a leader." }
+    leave_drain_time: DurationNs { default: "5s", debug: "LeaveDrainTime",
+        help: "Time for which an agent continues to answer after it has left the cluster." }
+}
+
+settings! {
+    /// Hosts that fall silent together.
+    pub(crate) struct HoldBack {}
+    percent: usize { default: "75", min: Some(1), max: Some(100),
+        help: "Percentage of the hosts of client agents that have to fall silent at once for the leader to [hold back](outages.md#the-servers-lose-their-hosts)." }
+    min_hosts: usize { default: "3", min: Some(1),
+        help: "Number of hosts that have to be silent for that." }
+    max_time: DurationNs { default: "30m",
+        help: "Time after which the leader marks these hosts as failed. With 0 it never holds back." }
+}
+
+settings! {
+    /// Management of unhealthy servers.
+    pub(crate) struct Autopilot { ineffective: unsupported::AUTOPILOT }
+    cleanup_dead_servers: bool { default: "true", debug: "AutopilotCleanupDeadServers",
+        help: "Remove dead servers. The settings of autopilot apply until `usher operator autopilot set-config` changes them." }
+    last_contact_threshold: DurationNs { default: "200ms", debug: "AutopilotLastContactThreshold",
+        help: "Maximum time without contact for a healthy server. At least two heartbeats of Raft apply." }
+    max_trailing_logs: u64 { default: "250", debug: "AutopilotMaxTrailingLogs",
+        help: "Maximum number of log entries by which a healthy server may lag." }
+    min_quorum: u64 { default: "0", debug: "AutopilotMinQuorum",
+        help: "Minimum number of servers that remain when dead ones are removed." }
+    server_stabilization_time: DurationNs { default: "10s", debug: "AutopilotServerStabilizationTime",
+        help: "Time for which a new server must be healthy before it votes." }
+}
+
+settings! {
+    /// Timing of gossip, for networks that are slow or lose packets.
+    pub(crate) struct GossipPace { ineffective: &[] }
+    probe_interval: DurationNs { default_text: "`500ms`, WAN: `2.5s`",
+        help: "Time between probes of other agents, at least twice `probe_timeout`." }
+    probe_timeout: DurationNs { default_text: "`200ms`, WAN: `1.25s`",
+        help: "Time to wait for the response to a probe before other agents are asked to probe as well." }
+    suspicion_mult: u32 { default_text: "`4`, WAN: `6`", max: Some(255),
+        help: "Number of probe intervals without a response after which an agent has failed. It is higher in pools of more than ten." }
+    gossip_interval: DurationNs { default_text: "`200ms`, WAN: `500ms`", help: "Time between rounds of gossip." }
+    gossip_nodes: u32 { default_text: "`3`, WAN: `4`", max: Some(255),
+        help: "Number of agents that get the latest changes in each round of gossip." }
+    retransmit_mult: u32 { default_text: "`4`", max: Some(255),
+        help: "Multiplier for the number of times that a change is sent, which grows with the pool." }
+}
+
+settings! {
+    /// Settings of DNS.
+    pub(crate) struct DnsConfig { ineffective: unsupported::DNS_CONFIG }
+    compat: String { default: "rfc", reload: Now, debug: "DNSCompat",
+        help: "`rfc` or `consul`. With `consul`, responses are Consul's [where the RFCs require something else](consul.md#dns-by-default)." }
+    only_passing: bool { reload: Now, debug: "DNSOnlyPassing", help: "Omit instances with a warning." }
+    node_ttl: DurationNs { default: "0s", reload: Now, debug: "DNSNodeTTL", help: "TTL of records of nodes." }
+    service_ttl: BTreeMap<String, DurationNs> { reload: Now, debug: "DNSServiceTTL",
+        help: "TTL of records of services, by name. `web*` and `*` are patterns, and the most specific one applies." }
+    failover: BTreeMap<String, Vec<String>> { reload: Now, debug: "DNSFailover",
+        help: "Datacenters that answer for a service [without instances here](datacenters.md#failover), by its name. `web*` and `*` are patterns, and the most specific one applies." }
+    max_stale: DurationNs { default: "87600h", reload: Now, debug: "DNSMaxStale",
+        help: "Maximum age of the data in answers while there is no leader or server, or another datacenter is not reachable." }
+    soa: Soa {}
+    zone_cuts: Vec<String> { reload: Now, debug: "DNSZoneCuts",
+        help: "Zones that are delegated to this server, each with its own SOA and NS records." }
+    name_servers: Vec<String> { default_text: "the servers", reload: Now, debug: "DNSNameServers",
+        help: "Host names in NS records." }
+    a_record_limit: usize { default: "0", reload: Now, debug: "DNSARecordLimit",
+        help: "Maximum number of A, AAAA or ANY records in a response over any transport. 0 for no limit." }
+    udp_answer_limit: usize { default: "3", reload: Now, debug: "DNSUDPAnswerLimit",
+        help: "Maximum number of answers for a service over UDP to clients without EDNS, up to 8. `a_record_limit` overrides it where it applies." }
+    udp_payload_size: Option<u16> { default_text: "`1232`; for clients on this host: their own limit",
+        min: Some(UDP_PAYLOAD_MIN as i64), max: Some(UDP_PAYLOAD_MAX as i64), reload: Now,
+        help: "Maximum size of a UDP response in bytes, 512 to 65467." }
+    enable_truncate: Option<bool> { default_text: "unset", reload: Now, debug: "DNSEnableTruncate",
+        help: "Use of the TC flag. Unset: if the size limit has shortened the response. `true`: also if another limit has. `false`: never." }
+    disable_compression: bool { reload: Now, debug: "DNSDisableCompression",
+        help: "Do not compress names in responses." }
+    enable_additional_node_meta_txt: bool { default: "true", reload: Now, debug: "DNSNodeMetaTXT",
+        help: "Add a node's metadata to its answers." }
+    minimal_any: bool { reload: Now, debug: "DNSMinimalANY",
+        help: "Answer ANY queries with a single HINFO record (RFC 8482)." }
+    responses_per_second: u32 { default: "0", reload: Now, debug: "DNSResponsesPerSecond",
+        help: "Maximum number of equal responses per second over UDP to one network (/24, /56). 0 for no limit." }
+    cookie_secret: String { secret: true, default_text: "random", reload: Now,
+        help: "Secret of DNS cookies (RFC 9018): 32 hexadecimal digits, equal on servers behind one address." }
+    keys: BTreeMap<String, String> { secret: true, reload: Now,
+        help: "TSIG keys with which clients [sign queries](dns.md#signed-queries): `laptop = \"hmac-sha256:SECRET\"`." }
+    dnssec: Dnssec {}
+    updates: Vec<String> { reload: Now,
+        help: "Clients that may [register by DNS](dns-updates.md): `key:NAME`, `cert:NAME`, and networks over TCP." }
+    transfers: BTreeMap<String, Vec<String>> { reload: Now,
+        help: "Clients that may [transfer a zone](zone-transfers.md), by zone: networks, `key:NAME`, `cert:NAME`." }
+    notify: Vec<String> { reload: Now,
+        help: "Name servers that get a NOTIFY message for changes in the zones of `transfers`. The default port is 53." }
+    log_queries: bool { reload: Now, debug: "DNSLogQueries", help: "Write a log line for each query." }
+    history: bool { default: "true", debug: "DNSHistory",
+        help: "Record for an hour [the clients that query each name](dns.md#query-history), and changes of its instances." }
+    io_uring: bool { default: "true", debug: "DNSIOUring",
+        help: "Use io_uring for UDP if the kernel has it. `false` uses plain system calls." }
+    udp_backend: String { default_text: "`batched`",
+        help: "Server of UDP: `batched`, or `hickory`, which is slower and binds each address in place of a wildcard." }
+    cert_file: String { default_text: "the agent's", reload: Replaced,
+        help: "Certificate for encrypted DNS, with its chain." }
+    key_file: String { default_text: "the agent's", reload: Replaced,
+        help: "Private key of the certificate for encrypted DNS." }
+    domain_recursors: BTreeMap<String, Vec<String>> { reload: Now,
+        help: "DNS servers for the names at and below a domain, instead of `recursors`: `\"corp.example\" = [\"10.0.0.53\"]`. An empty list stands for none." }
+    recursor_retry_nxdomain: bool { reload: Now,
+        help: "Query the next recursor if one answers that the name does not exist." }
+    host_resolvers: Option<Vec<String>> { default_text: "those in `/etc/resolv.conf`, and `127.0.0.53`", reload: Now,
+        help: "DNS servers that find the addresses of [services at external host names](resolvers.md#services-at-external-host-names) without a recursor. An empty list stands for none." }
+    recursor_strategy: String { default: "sequential", reload: Now, debug: "DNSRecursorStrategy",
+        help: "Order in which recursors are queried: `sequential` or `random`." }
+    recursor_timeout: DurationNs { default: "2s", reload: Now, debug: "DNSRecursorTimeout",
+        help: "Maximum time to wait for a single recursor." }
+    recursor_cache_size: Option<usize> { default_text: "`10000`", reload: Now,
+        help: "Maximum number of responses of recursors in the cache, of 800 bytes on average. 0 for no cache." }
+    recursor_stale_max: DurationNs { default: "0s", reload: Now, debug: "DNSRecursorStaleMax",
+        help: "Time after its TTL for which a cached response may be sent if no recursor responds." }
+}
+
+settings! {
+    /// Signatures of answers.
+    pub(crate) struct Dnssec {}
+    enabled: bool { help: "[Sign answers](dnssec.md). Enable it on every server before any other agent." }
+    sign_transfers: bool {
+        help: "Also sign [zone transfers](zone-transfers.md#signed-copies), for secondary servers that answer validating resolvers." }
+    algorithm: String { default: "ecdsap256sha256",
+        help: "Algorithm of the signing keys: `ecdsap256sha256` or `ed25519`." }
+    zsk_lifetime: DurationNs { default: "720h",
+        help: "Time after which the zone signing key is replaced. 0 for never." }
+    ksk_lifetime: DurationNs { default: "0s",
+        help: "Time after which the key signing key, which others trust, is replaced. 0 for never." }
+}
+
+settings! {
+    /// Timers in the zone's SOA record.
+    pub(crate) struct Soa {}
+    min_ttl: u32 { default: "0", reload: Now, help: "Time in seconds for which negative answers may be cached." }
+    refresh: u32 { default: "3600", reload: Now,
+        help: "Time in seconds between checks for changes by a secondary server." }
+    retry: u32 { default: "600", reload: Now,
+        help: "Time in seconds after which a secondary server repeats a failed check." }
+    expire: u32 { default: "86400", reload: Now,
+        help: "Time in seconds without a successful check after which a secondary server stops answering." }
+}
+
+settings! {
+    /// Settings of the HTTP API.
+    pub(crate) struct HttpConfig { ineffective: unsupported::HTTP_CONFIG }
+    allow_write_http_from: Vec<String> { reload: Now, flags: &["allow-write-http-from"], debug: "AllowWriteHTTPFrom",
+        help: "Networks from which writes are accepted. Empty for all." }
+    block_endpoints: Vec<String> { reload: Now, debug: "HTTPBlockEndpoints",
+        help: "Prefixes of paths that are refused." }
+    host_names: Vec<String> { reload: Now, debug: "HTTPHostNames",
+        help: "Public names under which [browsers](web-page.md#safety) may reach the agent." }
+    idle_timeout: DurationNs { default: "120s", reload: Now, debug: "HTTPIdleTimeout",
+        help: "Maximum time for which a connection may be idle, or the head of a request may take. 0 for no limit." }
+    max_header_bytes: usize { default: "65536", reload: Now, max: Some(MAX_VALUE_LIMIT as i64), debug: "HTTPMaxHeaderBytes",
+        help: "Maximum size of a request's head in bytes, from 8,192 to 4 MiB." }
+    read_timeout: DurationNs { default: "30s", reload: Now, debug: "HTTPReadTimeout",
+        help: "Maximum time for the body of a request to arrive. 0 for no limit." }
+    write_timeout: DurationNs { default: "60s", reload: Now, debug: "HTTPWriteTimeout",
+        help: "Maximum time for which a client may leave a response unread, without the wait time of blocking queries. 0 for no limit." }
+    response_headers: BTreeMap<String, String> { reload: Now, debug: "HTTPResponseHeaders",
+        help: "Additional headers of every response." }
+}
+
+settings! {
+    /// Newer names of the web page's settings. They override the older ones.
+    pub(crate) struct UiConfig { ineffective: unsupported::UI_CONFIG }
+    enabled: Option<bool> { default_text: "`ui`", reload: Now, help: "Serve the [web page](web-page.md)." }
+    content_path: Option<String> { default_text: "`ui_content_path`", reload: Now, help: "Path of the web page." }
+    dashboard_url_templates: BTreeMap<String, String> { reload: Now,
+        help: "`service`: URL of a service's dashboard, with the placeholders `{{Service.Name}}` and `{{Datacenter}}`." }
+}
+
+settings! {
+    /// Limits of clients and requests.
+    pub(crate) struct Limits { ineffective: unsupported::LIMITS }
+    http_max_conns_per_client: i64 { default: "200", reload: Now, debug: "HTTPMaxConnsPerClient",
+        help: "Maximum number of connections from one address. 0 for no limit." }
+    http_max_request_body_size: usize { default: "1048576", reload: Now, max: Some(MAX_VALUE_LIMIT as i64), debug: "HTTPMaxRequestBodySize",
+        help: "Maximum size of a request's body in bytes, up to 4 MiB. Values, transactions and snapshots have other limits." }
+    https_handshake_timeout: DurationNs { default: "5s", reload: Now, debug: "HTTPSHandshakeTimeout",
+        help: "Maximum time for the TLS handshake of an API client." }
+    kv_max_value_size: usize { default: "524288", reload: Now, max: Some(MAX_VALUE_LIMIT as i64), debug: "KVMaxValueSize",
+        help: "Maximum size of a value in the key-value store in bytes, up to 4 MiB." }
+    txn_max_req_len: usize { default: "524288", reload: Now, max: Some(MAX_VALUE_LIMIT as i64), debug: "TxnMaxReqLen",
+        help: "Maximum size of a transaction in bytes, up to 4 MiB." }
+    request_limits: RequestLimits {}
+}
+
+settings! {
+    /// Maximum rate of requests to a server.
+    pub(crate) struct RequestLimits {}
+    mode: String { default: "disabled", reload: Now, debug: "RequestLimitsMode",
+        help: "Handling of requests that exceed `read_rate` or `write_rate` on a server: `disabled`, `permissive` to log them, or `enforcing` to refuse them." }
+    read_rate: Option<f64> { default_text: "no limit", reload: Now, debug: "RequestLimitsReadRate",
+        help: "Maximum number of reads of the catalog and of keys per second, on average over ten seconds." }
+    write_rate: Option<f64> { default_text: "no limit", reload: Now, debug: "RequestLimitsWriteRate",
+        help: "Maximum number of writes to the catalog and to keys per second, on average over ten seconds." }
+}
+
+settings! {
+    /// Destinations and filters of metrics.
+    pub(crate) struct Telemetry { ineffective: unsupported::TELEMETRY }
+    statsd_address: String { reload: Now, debug: "TelemetryStatsdAddr",
+        help: "Address (`host:port`) of a StatsD server that gets the [metrics](operations.md#metrics) every ten seconds." }
+    statsite_address: String { reload: Now, debug: "TelemetryStatsiteAddr",
+        help: "Address (`host:port`) of a statsite server that gets the [metrics](operations.md#metrics) over TCP every ten seconds." }
+    dogstatsd_addr: String { reload: Now, debug: "TelemetryDogstatsdAddr",
+        help: "Address (`host:port`) of a DogStatsD server, which supports tags, that gets the [metrics](operations.md#metrics) every ten seconds." }
+    dogstatsd_tags: Vec<String> { reload: Now, debug: "TelemetryDogstatsdTags",
+        help: "Tags of all metrics that are sent to DogStatsD, such as `region:eu`." }
+    disable_hostname: bool { reload: Now, debug: "TelemetryDisableHostname",
+        help: "Omit the host's name from metrics that are sent to StatsD, statsite or DogStatsD." }
+    metrics_prefix: String { default: "consul", debug: "TelemetryMetricsPrefix", help: "Prefix of all metric names." }
+    prefix_filter: Vec<String> { debug: "TelemetryPrefixFilter",
+        help: "Metrics to keep (`+consul.raft`) and to omit (`-consul.http`), by prefix. The longest matching prefix applies." }
+    filter_default: bool { default: "true", debug: "TelemetryFilterDefault",
+        help: "Keep metrics that match no filter." }
+}
+
+settings! {
+    /// TLS settings. Those for one use override `defaults`.
+    pub(crate) struct Tls { ineffective: unsupported::TLS }
+    defaults: TlsDefaults {}
+    https: TlsHttps {}
+    internal_rpc: TlsInternalRpc {}
+}
+
+settings! {
+    /// Newer names of the agent's certificates. They override the older ones.
+    pub(crate) struct TlsDefaults { ineffective: unsupported::TLS_DEFAULTS }
+    cert_file: String { reload: NotForChecks, help: "Certificate of the agent, with its chain." }
+    key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
+    ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
+        help: "File with the certificates of trusted authorities." }
+    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted authorities." }
+    verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
+        help: "Require a certificate from a trusted authority from clients of the HTTP API, and from agents that connect to a server." }
+    verify_outgoing: Option<bool> { reload: Now, default_text: "`false`", help: "Connect to servers over TLS only." }
+    verify_server_hostname: Option<bool> { reload: Now, default_text: "`false`",
+        help: "Connect to servers over TLS only, and require a certificate for `server.DATACENTER.DOMAIN` from every server." }
+    tls_min_version: String { reload: Now, default_text: "`TLSv1_2`",
+        help: "Minimum version of TLS: `TLSv1_2` or `TLSv1_3`." }
+}
+
+settings! {
+    /// Certificates that servers sign for client agents.
+    pub(crate) struct AutoEncrypt { ineffective: unsupported::AUTO_ENCRYPT }
+    tls: bool { debug: "AutoEncryptTLS",
+        help: "On a client agent: get a certificate [signed by a server](tls.md#client-agents-without-certificates)." }
+    allow_tls: bool { reload: Now, debug: "AutoEncryptAllowTLS",
+        help: "On a server: sign certificates of client agents." }
+    require_token: bool { reload: Now,
+        help: "On a server: sign certificates only for agents whose token may write their node." }
+    ca_key_file: String { reload: Now,
+        help: "Private key of the authority that signs certificates of client agents. Its certificate is in `ca_file`." }
+}
+
+settings! {
+    /// TLS settings of the HTTP API.
+    pub(crate) struct TlsHttps { ineffective: unsupported::TLS_HTTPS }
+    cert_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Certificate of the HTTP API, with its chain." }
+    key_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Private key of the HTTP API's certificate." }
+    ca_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "File with the certificates of authorities that are trusted for clients of the HTTP API." }
+    ca_path: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Folder with the certificates of authorities that are trusted for clients of the HTTP API." }
+    tls_min_version: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Minimum version of TLS for the HTTP API: `TLSv1_2` or `TLSv1_3`." }
+    verify_incoming: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",
+        help: "Require a certificate from a trusted authority from clients of the HTTP API." }
+}
+
+settings! {
+    /// TLS settings of connections between agents.
+    pub(crate) struct TlsInternalRpc { ineffective: unsupported::TLS_DEFAULTS }
+    cert_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Certificate for connections between agents, with its chain." }
+    key_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Private key of the certificate for connections between agents." }
+    ca_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "File with the certificates of authorities that are trusted between agents." }
+    ca_path: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Folder with the certificates of authorities that are trusted between agents." }
+    tls_min_version: String { reload: Replaced, default_text: "that of `tls.defaults`",
+        help: "Minimum version of TLS between agents: `TLSv1_2` or `TLSv1_3`." }
+    verify_incoming: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",
+        help: "Require a certificate from a trusted authority from agents that connect to a server." }
+    verify_outgoing: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",
+        help: "Connect to servers over TLS only." }
+    verify_server_hostname: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",
+        help: "Connect to servers over TLS only, and require a certificate for `server.DATACENTER.DOMAIN` from every server." }
+}

@@ -1,0 +1,304 @@
+//! Sources of the configuration, and the order in which they are merged. Later sources win.
+//!
+//! ```text
+//!   defaults ◄ dev defaults ◄ lists from flags ◄ files, folders ◄ values from flags ◄ -hcl
+//! ```
+//!
+//! Each source is parsed and validated alone, so that an error names its file, and then merged. A single `service` or
+//! `check` is appended to the list of all services or checks.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use serde_json::{Map, Value};
+use usher_local::{validate_declared_check, validate_declared_service};
+use usher_model::{
+    definition::{CheckSpec, ServiceDefinition},
+    schema::{check_from_normalised, service_from_normalised},
+};
+use usher_syntax::hcl;
+
+use super::{
+    ConfigError, Warning, audit,
+    files::{ConfigFiles, ConfigFormat},
+    flags::AgentFlags,
+    invalid,
+    key::{KeyTable, SettingKey, ValueType},
+    keys::{AGENT_TABLE, Settings},
+    repeated_keys::repeated_keys,
+    schema::{IneffectiveKey, InputSource, SchemaError, normalise},
+};
+
+/// The merged settings, with canonical names and valid types.
+#[derive(Debug, Default)]
+pub struct MergedConfig {
+    pub(crate) value: Map<String, Value>,
+    pub(crate) warnings: Vec<Warning>,
+    /// Services and checks that cannot be registered, with source and reason.
+    pub(crate) refused_definitions: Vec<String>,
+    /// Definitions by file, and by text from flags.
+    pub(crate) contents: Vec<SourceContent>,
+    /// Whether refused definitions stay in `value`. Otherwise they are left out.
+    pub(crate) keep_refused: bool,
+    /// Sources of services and checks by their kind and ID.
+    pub(crate) declared: BTreeMap<(&'static str, String), String>,
+}
+
+/// Definitions of a file or another source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceContent {
+    pub source: String,
+    /// IDs of its services.
+    pub services: Vec<String>,
+    /// Number of checks that belong to these services.
+    pub service_checks: usize,
+    /// IDs of its other checks.
+    pub checks: Vec<String>,
+    /// Names of its other settings.
+    pub settings: Vec<String>,
+}
+
+/// Merges the files with the flags.
+pub fn merge(flags: &AgentFlags, files: &ConfigFiles) -> Result<MergedConfig, ConfigError> {
+    let mut merged = MergedConfig { warnings: files.warnings.clone(), ..MergedConfig::default() };
+    merged.merge_source("the defaults", &defaults(AGENT_TABLE, |key| key.default))?;
+    if flags.dev {
+        merged.merge_source("the defaults of -dev", &defaults(AGENT_TABLE, |key| key.dev))?;
+    }
+    merged.merge_source("flags", &Value::Object(flags.lists.clone()))?;
+    merged.parse_all(files)?;
+    merged.merge_source("flags", &Value::Object(flags.values.clone()))?;
+    for (number, text) in flags.hcl.iter().enumerate() {
+        merged.parse(&format!("-hcl number {}", number + 1), text, ConfigFormat::Hcl)?;
+    }
+    Ok(merged)
+}
+
+/// Parses merged values.
+pub(crate) fn parse_settings(values: &Map<String, Value>) -> Result<Settings, ConfigError> {
+    AGENT_TABLE.check_ranges(values).map_err(ConfigError::Invalid)?;
+    serde_json::from_value(Value::Object(values.clone()))
+        .map_err(|error| invalid(format!("the merged configuration: {error}")))
+}
+
+/// Services that files and folders declare, in order. Everything else in them is validated and ignored. With
+/// `to_register` it is an error if an agent would refuse one of the definitions.
+pub fn load_services(
+    paths: &[PathBuf],
+    to_register: bool,
+) -> Result<(Vec<ServiceDefinition>, Vec<Warning>), ConfigError> {
+    let mut files = ConfigFiles::default();
+    for path in paths {
+        files.read(path, None)?;
+    }
+    let mut merged = MergedConfig { keep_refused: true, warnings: files.warnings.clone(), ..MergedConfig::default() };
+    merged.parse_all(&files)?;
+    if to_register && !merged.refused_definitions.is_empty() {
+        return Err(ConfigError::Refused(merged.refused_definitions));
+    }
+    let Some(Value::Array(items)) = merged.value.remove("services") else { return Ok((Vec::new(), merged.warnings)) };
+    let services = items.into_iter().filter_map(|item| match item {
+        Value::Object(object) => Some(service_from_normalised(object, InputSource::File)),
+        _ => None,
+    });
+    Ok((services.collect(), merged.warnings))
+}
+
+/// Default values of the settings in `table`.
+fn defaults(table: &KeyTable, select: fn(&SettingKey) -> &'static str) -> Value {
+    let mut values = Map::new();
+    for key in table.effective {
+        let value = match (key.value_type, select(key)) {
+            (ValueType::Object(table), _) => defaults(table, select),
+            (_, "") => continue,
+            (ValueType::Bool | ValueType::Int, text) => text.parse().unwrap_or_else(|_| Value::from(text)),
+            (_, text) => Value::from(text),
+        };
+        values.insert(key.name.to_owned(), value);
+    }
+    Value::Object(values)
+}
+
+impl MergedConfig {
+    fn parse_all(&mut self, files: &ConfigFiles) -> Result<(), ConfigError> {
+        files.all.iter().try_for_each(|file| self.parse(&file.name, &file.text, file.format))
+    }
+
+    fn parse(&mut self, name: &str, text: &str, format: ConfigFormat) -> Result<(), ConfigError> {
+        let failed = |location: Option<hcl::TextPosition>, problem: String| {
+            let location = location.map(|at| format!(":{}:{}", at.line, at.column)).unwrap_or_default();
+            ConfigError::Parse { place: format!("{name}{location}"), problem }
+        };
+        if format == ConfigFormat::Hcl {
+            let mut parsed = hcl::parse(text).map_err(|error| failed(Some(error.at), error.problem))?;
+            audit::join_sink_blocks(&mut parsed.value);
+            let content = self.check_and_merge(name, &Value::Object(parsed.value)).map_err(|error| {
+                let location = first_path(&error).and_then(|path| parsed.positions.get(path)).copied();
+                failed(location, error.to_string())
+            })?;
+            self.contents.push(content);
+            return Ok(());
+        }
+        // An empty file is valid, as in HCL.
+        if text.trim().is_empty() {
+            return Ok(());
+        }
+        let value = serde_json::from_str(text).map_err(|error| {
+            let (at, problem) = hcl::locate_json_error(&error, text);
+            failed(Some(at), problem)
+        })?;
+        self.warnings.extend(repeated_keys(text).iter().map(|key| {
+            Warning(format!("{name}: an object has the key {key} more than once, and only the last value takes effect"))
+        }));
+        let content = self.check_and_merge(name, &value).map_err(|error| failed(None, error.to_string()))?;
+        self.contents.push(content);
+        Ok(())
+    }
+
+    fn merge_source(&mut self, name: &str, value: &Value) -> Result<(), ConfigError> {
+        let failed = |error: SchemaError| ConfigError::Parse { place: name.to_owned(), problem: error.to_string() };
+        self.check_and_merge(name, value).map_err(failed).map(drop)
+    }
+
+    fn check_and_merge(&mut self, name: &str, value: &Value) -> Result<SourceContent, SchemaError> {
+        // `null` sets nothing.
+        if value.is_null() {
+            return Ok(SourceContent { source: name.to_owned(), ..SourceContent::default() });
+        }
+        let mut normalised = normalise(value, AGENT_TABLE, InputSource::File)?;
+        for (single, list) in [("service", "services"), ("check", "checks")] {
+            let Some(one) = normalised.value.remove(single) else { continue };
+            if let Value::Array(items) = normalised.value.entry(list).or_insert_with(|| Value::Array(Vec::new())) {
+                items.push(one);
+            }
+        }
+        let content = self.check_definitions(name, &mut normalised.value);
+        AGENT_TABLE.merge(&mut self.value, normalised.value);
+        self.warnings.extend(normalised.ineffective.iter().map(|unused| Warning::unused(name, unused)));
+        Ok(content)
+    }
+}
+
+impl MergedConfig {
+    /// Collects definitions that cannot be registered, and warns of checks that can never pass. Scripts are allowed at
+    /// this point, because whether they may run is known only after the merge.
+    fn check_definitions(&mut self, source: &str, value: &mut Map<String, Value>) -> SourceContent {
+        let is_definition = |key: &String| matches!(key.as_str(), "services" | "checks");
+        let settings = value.keys().filter(|key| !is_definition(key)).cloned().collect();
+        let mut content = SourceContent { source: source.to_owned(), settings, ..SourceContent::default() };
+        self.retain_valid(value, "services", |merged, item, number| {
+            let service = service_from_normalised(item.clone(), InputSource::File);
+            let location = location(source, "service", &service.name, number);
+            service.checks.iter().for_each(|check| merged.warn_if_hopeless(&location, check));
+            validate_declared_service(&service, true).map_err(|error| format!("{location}: {error}"))?;
+            content.service_checks += service.checks.len();
+            let id = if service.id.is_empty() { service.name } else { service.id };
+            merged.warn_if_declared("service", &id, source);
+            content.services.push(id);
+            Ok(())
+        });
+        self.retain_valid(value, "checks", |merged, item, number| {
+            let check = check_from_normalised(item);
+            let location =
+                location(source, "check", if check.name.is_empty() { &check.id } else { &check.name }, number);
+            merged.warn_if_hopeless(&location, &check);
+            validate_declared_check(&check, true).map_err(|error| format!("{location}: {error}"))?;
+            let id = if check.id.is_empty() { check.name } else { check.id };
+            merged.warn_if_declared("check", &id, source);
+            content.checks.push(id);
+            Ok(())
+        });
+        content
+    }
+
+    /// Checks each definition in a list. Those that are refused are recorded, and leave the list unless they are kept.
+    fn retain_valid(
+        &mut self,
+        value: &mut Map<String, Value>,
+        list: &str,
+        mut check: impl FnMut(&mut Self, &Map<String, Value>, usize) -> Result<(), String>,
+    ) {
+        let Some(Value::Array(items)) = value.get_mut(list) else { return };
+        let mut number = 0;
+        items.retain(|item| {
+            let Some(definition) = item.as_object() else { return true };
+            let refused = check(self, definition, number).err();
+            number += 1;
+            let is_valid = refused.is_none();
+            self.refused_definitions.extend(refused);
+            is_valid || self.keep_refused
+        });
+    }
+
+    /// Warns of a definition that replaces an earlier one.
+    fn warn_if_declared(&mut self, kind: &'static str, id: &str, source: &str) {
+        if let Some(before) = self.declared.insert((kind, id.to_owned()), source.to_owned()) {
+            let place = if before == source { format!("in {source}") } else { format!("in {before} and in {source}") };
+            self.warnings.push(Warning(format!(
+                "{kind} \"{id}\" is declared twice, {place}: only the last one takes effect. Give each its own id"
+            )));
+        }
+    }
+
+    fn warn_if_hopeless(&mut self, location: &str, check: &CheckSpec) {
+        let warning = |problem| Warning(format!("{location}: a check can never pass: {problem}"));
+        self.warnings.extend(usher_probe::validate(check).err().map(warning));
+    }
+}
+
+/// Names a definition in a message: by its name, or by its number if it has none.
+fn location(source: &str, kind: &str, name: &str, number: usize) -> String {
+    match name {
+        "" => format!("{source}: {kind} number {}", number + 1),
+        name => format!("{source}: {kind} \"{name}\""),
+    }
+}
+
+/// Path of the first key that an error names, without list indexes, as in the parser's positions.
+fn first_path(error: &SchemaError) -> Option<&str> {
+    let path = match error {
+        SchemaError::UnknownKeys(keys) => &keys.first()?.path,
+        SchemaError::WrongType { path, .. }
+        | SchemaError::Duration { path, .. }
+        | SchemaError::EnterpriseOnly { path, .. } => path,
+    };
+    Some(path.split('[').next().unwrap_or(path))
+}
+
+impl Warning {
+    fn unused(source: &str, unused: &IneffectiveKey) -> Self {
+        let why = unused.effect.reason();
+        Self(format!("{source}: {} has no effect: it {why}", unused.path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::tests::testdata;
+
+    fn merged(path: PathBuf) -> Result<MergedConfig, ConfigError> {
+        let flags = AgentFlags { config_files: vec![path], ..AgentFlags::default() };
+        merge(&flags, &ConfigFiles::of(&flags)?)
+    }
+
+    #[test]
+    fn a_file_may_be_empty() {
+        let folder = tempfile::tempdir().unwrap();
+        let empty_files = [("a.json", ""), ("b.json", " \n"), ("c.json", "null"), ("d.hcl", ""), ("e.json", "{}")];
+        for (name, text) in empty_files.into_iter().chain([("._a.json", "\0\u{5}"), (".#a.hcl", "?")]) {
+            fs::write(folder.path().join(name), text).unwrap();
+        }
+        assert!(merged(folder.path().to_owned()).is_ok());
+    }
+
+    #[test]
+    fn json_and_hcl_mean_the_same() {
+        let [json, hcl] = ["full.json", "full.hcl"].map(|name| merged(testdata(name)).unwrap().value);
+        for (name, value) in &json {
+            assert_eq!(Some(value), hcl.get(name), "{name}");
+        }
+        assert_eq!(json.len(), hcl.len());
+    }
+}
