@@ -6,7 +6,7 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use serde_json::{Map, Value};
 use usher_cluster::agent::Options;
-use usher_model::definition::CheckSpec;
+use usher_model::check::CheckSpec;
 
 use super::{
     Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use usher_local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
 use usher_model::{
-    HealthStatus, INVALID_DEFINITIONS,
-    definition::{CheckSpec, ServiceDefinition},
+    HealthStatus, INVALID_DEFINITIONS, ServiceDefinition, check::CheckSpec, definition::service_from_normalised,
     discoverability::DottedNames,
 };
 use usher_syntax::schema::InputSource;
@@ -22,7 +21,7 @@ const REPORT_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 pub(crate) fn services(settings: &Settings) -> Result<Vec<ServiceDefinition>, ConfigError> {
     let mut services = Vec::with_capacity(settings.services.len());
     for service in &settings.services {
-        let service = service.clone().into_definition(InputSource::File);
+        let service = service_from_normalised(service.0.clone(), InputSource::File);
         if service.weights.is_some_and(|weights| weights.passing < 1) {
             let text =
                 format!("Invalid weight definition for service {}: Passing must be greater than 0", service.name);

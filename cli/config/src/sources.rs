@@ -12,8 +12,9 @@ use std::{collections::BTreeMap, path::PathBuf};
 use serde_json::{Map, Value};
 use usher_local::{validate_declared_check, validate_declared_service};
 use usher_model::{
-    definition::{CheckSpec, ServiceDefinition},
-    schema::{check_from_normalised, service_from_normalised},
+    ServiceDefinition,
+    check::CheckSpec,
+    definition::{check_from_normalised, service_from_normalised},
 };
 use usher_syntax::hcl;
 

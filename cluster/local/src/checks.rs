@@ -11,7 +11,7 @@ use super::{
     registrations::{RegistrationOperation, SyncTarget},
 };
 use usher_catalog::Catalog;
-use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, definition::CheckSpec};
+use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, check::CheckSpec};
 
 impl LocalRegistry {
     /// Enables or disables maintenance mode for a service of this agent (by its id) or for the whole node. It is a

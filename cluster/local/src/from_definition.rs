@@ -3,9 +3,8 @@
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use usher_model::{
-    Check, HealthStatus, Service, ServiceAddress,
-    check::CheckDefinition,
-    definition::{CheckSpec, ServiceDefinition},
+    Check, HealthStatus, Service, ServiceAddress, ServiceDefinition,
+    check::{CheckDefinition, CheckSpec},
 };
 
 /// Default time for which a service is kept after its lease has ended, in leases.
@@ -25,20 +24,8 @@ pub(crate) fn service_id(definition: &ServiceDefinition) -> &str {
 pub(crate) fn service(definition: &ServiceDefinition) -> Service {
     Service {
         id: service_id(definition).to_owned(),
-        name: definition.name.clone(),
-        tags: definition.tags.clone(),
-        address: definition.address.clone(),
         tagged_addresses: tagged_addresses(definition),
-        meta: definition.meta.clone(),
-        port: definition.port,
-        ports: definition.ports.clone(),
-        weights: definition.weights.unwrap_or_default(),
-        draining: definition.draining,
-        priority: definition.priority.and_then(|priority| u16::try_from(priority).ok()),
-        locality: definition.locality.clone(),
-        enable_tag_override: definition.enable_tag_override,
-        create_index: 0,
-        modify_index: 0,
+        ..definition.into()
     }
 }
 

@@ -60,11 +60,7 @@ use usher_catalog::{
     command::Command,
     proposal::{AppliedCommand, ProposeError},
 };
-use usher_model::{
-    Check, HealthStatus, Service,
-    definition::{CheckSpec, ServiceDefinition},
-    permission::PermissionDenied,
-};
+use usher_model::{Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, permission::PermissionDenied};
 use usher_platform::datadir::{DataDirError, data_dir_error};
 
 pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};

@@ -253,7 +253,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use usher_model::definition::{CheckSpec, ServiceDefinition};
+    use usher_model::{ServiceDefinition, check::CheckSpec};
     use usher_platform::simulation::synced_files;
 
     fn service(id: &str) -> FileChange {

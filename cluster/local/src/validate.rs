@@ -8,9 +8,8 @@ use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 use super::{LocalError, RegistrationSource, from_definition};
 pub use usher_model::discoverability::is_dns_label;
 use usher_model::{
-    HealthStatus, NamedPort, SERF_HEALTH, Weights,
-    check::{CheckKind, systemd_unit_command},
-    definition::{CheckSpec, MAX_OUTPUT_BYTES, ServiceDefinition},
+    HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
+    check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES, systemd_unit_command},
     discoverability::{self, DottedNames},
 };
 

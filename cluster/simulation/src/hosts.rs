@@ -21,7 +21,7 @@ use super::{
 };
 use usher_cluster::agent::{Agent, Options};
 use usher_gossip::{Gossip, GossipPool};
-use usher_model::definition::ServiceDefinition;
+use usher_model::ServiceDefinition;
 use usher_platform::{
     net::{TcpListener, UdpSocket},
     tasks::Tasks,

@@ -8,7 +8,7 @@ use usher_platform::simulation::synced_files;
 
 use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
 use usher_cluster::agent::Agent;
-use usher_model::definition::{CheckSpec, ServiceDefinition};
+use usher_model::{ServiceDefinition, check::CheckSpec};
 
 /// Name of the service, and the ids of its check before and after the replacement.
 const SERVICE: &str = "replaced";

@@ -3,8 +3,6 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
-
 use super::join::{self, MAX_ADDRESSES};
 use usher_gossip::Gossip;
 use usher_net::AddressProvider;
@@ -75,6 +73,7 @@ impl JoinTargets {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use futures_util::future::BoxFuture;
 
     use super::*;
 

@@ -80,11 +80,7 @@ use usher_local::{
     health::{HealthChecks, ReportError},
     lease_check_id,
 };
-use usher_model::{
-    HealthStatus as CheckStatus,
-    coordinate::Coordinate,
-    definition::{CheckSpec, ServiceDefinition},
-};
+use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec, coordinate::Coordinate};
 use usher_platform::{
     datadir::{DataDir, DataDirError},
     tasks::Tasks,

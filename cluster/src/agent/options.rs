@@ -12,7 +12,7 @@ use ipnet::IpNet;
 
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::{EncryptionPolicy, GossipTuning};
-use usher_model::definition::{CheckSpec, ServiceDefinition};
+use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_net::{AddressProvider, tls::TlsConfigurator};
 
 /// Start options of an agent. The configuration builds them, already validated.

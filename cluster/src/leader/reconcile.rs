@@ -33,7 +33,7 @@ use usher_catalog::{
     transaction::TxnOp,
 };
 use usher_gossip::membership::{Member, MemberStatus, protocol};
-use usher_local::catalog_sync::comparison::{checks_match, services_match};
+use usher_local::catalog_sync::comparison::checks_match;
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 /// This server's own node.
@@ -121,7 +121,7 @@ fn register_alive(
     let health_shown = entry.and_then(|it| it.check(SERF_HEALTH)).is_some_and(|check| checks_match(&health, check));
     let service = ServerMember::of(member).map(|server| consul_service(&server)).filter(|_| !consul_is_taken);
     let service = service.filter(|service| {
-        !entry.and_then(|it| it.service(CONSUL_SERVICE)).is_some_and(|shown| services_match(service, shown))
+        !entry.and_then(|it| it.service(CONSUL_SERVICE)).is_some_and(|shown| Service::has_fields_of(service, shown))
     });
     if node_shown && health_shown && service.is_none() {
         return None;

@@ -9,3 +9,4 @@ mod malformed_input;
 mod process;
 mod refused_starts;
 mod registration_warnings;
+mod service_fields;

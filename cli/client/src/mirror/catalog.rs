@@ -16,8 +16,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
+use usher_model::{Service, ServiceDefinition, service::FieldPresence};
 
 use super::MirrorPlan;
 use crate::api::or_empty;
@@ -56,31 +57,43 @@ pub struct MirroredNode {
     checks: Vec<MirroredCheck>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase", default)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "Value")]
 struct MirroredService {
-    #[serde(rename = "ID")]
-    id: String,
-    service: String,
-    #[serde(skip_serializing)]
-    kind: String,
-    #[serde(deserialize_with = "or_empty")]
-    tags: Vec<String>,
-    address: String,
-    #[serde(deserialize_with = "or_empty")]
-    tagged_addresses: BTreeMap<String, Value>,
-    #[serde(deserialize_with = "or_empty")]
-    meta: BTreeMap<String, String>,
-    port: i64,
-    /// Set if there are several ports. `port` is then the default one.
-    #[serde(deserialize_with = "or_empty", skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<Value>,
-    weights: Value,
-    enable_tag_override: bool,
-    #[serde(skip_serializing)]
+    fields: Service,
+    /// Whether it is part of the service mesh.
+    has_kind: bool,
     create_index: RaftIndex,
-    #[serde(skip_serializing)]
     modify_index: RaftIndex,
+}
+
+impl From<Value> for MirroredService {
+    fn from(service: Value) -> Self {
+        let index = |name| RaftIndex(service.get(name).and_then(Value::as_u64).unwrap_or_default());
+        Self {
+            fields: Service::from_api(|name| service.get(name).cloned().unwrap_or_default()),
+            has_kind: service.get("Kind").and_then(Value::as_str).is_some_and(|kind| !kind.is_empty()),
+            create_index: index("CreateIndex"),
+            modify_index: index("ModifyIndex"),
+        }
+    }
+}
+
+impl Serialize for MirroredService {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let definition = ServiceDefinition::from(&self.fields);
+        serializer.collect_map(definition.fields().map(|(field, value)| (field.api_name, value)))
+    }
+}
+
+impl MirroredService {
+    /// Removes the fields that Consul 1.8 does not know. Later versions accept either `Ports` or the single port.
+    fn keep_common_fields(&mut self) {
+        let definition = ServiceDefinition::from(&self.fields);
+        let common = definition.fields().filter(|(field, _)| field.presence == FieldPresence::Always);
+        let mut common: HashMap<_, _> = common.map(|(field, value)| (field.api_name, value)).collect();
+        self.fields = Service::from_api(|name| common.remove(name).unwrap_or_default());
+    }
 }
 
 /// Raft index at which an entry was created or last changed. All values compare as equal, so that it does not count as a
@@ -165,7 +178,9 @@ impl MirroredNode {
     /// Whether it comes from a snapshot of the side that has `original`. Without agents nothing else would update it.
     fn is_restored_from(&self, original: &Self, copies: &KnownCopies) -> bool {
         let same = |service: &MirroredService, other: &MirroredService| {
-            service.id == other.id && service.create_index.0 > 0 && service.create_index.0 == other.create_index.0
+            service.fields.id == other.fields.id
+                && service.create_index.0 > 0
+                && service.create_index.0 == other.create_index.0
         };
         let restored = |service: &MirroredService| {
             original.services.iter().any(|other| same(service, other)) && !copies.has(self, service)
@@ -184,12 +199,11 @@ impl MirroredNode {
         let mut copy = self.clone();
         copy.meta.retain(|key, _| !key.starts_with(RESERVED));
         copy.meta.insert(ORIGIN_META_KEY.to_owned(), origin.to_owned());
-        copy.services.retain(|service| service.kind.is_empty() && service.id != CONSUL_SERVICE);
+        copy.services.retain(|service| !service.has_kind && service.fields.id != CONSUL_SERVICE);
         if origin == ORIGIN_USHER {
-            // Consul before 1.22 does not know `Ports`. Later versions accept either them or the single port.
-            copy.services.iter_mut().for_each(|service| service.ports.clear());
+            copy.services.iter_mut().for_each(MirroredService::keep_common_fields);
         }
-        let services: HashSet<&str> = copy.services.iter().map(|service| service.id.as_str()).collect();
+        let services: HashSet<&str> = copy.services.iter().map(|service| service.fields.id.as_str()).collect();
         copy.checks.retain(|check| check.service_id.is_empty() || services.contains(check.service_id.as_str()));
         for check in copy.checks.iter_mut().filter(|check| check.id == SERF_HEALTH) {
             COPIED_SERF_HEALTH.clone_into(&mut check.id);
@@ -228,29 +242,32 @@ impl MirroredNode {
                 changed.entry(&check.service_id).or_default().push(check.write(known));
             }
         }
-        let known_services: HashMap<&str, &MirroredService> = known.services.iter().map(|it| (&*it.id, it)).collect();
+        let known_services: HashMap<&str, &MirroredService> =
+            known.services.iter().map(|it| (&*it.fields.id, it)).collect();
         for service in &self.services {
-            let known = known_services.get(&*service.id).copied();
+            let known = known_services.get(&*service.fields.id).copied();
             if known != Some(service) {
                 let service_at_index = EntryAtIndex::new(service, known.map(|known| known.modify_index));
                 let write = json!({"Service": {"Verb": "cas", "Node": self.name, "Service": service_at_index}});
                 // Written together with its checks, so that it never appears healthy before they say so.
-                changed.entry(&service.id).or_default().insert(0, write);
+                changed.entry(&service.fields.id).or_default().insert(0, write);
             }
         }
         groups.extend(changed.into_values());
         let gone = known.checks.iter().filter(|check| !self.checks.iter().any(|it| it.id == check.id));
-        let services = known.services.iter().filter(|service| !self.services.iter().any(|it| it.id == service.id));
+        let services =
+            known.services.iter().filter(|service| !self.services.iter().any(|it| it.fields.id == service.fields.id));
         let services: Vec<&MirroredService> = services.collect();
         // The checks of a service are deleted with it.
-        let standalone = gone.filter(|check| !services.iter().any(|service| service.id == check.service_id));
+        let standalone = gone.filter(|check| !services.iter().any(|service| service.fields.id == check.service_id));
         groups.extend(standalone.map(|check| {
             let deleted = json!({"Node": self.name, "CheckID": check.id, "ModifyIndex": check.modify_index.0});
             vec![json!({"Check": {"Verb": "delete-cas", "Check": deleted}})]
         }));
         groups.extend(services.iter().map(|service| {
             // Without the name, an ID is refused.
-            let deleted = json!({"ID": service.id, "Service": service.service, "ModifyIndex": service.modify_index.0});
+            let deleted =
+                json!({"ID": service.fields.id, "Service": service.fields.name, "ModifyIndex": service.modify_index.0});
             vec![json!({"Service": {"Verb": "delete-cas", "Node": self.name, "Service": deleted}})]
         }));
     }

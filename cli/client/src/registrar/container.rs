@@ -7,7 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
-use usher_model::check::{CHECK_SETTINGS, CheckSetting, SettingType};
+use usher_model::{
+    check::{CHECK_SETTINGS, CheckSetting, SettingType},
+    service::{SERVICE_FIELDS, ServiceField},
+};
 
 /// Metadata key that marks the services of a registrar.
 pub const OWNER_META_KEY: &str = "registrar";
@@ -143,11 +146,19 @@ fn service_for_port(
             json!({"CheckID": check_id, "Name": "Health check of the container", "TTL": "8760h", "Status": status}),
         );
     }
+    // The agent refuses a value of the wrong type, and says so.
+    let option = |field: &ServiceField| {
+        let text = take(&format!("field_{}", field.key.name))?;
+        Some((field.api_name.to_owned(), field.parse(&text).unwrap_or(text.into())))
+    };
+    let options_given: Map<_, _> =
+        SERVICE_FIELDS.iter().filter(|field| field.is_simple_option()).filter_map(option).collect();
     let mut meta: Map<String, Value> = settings.into_iter().map(|(key, value)| (key, value.into())).collect();
     meta.insert(OWNER_META_KEY.to_owned(), options.owner.as_str().into());
-    let body = json!({
+    let mut body = json!({
         "ID": id, "Name": name, "Address": port.address, "Port": port.port, "Tags": tags, "Meta": meta, "Checks": checks,
     });
+    body.as_object_mut()?.extend(options_given);
     Some(ContainerService { id, body, health })
 }
 

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use usher_dns_core::policy::{UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
 use usher_model::{
-    definition::MAX_OUTPUT_BYTES,
-    schema::{RawCheck, RawService},
+    check::MAX_OUTPUT_BYTES,
+    definition::{RawCheck, RawService},
 };
 
 pub(crate) use self::{

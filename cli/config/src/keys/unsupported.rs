@@ -4,7 +4,7 @@
 use crate::key::{
     KeyEffect, KeyTable, SettingGroup as _, SettingKey, ValueType, enterprise, ignored, mesh, not_built, used,
 };
-use usher_model::schema::{RawCheck, RawService};
+use usher_model::definition::{RawCheck, RawService};
 
 const fn table(name: &'static str, others: &'static [SettingKey]) -> KeyTable {
     KeyTable { name, ineffective: others, ..KeyTable::NONE }

@@ -178,7 +178,7 @@ fn usage(text: String) -> CommandError {
 
 #[cfg(test)]
 mod tests {
-    use usher_model::schema::check_to_json;
+    use usher_model::definition::check_to_json;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, slice};
 
-use usher_model::definition::ServiceDefinition;
+use usher_model::ServiceDefinition;
 
 use crate::{commands::error::CommandError, output::Output};
 use usher_config as config;
@@ -35,7 +35,7 @@ mod tests {
     use std::{fs, io};
 
     use super::*;
-    use crate::commands::services::request_body::registration_body;
+    use usher_model::definition::service_to_json;
 
     fn read(files: &[(&str, &str)]) -> Result<Vec<String>, String> {
         let folder = tempfile::tempdir().unwrap();
@@ -48,7 +48,7 @@ mod tests {
         let mut out = Output::new(io::sink(), io::sink());
         let prefix = format!("{}/", folder.path().display());
         match load_definitions(&paths, &mut out) {
-            Ok(services) => Ok(services.iter().map(|service| registration_body(service).to_string()).collect()),
+            Ok(services) => Ok(services.iter().map(|service| service_to_json(service).to_string()).collect()),
             Err(error) => Err(error.to_string().replace(&prefix, "")),
         }
     }

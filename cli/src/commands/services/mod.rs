@@ -8,9 +8,9 @@ pub mod check_flags;
 pub mod definition_files;
 pub mod deregister;
 pub mod fail_open;
+pub mod field_flags;
 pub mod lease;
 pub mod register;
-pub mod request_body;
 
 use std::process::ExitCode;
 

@@ -2,9 +2,9 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use usher_model::{ServiceAddress, definition::ServiceDefinition};
+use usher_model::{ServiceAddress, ServiceDefinition, definition::service_to_json};
 
-use super::{check_flags::CheckFlags, definition_files, lease, request_body::registration_body};
+use super::{check_flags::CheckFlags, definition_files, field_flags::FieldFlags, lease};
 use crate::{
     commands::{
         catalog::KeyValue,
@@ -45,12 +45,8 @@ pub struct Args {
     /// Port of the service.
     #[arg(long, value_name = "port", default_value = "0", hide_default_value = true, value_parser = go_int)]
     port: i64,
-    /// Tier of the instance, 0 to 65535. It is returned only while no lower tier has a healthy instance. The default is 1.
-    #[arg(long, value_name = "priority", value_parser = go_int)]
-    priority: Option<i64>,
-    /// Mark the instance as ending soon: DNS returns it with the lowest weight and a TTL of one second.
-    #[arg(long)]
-    draining: bool,
+    #[command(flatten)]
+    fields: FieldFlags,
     /// Tag of the instance. May be given several times.
     #[arg(long, value_name = "tag")]
     tag: Vec<String>,
@@ -85,7 +81,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     }
     for service in services {
         let request = client.agent_request("/v1/agent/service/register").with_nonempty("ns", &args.namespace);
-        let body = registration_body(&service);
+        let body = service_to_json(&service);
         let warnings = client.put_for_warnings(request, Some(&body)).await;
         for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {
             out.problem(warning);
@@ -149,9 +145,7 @@ fn service_from_flags(args: &Args) -> Result<Option<ServiceDefinition>, CommandE
         address: args.address.clone(),
         meta: args.meta.iter().map(|pair| (pair.key.clone(), pair.value.clone())).collect(),
         port: args.port,
-        priority: args.priority,
-        draining: args.draining,
-        ..ServiceDefinition::default()
+        ..args.fields.definition()
     };
     service.checks.extend(args.check.check()?);
     args.lease.apply_to(&mut service);
@@ -187,7 +181,7 @@ mod tests {
     fn bodies(args: Args) -> Result<Vec<Value>, String> {
         let services =
             services(&args, &mut Output::new(std::io::sink(), std::io::sink())).map_err(|error| error.to_string())?;
-        Ok(services.iter().map(registration_body).collect())
+        Ok(services.iter().map(service_to_json).collect())
     }
 
     #[test]

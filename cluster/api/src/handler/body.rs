@@ -10,7 +10,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use usher_syntax::duration;
+use usher_syntax::{
+    duration,
+    schema::key::{KeyTable, ValueType},
+};
 
 /// Errors in a body. Replies put `Request decode failed: ` before the text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -243,6 +246,40 @@ impl BodyFields {
     /// Takes a nested object; `None` if absent.
     pub(crate) fn object(&mut self, name: &str) -> Result<Option<Self>, BodyError> {
         self.take(name).map(|value| Self::of(value, &format!("{}.{name}", self.path))).transpose()
+    }
+
+    /// Takes a value of a type of the tables of keys; `null` if absent. Durations become nanoseconds.
+    pub(crate) fn typed(&mut self, name: &str, value_type: ValueType) -> Result<Value, BodyError> {
+        let Some(value) = self.take(name) else { return Ok(Value::Null) };
+        let mut only = Self { path: self.path.clone(), remaining: vec![(name.to_owned(), value)] };
+        let object = |value, table: &KeyTable| {
+            let (mut fields, mut object) = (Self::of(value, &format!("{}.{name}", self.path))?, Map::new());
+            for key in table.effective {
+                let (first, rest) = key.name.split_at_checked(1).unwrap_or_default();
+                object.insert(key.name.to_owned(), fields.typed(&(first.to_uppercase() + rest), key.value_type)?);
+            }
+            fields.finish().map(|()| Value::Object(object))
+        };
+        Ok(match value_type {
+            ValueType::Bool => only.bool(name)?.into(),
+            ValueType::Int => only.integer(name)?.into(),
+            ValueType::Float => only.float(name)?.into(),
+            ValueType::String => only.string(name)?.into(),
+            ValueType::Duration => only.duration(name)?.into(),
+            ValueType::StringList | ValueType::StringOrList => only.strings(name)?.into(),
+            ValueType::StringMap | ValueType::DurationMap => only.string_map(name)?.into_iter().collect(),
+            ValueType::StringListMap => only.string_list_map(name)?.into_iter().collect(),
+            ValueType::Object(table) => object(only.take(name).into(), table)?,
+            ValueType::ObjectList(table) => {
+                only.list(name)?.into_iter().map(|it| object(it, table)).collect::<Result<_, _>>()?
+            }
+            ValueType::ObjectMap(table) => only
+                .map(name)?
+                .into_iter()
+                .map(|(key, it)| Ok((key, object(it, table)?)))
+                .collect::<Result<_, BodyError>>()?,
+            ValueType::Any => only.take(name).into(),
+        })
     }
 
     /// Drops fields that are valid but have no effect here.

@@ -1,52 +1,387 @@
-//! Service definitions as users declare them, with their checks. Configuration files, flags and HTTP bodies all become
-//! one of these, are validated once, and are stored as declared.
+//! Definitions of services and checks, as in configuration files, `services register` and the HTTP API.
+//!
+//! ```text
+//!   JSON value (from a file, HCL or a request) ─► known keys and types ─► ServiceDefinition, CheckSpec
+//! ```
+//!
+//! Names are compared without case and underscores (`EnableTagOverride`, `enable_tag_override`). Keys of the service
+//! mesh are accepted where Consul accepts them, and ignored. Pure. The registration validates the content, such as a
+//! missing name or interval.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::slice;
 
-use serde::{Deserialize, Serialize};
+use crate::{
+    Locality, NamedPort, ServiceAddress, ServiceDefinition, Weights,
+    check::{CHECK_SETTINGS, CheckSetting, CheckSpec, SettingType},
+    service::{SERVICE_FIELDS, ServiceField},
+};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+use usher_syntax::{
+    duration,
+    schema::{
+        SchemaError,
+        key::{DurationNs, KeyTable, SettingGroup, SettingKey, ValueType, enterprise, mesh, used},
+        normalise,
+    },
+};
 
-pub use crate::check::CheckSpec;
-use crate::{Locality, NamedPort, ServiceAddress, Weights};
+pub use usher_syntax::schema::InputSource;
 
-/// Highest `output_max_size` of a check, in bytes: its output goes through the Raft log to every server.
-pub const MAX_OUTPUT_BYTES: u32 = 1 << 20;
+/// An invalid definition. The text names the key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DefinitionError {
+    /// An unknown key. Clients of the HTTP API match the text.
+    #[error("json: unknown field \"{0}\"")]
+    UnknownField(String),
+    /// A value of the wrong type, or an invalid duration.
+    #[error(transparent)]
+    Value(SchemaError),
+}
 
-/// A service as declared.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ServiceDefinition {
-    /// Unique on this agent; defaults to the name when empty.
-    pub id: String,
-    pub name: String,
-    pub tags: Vec<String>,
-    /// IP address or host name; empty means the node's address.
-    pub address: String,
-    pub tagged_addresses: BTreeMap<String, ServiceAddress>,
-    pub meta: BTreeMap<String, String>,
-    /// Port; with several named ports, the default one.
-    pub port: i64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub ports: Vec<NamedPort>,
-    /// SRV weights; `None` means 1 for passing and 1 for warning.
-    pub weights: Option<Weights>,
-    /// Priority tier, 0 to 65,535: its instances are returned only while no lower tier has a healthy one. `None` means
-    /// 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub priority: Option<i64>,
-    /// Whether the instance will end soon: it is still returned, with the lowest weight and a TTL of one second.
-    pub draining: bool,
-    /// Unix socket, region and zone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "place")]
-    pub locality: Option<Box<Locality>>,
-    /// Whether other writers may change the tags in the catalog.
-    pub enable_tag_override: bool,
-    /// Checks that decide the health of the service.
-    pub checks: Vec<CheckSpec>,
-    pub token: String,
-    /// Lease duration: the instance is returned only while its program renews the lease, by one call, within this time.
-    /// `None` needs no renewal. A lease is a TTL check with the id `lease:<id>` that starts as passing.
-    pub lease: Option<Duration>,
-    /// Time from the end of the lease to the removal of the service; `None` means three times the lease.
-    pub lease_deregister_after: Option<Duration>,
+impl From<SchemaError> for DefinitionError {
+    fn from(error: SchemaError) -> Self {
+        match error {
+            SchemaError::UnknownKeys(mut keys) if !keys.is_empty() => Self::UnknownField(keys.swap_remove(0).path),
+            other => Self::Value(other),
+        }
+    }
+}
+
+/// A check in a file or a request.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RawCheck(CheckSpec);
+
+impl SettingGroup for RawCheck {
+    const TABLE: &'static KeyTable = &KeyTable {
+        name: "RawCheck",
+        any_style: true,
+        effective: &CHECK_KEYS,
+        ineffective: &[enterprise("namespace", ValueType::String), enterprise("partition", ValueType::String)],
+    };
+}
+
+const CHECK_KEYS: [SettingKey; CHECK_SETTINGS.len()] = {
+    let mut keys = [SettingKey::NONE; CHECK_SETTINGS.len()];
+    let mut at = 0;
+    while at < keys.len() {
+        #[expect(clippy::indexing_slicing, reason = "both have the same length")]
+        (keys[at] = check_key(&CHECK_SETTINGS[at]));
+        at += 1;
+    }
+    keys
+};
+
+/// The key of a setting. Its name in the API is an alias.
+const fn check_key(setting: &'static CheckSetting) -> SettingKey {
+    SettingKey {
+        name: setting.name,
+        aliases: slice::from_ref(&setting.api_name),
+        value_type: setting.value_type.in_files(),
+        default_text: setting.default,
+        help: setting.help,
+        ..SettingKey::NONE
+    }
+}
+
+/// A service in a file or a request: an object that was normalised by the table.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct RawService(pub Map<String, Value>);
+
+impl SettingGroup for RawService {
+    const TABLE: &'static KeyTable = &KeyTable {
+        name: "RawService",
+        any_style: true,
+        effective: &SERVICE_KEYS,
+        ineffective: &[
+            enterprise("namespace", ValueType::String),
+            enterprise("partition", ValueType::String),
+            mesh("kind", ValueType::String),
+            mesh("proxy", ValueType::Any),
+            mesh("connect", ValueType::Any),
+        ],
+    };
+}
+
+/// The keys that only a definition has.
+const DEFINITION_KEYS: [SettingKey; 5] = [
+    used(
+        "checks",
+        ValueType::ObjectList(RawCheck::TABLE),
+        "[Checks](#checks) of the service. `service.check` is a single one.",
+    ),
+    used("lease", ValueType::Duration, "DNS returns the instance only while it is renewed within this time."),
+    SettingKey {
+        default_text: "three leases",
+        ..used(
+            "lease_deregister_after",
+            ValueType::Duration,
+            "Time after the end of a lease at which the instance is removed.",
+        )
+    },
+    used("token", ValueType::String, "Token with which the service is registered in the catalog."),
+    used("check", ValueType::Object(RawCheck::TABLE), ""),
+];
+
+#[expect(clippy::indexing_slicing, reason = "the length is the sum of both")]
+const SERVICE_KEYS: [SettingKey; SERVICE_FIELDS.len() + DEFINITION_KEYS.len()] = {
+    let mut keys = [SettingKey::NONE; SERVICE_FIELDS.len() + DEFINITION_KEYS.len()];
+    let mut at = 0;
+    while at < keys.len() {
+        keys[at] =
+            if at < SERVICE_FIELDS.len() { SERVICE_FIELDS[at].key } else { DEFINITION_KEYS[at - SERVICE_FIELDS.len()] };
+        at += 1;
+    }
+    keys
+};
+
+/// Parses a service definition. `check` and `checks` may both be given.
+pub fn service_from_json(value: &Value, source: InputSource) -> Result<ServiceDefinition, DefinitionError> {
+    let normalised = normalise(value, RawService::TABLE, source)?;
+    Ok(service_from_normalised(normalised.value, source))
+}
+
+/// Parses a check definition.
+pub fn check_from_json(value: &Value, source: InputSource) -> Result<CheckSpec, DefinitionError> {
+    let normalised = normalise(value, RawCheck::TABLE, source)?;
+    Ok(check_from_normalised(&normalised.value))
+}
+
+/// Converts an object that was normalised by the table of [`RawService`].
+pub fn service_from_normalised(mut object: Map<String, Value>, source: InputSource) -> ServiceDefinition {
+    // As in Consul, a missing weight is 1 in a file and 0 in a request.
+    if let (InputSource::File, Some(Value::Object(weights))) = (source, object.get_mut("weights")) {
+        ["passing", "warning"].into_iter().for_each(|name| _ = weights.entry(name).or_insert(1.into()));
+    }
+    let mut take = |name: &str| object.remove(name).unwrap_or_default();
+    let mut definition = ServiceDefinition::from_fields(|field| take(field.key.name));
+    let check = |value: &Value| value.as_object().map(check_from_normalised);
+    definition.checks = take("checks").as_array().into_iter().flatten().filter_map(check).collect();
+    // As in Consul, `check` comes last in files and first in requests. An empty one is dropped.
+    if let Some(single) = check(&take("check")).filter(|check| *check != CheckSpec::default()) {
+        definition.checks.insert(if source == InputSource::File { definition.checks.len() } else { 0 }, single);
+    }
+    definition.token = take("token").as_str().unwrap_or_default().to_owned();
+    [definition.lease, definition.lease_deregister_after] =
+        ["lease", "lease_deregister_after"].map(|name| DurationNs(take(name).as_i64()?).non_zero());
+    definition
+}
+
+/// Converts a definition to a request, as [`check_to_json`] does.
+pub fn service_to_json(definition: &ServiceDefinition) -> Value {
+    let ServiceDefinition { checks, token, lease, lease_deregister_after, .. } = definition;
+    let name = |field: &ServiceField| if field.key.name == "name" { "Name" } else { field.api_name };
+    let others = [
+        ("Token", (!token.is_empty()).then(|| token.as_str().into())),
+        ("Lease", lease.map(|time| duration::format(time).into())),
+        ("LeaseDeregisterAfter", lease_deregister_after.map(|time| duration::format(time).into())),
+        ("Checks", (!checks.is_empty()).then(|| checks.iter().map(check_to_json).collect())),
+    ];
+    let others = others.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    definition.fields().map(|(field, value)| (name(field), value)).chain(others).collect()
+}
+
+/// Converts an object that was normalised by the table of [`RawCheck`].
+pub fn check_from_normalised(object: &Map<String, Value>) -> CheckSpec {
+    CheckSpec::from_settings(|setting| object.get(setting.name).cloned().unwrap_or_default())
+}
+
+/// An object that was normalised by the table.
+impl<'de> Deserialize<'de> for RawCheck {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Map::deserialize(deserializer).map(|object| Self(check_from_normalised(&object)))
+    }
+}
+
+impl From<RawCheck> for CheckSpec {
+    fn from(raw: RawCheck) -> Self {
+        raw.0
+    }
+}
+
+/// Converts a check to a request: the settings that are set, by their names in the API. So the agent applies its own
+/// defaults, and an older one gets no settings that it does not know.
+pub fn check_to_json(spec: &CheckSpec) -> Map<String, Value> {
+    let value = |setting: &CheckSetting, value: Value| match (setting.value_type, value.as_i64()) {
+        (SettingType::Duration, Some(nanoseconds)) => duration::format(duration::from_nanos(nanoseconds)).into(),
+        _ => value,
+    };
+    spec.settings().map(|(setting, json)| (setting.api_name.to_owned(), value(setting, json))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+
+    use super::*;
+    use usher_syntax::schema::key::{KeyEffect, KeyTable, SettingKey};
+
+    fn service(value: Value, source: InputSource) -> ServiceDefinition {
+        service_from_json(&value, source).unwrap()
+    }
+
+    /// A value of the type that differs from the default.
+    fn sample(kind: ValueType) -> Value {
+        match kind {
+            ValueType::Bool => json!(true),
+            ValueType::Int => json!(7),
+            ValueType::Float => json!(1.5),
+            ValueType::String | ValueType::Any => json!("passing"),
+            ValueType::Duration => json!("7s"),
+            ValueType::StringList | ValueType::StringOrList => json!(["t"]),
+            ValueType::StringMap => json!({"k": "v"}),
+            ValueType::StringListMap => json!({"k": ["v"]}),
+            ValueType::DurationMap => json!({"k": "7s"}),
+            ValueType::Object(table) => full(table),
+            ValueType::ObjectList(table) => json!([full(table)]),
+            ValueType::ObjectMap(table) => json!({"k": full(table)}),
+        }
+    }
+
+    /// A sample for a key. Keys of Consul Enterprise accept `default` alone.
+    fn given(key: &SettingKey) -> Value {
+        if key.effect == KeyEffect::Enterprise { json!("default") } else { sample(key.value_type) }
+    }
+
+    fn full(table: &KeyTable) -> Value {
+        table.keys().map(|key| (key.name.to_owned(), given(key))).collect::<Map<_, _>>().into()
+    }
+
+    #[test]
+    fn every_used_key_of_a_check_reaches_the_definition() {
+        for key in RawCheck::TABLE.keys() {
+            let spec = check_from_json(&json!({ key.name: given(key) }), InputSource::Api).unwrap();
+            assert_eq!(spec != CheckSpec::default(), key.effect == KeyEffect::Used, "{}", key.name);
+        }
+    }
+
+    #[test]
+    fn every_used_key_of_a_service_reaches_the_definition() {
+        for key in RawService::TABLE.keys() {
+            let definition = service(json!({ key.name: given(key) }), InputSource::Api);
+            let changed = definition != ServiceDefinition::default();
+            assert_eq!(changed, key.effect == KeyEffect::Used, "{}", key.name);
+        }
+    }
+
+    #[test]
+    fn a_service_of_several_ports_has_the_default_one() {
+        let port = |ports: Value| service(json!({"name": "web", "ports": ports}), InputSource::File).port;
+        let http = json!({"name": "http", "port": 80});
+        assert_eq!(port(json!([http, {"name": "admin", "port": 81, "default": true}])), 81);
+        assert_eq!((port(json!([http])), port(json!([]))), (80, 0));
+    }
+
+    #[test]
+    fn names_in_any_style() {
+        let expected = service(
+            json!({"name": "web", "enable_tag_override": true, "check": {"deregister_critical_service_after": "1m", "ttl": "5s"}}),
+            InputSource::Api,
+        );
+        for value in [
+            json!({"Name": "web", "EnableTagOverride": true, "Check": {"DeregisterCriticalServiceAfter": "1m", "TTL": "5s"}}),
+            json!({"NAME": "web", "enabletagoverride": true, "check": {"deregistercriticalserviceafter": "60s", "Ttl": 5_000_000_000i64}}),
+        ] {
+            assert_eq!(service(value, InputSource::Api), expected);
+        }
+        assert_eq!(check_from_json(&json!({"CheckID": "a"}), InputSource::Api).unwrap().id, "a");
+        assert_eq!(check_from_json(&json!({"ScriptArgs": ["a"]}), InputSource::Api).unwrap().args, ["a"]);
+        assert!(check_from_json(&json!({"TLSSkipVerify": true}), InputSource::Api).unwrap().tls_skip_verify);
+    }
+
+    #[test]
+    fn errors_name_the_key() {
+        let table = [
+            (json!({"name": "x", "chek": {}}), "json: unknown field \"chek\""),
+            (json!({"name": "x", "check": {"bogus": 1}}), "json: unknown field \"check.bogus\""),
+            (json!({"name": 5}), "'name' expected a string, got a number"),
+            (json!({"name": "x", "port": "80"}), "'port' expected a whole number, got a string"),
+            (json!({"name": "x", "port": 80.5}), "'port' expected a whole number, got a number"),
+            (json!({"name": "x", "tags": "a"}), "'tags' expected a list of strings, got a string"),
+            (json!({"name": "x", "tags": ["a", 1]}), "'tags[1]' expected a string, got a number"),
+            (json!({"name": "x", "meta": {"a": 1}}), "'meta[a]' expected a string, got a number"),
+            (json!({"checks": [{"ttl": "x"}]}), "checks[0].ttl: invalid duration: time: invalid duration \"x\""),
+            (json!([]), "'the top level' expected a map, got a list"),
+            (json!("x"), "'the top level' expected a map, got a string"),
+            (json!(null), "'the top level' expected a map, got null"),
+        ];
+        for (value, expected) in table {
+            let error = service_from_json(&value, InputSource::Api).unwrap_err();
+            assert_eq!(error.to_string(), expected, "{value}");
+        }
+    }
+
+    #[test]
+    fn files_and_requests_differ_where_consul_does() {
+        let wrapped = json!({"name": ["web"], "weights": [{"passing": 5}], "check": [{"ttl": "5s"}]});
+        let definition = service(wrapped.clone(), InputSource::File);
+        assert_eq!(definition.weights, Some(Weights { passing: 5, warning: 1 }));
+        assert_eq!(definition.checks[0].ttl, Some(Duration::from_secs(5)));
+        assert!(service_from_json(&wrapped, InputSource::Api).is_err());
+        assert_eq!(
+            service(json!({"weights": {"passing": 5}}), InputSource::Api).weights,
+            Some(Weights { passing: 5, warning: 0 })
+        );
+        assert!(check_from_json(&json!({"ttl": 5}), InputSource::File).is_err());
+        assert!(service_from_json(&json!({"check": [{"ttl": "5s"}, {"ttl": "6s"}]}), InputSource::File).is_err());
+    }
+
+    #[test]
+    fn an_empty_check_is_none_and_a_single_one_comes_first() {
+        assert!(service(json!({"check": {}}), InputSource::Api).checks.is_empty());
+        let both = service(json!({"checks": [{"name": "b"}], "check": {"name": "a"}}), InputSource::Api);
+        let names: Vec<&str> = both.checks.iter().map(|check| check.name.as_str()).collect();
+        assert_eq!(names, ["a", "b"]);
+    }
+
+    #[test]
+    fn mesh_keys_are_passed_over() {
+        let definition = service(
+            json!({"name": "x", "Kind": "connect-proxy", "Proxy": {"a": 1}, "Connect": {"Native": true}, "port": null}),
+            InputSource::Api,
+        );
+        assert_eq!(definition, ServiceDefinition { name: "x".into(), ..ServiceDefinition::default() });
+    }
+
+    #[test]
+    fn a_negative_time_is_kept_as_nothing_so_that_it_can_be_refused() {
+        assert_eq!(check_from_json(&json!({"ttl": "-5s"}), InputSource::Api).unwrap().ttl, Some(Duration::ZERO));
+        assert_eq!(check_from_json(&json!({"ttl": 0}), InputSource::Api).unwrap().ttl, None);
+        let check = |size: i64| check_from_json(&json!({"OutputMaxSize": size}), InputSource::Api).unwrap();
+        assert_eq!([-1, 0, 5].map(|size| check(size).output_max_size), [Some(0), None, Some(5)]);
+        let harmless = json!({"Timeout": "-1s", "DeregisterCriticalServiceAfter": -5});
+        assert_eq!(check_from_json(&harmless, InputSource::Api).unwrap(), CheckSpec::default());
+    }
+
+    // The reader that the agent uses for requests must return the same definition.
+    #[test]
+    fn the_agent_reads_the_same_definition() {
+        let given = json!({
+            "ID": "w", "Name": "web", "Tags": ["a"], "Address": "h", "Port": 80, "Meta": {"k": "v"},
+            "TaggedAddresses": {"lan": {"Address": "1.1.1.1", "Port": 4}},
+            "Weights": {"Passing": 2, "Warning": 3}, "EnableTagOverride": true, "Token": "t",
+            "Checks": [
+                {"TTL": "1h30m0s", "Status": "passing", "Notes": "n"},
+                {"CheckID": "c", "Name": "n", "HTTP": "http://x", "Header": {"a": ["b", "c"]}, "Method": "POST", "Body": "b",
+                 "Interval": "10s", "Timeout": "1.5s", "DeregisterCriticalServiceAfter": "1m0s", "TLSSkipVerify": true,
+                 "TLSServerName": "s", "SuccessBeforePassing": 2, "FailuresBeforeCritical": 3, "OutputMaxSize": 9},
+                {"TCP": "x:1", "Interval": "5s"},
+                {"GRPC": "x:1", "GRPCUseTLS": true, "Interval": "5s"},
+                {"ScriptArgs": ["a", "b"], "DockerContainerID": "d", "Shell": "/bin/sh", "Interval": "5s"},
+                {"AliasNode": "n", "AliasService": "s"},
+            ],
+        });
+        let definition = service_from_json(&given, InputSource::Api).unwrap();
+        let sent = service_to_json(&definition);
+        assert_eq!(service_from_json(&sent, InputSource::Api).unwrap(), definition);
+        assert_eq!(sent, given);
+    }
+
+    #[test]
+    fn unset_fields_are_not_sent() {
+        let service = ServiceDefinition { name: "web".into(), ..ServiceDefinition::default() };
+        assert_eq!(service_to_json(&service), json!({"Name": "web"}));
+    }
 }

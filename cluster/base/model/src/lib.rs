@@ -12,15 +12,15 @@ pub mod definition;
 pub mod discoverability;
 pub mod msgpack;
 pub mod permission;
-pub mod schema;
-pub mod service_meta;
+pub mod service;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use self::check::CheckDefinition;
 pub use self::check::HealthStatus;
+pub use self::service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights};
 
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";
@@ -64,141 +64,6 @@ pub struct Node {
     pub create_index: u64,
     /// The Raft index that last changed the node.
     pub modify_index: u64,
-}
-
-/// One instance of a service on a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Service {
-    /// Unique on its node; the service's name where the registration gave no id.
-    pub id: String,
-    /// The name clients look it up by.
-    pub name: String,
-    /// Tags that clients select instances by.
-    pub tags: Vec<String>,
-    /// An IP address or host name; empty means the node's address.
-    pub address: String,
-    /// Further addresses by purpose (`lan`, `wan`, …).
-    pub tagged_addresses: BTreeMap<String, ServiceAddress>,
-    /// User-defined metadata.
-    pub meta: BTreeMap<String, String>,
-    /// The port as registered; of several, the default one. Consul accepts any integer, and DNS answers its low 16 bits.
-    pub port: i64,
-    /// Named ports, where there are several; one of them is the default.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub ports: Vec<NamedPort>,
-    pub weights: Weights,
-    /// SRV priority: clients choose the lowest that has a healthy instance (RFC 2782). `None` means 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub priority: Option<u16>,
-    /// Whether it is about to stop. DNS still answers it, with weight 0 and a short TTL.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub draining: bool,
-    /// Its locality; few registrations give one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "place")]
-    pub locality: Option<Box<Locality>>,
-    /// Whether tags may be changed in the catalog without the agent restoring its own.
-    pub enable_tag_override: bool,
-    pub create_index: u64,
-    /// The Raft index that last changed the instance.
-    pub modify_index: u64,
-}
-
-/// Location of an instance besides its address. Stored for clients that read it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Locality {
-    pub socket_path: String,
-    pub region: String,
-    pub zone: String,
-}
-
-impl Locality {
-    /// The locality, or `None` if every field is empty.
-    pub fn non_empty(self) -> Option<Box<Self>> {
-        (self != Self::default()).then(|| Box::new(self))
-    }
-}
-
-/// One of several ports of an instance.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct NamedPort {
-    /// The name clients ask for.
-    pub name: String,
-    pub port: i64,
-    /// Whether clients that name no port get this one.
-    pub default: bool,
-}
-
-impl NamedPort {
-    /// Fills in defaults: without a default port the first becomes it, and a `port` of 0 becomes the default port's number.
-    pub fn normalise(port: i64, mut ports: Vec<Self>) -> (i64, Vec<Self>) {
-        if let (false, Some(first)) = (ports.iter().any(|port| port.default), ports.first_mut()) {
-            first.default = true;
-        }
-        let main = ports.iter().find(|port| port.default).map_or(0, |port| port.port);
-        (if port == 0 { main } else { port }, ports)
-    }
-
-    /// Describes what is wrong with normalised ports, if anything.
-    pub fn validation_error(port: i64, ports: &[Self]) -> Option<String> {
-        let mut names = BTreeSet::new();
-        for Self { name, port: number, default } in ports {
-            if name.is_empty() {
-                return Some(format!("Invalid Ports: port {number} has no name"));
-            }
-            if !names.insert(name.to_ascii_lowercase()) {
-                return Some(format!("Invalid Ports: the name {name:?} is repeated"));
-            }
-            if *default && *number != port {
-                return Some(format!(
-                    "Invalid Ports: the default port is {number}, but Port is {port}; set only one of them"
-                ));
-            }
-        }
-        (ports.iter().filter(|port| port.default).count() > 1)
-            .then(|| "Invalid Ports: there are two default ports".to_owned())
-    }
-}
-
-impl Service {
-    /// The port of that name, if it has one.
-    pub fn port_named(&self, name: &str) -> Option<i64> {
-        self.ports.iter().find(|port| port.name.eq_ignore_ascii_case(name)).map(|port| port.port)
-    }
-
-    /// The SRV priority; 1 by default.
-    pub fn srv_priority(&self) -> u16 {
-        self.priority.unwrap_or(1)
-    }
-}
-
-/// An address with a port, for one purpose (`lan`, `wan`, …).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ServiceAddress {
-    /// An IP address or host name.
-    pub address: String,
-    /// The port; 0 when the registration gave none.
-    pub port: i64,
-}
-
-/// SRV weights by aggregated health.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Weights {
-    /// Weight while every check passes.
-    pub passing: i64,
-    /// Weight while a check warns.
-    pub warning: i64,
-}
-
-impl Default for Weights {
-    fn default() -> Self {
-        Self { passing: 1, warning: 1 }
-    }
 }
 
 /// A health check of a node or of one service instance, with its last result.

@@ -9,7 +9,7 @@ use crate::{
     registration::Registration,
     state::CatalogState,
 };
-use usher_model::{HealthStatus, Node, SERF_HEALTH, service_meta::validate_service_meta};
+use usher_model::{HealthStatus, Node, SERF_HEALTH, service::meta::validate_service_meta};
 
 /// Effect of a registration on its node.
 #[derive(Debug, PartialEq, Eq)]

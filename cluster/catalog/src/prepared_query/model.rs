@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{acl::Secret, entry::ServiceInstance, folded_name::fold_case};
-use usher_model::{HealthStatus, service_meta::validate_meta_pair};
+use usher_model::{HealthStatus, service::meta::validate_meta_pair};
 
 /// A stored service lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

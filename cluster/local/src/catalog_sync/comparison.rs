@@ -119,7 +119,7 @@ impl SyncComparison<'_> {
         remote: Option<&Arc<Service>>,
         mode: SyncMode,
     ) -> SyncPlan {
-        let is_current = remote.is_some_and(|remote| services_match(local, remote));
+        let is_current = remote.is_some_and(|remote| Service::has_fields_of(local, remote));
         let checks: Vec<Check> = self
             .records
             .checks_of(key)
@@ -179,23 +179,6 @@ impl SyncComparison<'_> {
     }
 }
 
-/// Whether the catalog's instance has the declared attributes. Indexes are not compared.
-pub fn services_match(local: &Service, remote: &Service) -> bool {
-    local.id == remote.id
-        && local.name == remote.name
-        && local.tags == remote.tags
-        && local.address == remote.address
-        && local.tagged_addresses == remote.tagged_addresses
-        && local.meta == remote.meta
-        && local.port == remote.port
-        && local.ports == remote.ports
-        && local.weights == remote.weights
-        && local.priority == remote.priority
-        && local.draining == remote.draining
-        && local.locality == remote.locality
-        && local.enable_tag_override == remote.enable_tag_override
-}
-
 /// Whether the catalog's check is the declared one, except for fields that the catalog fills in.
 pub fn checks_match(local: &Check, remote: &Check) -> bool {
     checks_match_except_output(local, remote) && local.output == remote.output
@@ -229,10 +212,7 @@ mod tests {
 
     use super::*;
     use crate::{RegistrationSource, registrations::RegistrationOperation};
-    use usher_model::{
-        HealthStatus, Locality, Node,
-        definition::{CheckSpec, ServiceDefinition},
-    };
+    use usher_model::{HealthStatus, Locality, Node, ServiceDefinition, check::CheckSpec};
 
     fn own_node() -> OwnNode {
         OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::registrations::{CheckResult, RegistrationTable, ResultChange};
-use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_model::{HealthStatus, check::CheckSpec};
 
 /// Results that wait for the writer or are being published.
 pub(crate) struct CheckResultQueue {

@@ -7,7 +7,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{RegistrationTable, fold_id};
 use usher_catalog::NodeEntry;
-use usher_model::{Check, HealthStatus, check::CheckKind, definition::CheckSpec};
+use usher_model::{
+    Check, HealthStatus,
+    check::{CheckKind, CheckSpec},
+};
 use usher_probe::CheckOutcome;
 
 /// Whether an alias check follows a target on this agent's own node, named `own`.
@@ -146,7 +149,7 @@ mod tests {
         RegistrationSource,
         registrations::{CheckResult, RegistrationOperation},
     };
-    use usher_model::{Node, Service, definition::ServiceDefinition};
+    use usher_model::{Node, Service, ServiceDefinition};
 
     fn ttl(id: &str) -> CheckSpec {
         CheckSpec {

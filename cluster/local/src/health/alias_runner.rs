@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{HealthShared, alias};
 use crate::{CheckSpecs, fold_id};
 use usher_catalog::{Catalog, SubscriptionKey, Topic};
-use usher_model::{check::CheckKind, definition::CheckSpec};
+use usher_model::check::{CheckKind, CheckSpec};
 use usher_platform::tasks::Tasks;
 
 /// Shortest interval between updates of local alias checks, since many checks change at a time.

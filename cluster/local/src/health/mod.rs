@@ -47,7 +47,7 @@ use self::{
     ttl_deadlines::TtlDeadlines,
 };
 use crate::{LocalRegistry, ResultTicket, fold_id, lease_check_id};
-use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_model::{HealthStatus, check::CheckSpec};
 use usher_platform::tasks::Tasks;
 use usher_probe::CheckOutcome;
 

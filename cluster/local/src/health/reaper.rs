@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_model::{HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Shortest time in critical status before a service is deregistered.

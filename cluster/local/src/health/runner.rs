@@ -26,7 +26,7 @@ use super::{
     status_thresholds::StatusThresholds,
 };
 use crate::CheckSpecs;
-use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_model::{HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 use usher_probe::{CheckOutcome, Probe};
 

@@ -1,6 +1,6 @@
 //! Derives the status of a check from its runs: a change takes a number of equal results in a row. Pure.
 
-use usher_model::{HealthStatus, definition::CheckSpec};
+use usher_model::{HealthStatus, check::CheckSpec};
 
 /// Successes and failures in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::*;
 use crate::{self as local, RegistrationSource, node::OwnNode, tests::FakeConsensus, validate::ScriptPolicy};
-use usher_model::definition::ServiceDefinition;
+use usher_model::ServiceDefinition;
 use usher_platform::tasks::Tasks;
 use usher_probe::ProbeOptions;
 

@@ -8,7 +8,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use usher_model::definition::CheckSpec;
+use usher_model::check::CheckSpec;
 use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Deadlines by folded check id. There are as many as TTL checks.

@@ -2,7 +2,7 @@
 //! a registered check, and survives reloads and registrations of its service. Pure.
 
 use super::{super::from_definition::fold_id, LocalError, OperationEffect, RegistrationSource, RegistrationTable};
-use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, definition::CheckSpec};
+use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, check::CheckSpec};
 
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";

@@ -26,10 +26,7 @@ use super::{
     from_definition::{self, fold_id},
     validate::{self, ScriptPolicy},
 };
-use usher_model::{
-    Check, HealthStatus, INVALID_DEFINITIONS, Service,
-    definition::{CheckSpec, ServiceDefinition},
-};
+use usher_model::{Check, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, check::CheckSpec};
 
 /// Check definitions by folded id, without results.
 pub type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;

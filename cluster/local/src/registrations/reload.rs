@@ -6,10 +6,7 @@ use super::{
     super::from_definition::{self, fold_id},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
 };
-use usher_model::{
-    Check, HealthStatus,
-    definition::{CheckSpec, ServiceDefinition},
-};
+use usher_model::{Check, HealthStatus, ServiceDefinition, check::CheckSpec};
 
 /// Output of a new check of something that has been running, until it has a result.
 const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";

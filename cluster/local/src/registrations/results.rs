@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::{OperationEffect, RegistrationTable};
-use usher_model::{Check, HealthStatus, definition::CheckSpec};
+use usher_model::{Check, HealthStatus, check::CheckSpec};
 
 /// Latest result of a check.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Restores the state before a registration that the catalog refused. Pure.
 
 use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, RegistrationTable};
-use usher_model::{Service, definition::ServiceDefinition};
+use usher_model::{Service, ServiceDefinition};
 
 /// State that a registration of the API replaces.
 #[derive(Clone, Debug, Default)]
@@ -63,23 +63,7 @@ impl RegistrationTable {
 
 /// Definition of a service without its checks, one of which may represent a lease.
 fn declaration(service: &Service, declared_tags: Option<Vec<String>>, token: String) -> ServiceDefinition {
-    ServiceDefinition {
-        id: service.id.clone(),
-        name: service.name.clone(),
-        tags: declared_tags.unwrap_or_else(|| service.tags.clone()),
-        address: service.address.clone(),
-        tagged_addresses: service.tagged_addresses.clone(),
-        meta: service.meta.clone(),
-        port: service.port,
-        ports: service.ports.clone(),
-        weights: Some(service.weights),
-        priority: service.priority.map(i64::from),
-        draining: service.draining,
-        locality: service.locality.clone(),
-        enable_tag_override: service.enable_tag_override,
-        token,
-        ..ServiceDefinition::default()
-    }
+    ServiceDefinition { tags: declared_tags.unwrap_or_else(|| service.tags.clone()), token, ..service.into() }
 }
 
 #[cfg(test)]
@@ -90,7 +74,7 @@ mod tests {
         super::{super::from_definition::fold_id, CheckResult, RegistrationOperation},
         *,
     };
-    use usher_model::{HealthStatus, Locality, definition::CheckSpec};
+    use usher_model::{HealthStatus, Locality, check::CheckSpec};
 
     fn register(
         records: &mut RegistrationTable,

@@ -35,39 +35,8 @@ pub(super) fn node(fields: &RecordFields<'_>, index: u64) -> SnapshotRecord {
 }
 
 pub(super) fn service(fields: &RecordFields<'_>) -> Service {
-    let weights = fields.object("Weights");
-    let named = |port: RecordFields<'_>| NamedPort {
-        name: port.text("Name"),
-        port: port.signed("Port"),
-        default: port.flag("Default"),
-    };
-    let (port, ports) = NamedPort::normalise(fields.signed("Port"), fields.objects("Ports").map(named).collect());
-    let address = |value| {
-        let object = RecordFields::of(value);
-        ServiceAddress { address: object.text("Address"), port: object.signed("Port") }
-    };
-    let place = fields.object("Locality");
-    let locality =
-        Locality { socket_path: fields.text("SocketPath"), region: place.text("Region"), zone: place.text("Zone") };
-    Service {
-        id: fields.text("ID"),
-        name: fields.text("Service"),
-        tags: fields.texts("Tags"),
-        address: fields.text("Address"),
-        tagged_addresses: fields.map("TaggedAddresses", address),
-        meta: fields.pairs("Meta"),
-        port,
-        ports,
-        weights: match (weights.signed("Passing"), weights.signed("Warning")) {
-            (0, 0) => Weights::default(),
-            (passing, warning) => Weights { passing, warning },
-        },
-        locality: locality.non_empty(),
-        enable_tag_override: fields.flag("EnableTagOverride"),
-        create_index: fields.number("CreateIndex"),
-        modify_index: fields.number("ModifyIndex"),
-        ..Service::default()
-    }
+    let (create_index, modify_index) = (fields.number("CreateIndex"), fields.number("ModifyIndex"));
+    Service { create_index, modify_index, ..Service::from_api(|name| json::plain(fields.get(name))) }
 }
 
 /// A check on `node`.
@@ -106,7 +75,7 @@ pub(super) fn check_spec(fields: &RecordFields<'_>, is_wanted: impl Fn(&CheckSet
         SettingType::Duration => {
             i64::try_from(duration(fields, setting.api_name).as_nanos()).unwrap_or(i64::MAX).into()
         }
-        _ => json::of(fields.get(setting.api_name)),
+        _ => json::plain(fields.get(setting.api_name)),
     });
     // Go writes unset fields, too: `false` would then be a choice.
     spec.h2ping_use_tls = spec.h2ping_use_tls.filter(|_| !spec.h2ping.is_empty());

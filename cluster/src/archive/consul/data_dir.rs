@@ -16,10 +16,7 @@ use std::{
 };
 
 use rmpv::Value;
-use usher_model::{
-    HealthStatus,
-    definition::{CheckSpec, ServiceDefinition},
-};
+use usher_model::{HealthStatus, ServiceDefinition, check::CheckSpec};
 
 use super::{SkippedRecords, catalog, fields::RecordFields};
 use usher_local::{self as local, InitialRegistrations};
@@ -174,22 +171,7 @@ fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 fn service(fields: &RecordFields<'_>, token: String) -> ServiceDefinition {
-    let service = catalog::service(fields);
-    ServiceDefinition {
-        id: service.id,
-        name: service.name,
-        tags: service.tags,
-        address: service.address,
-        tagged_addresses: service.tagged_addresses,
-        meta: service.meta,
-        port: service.port,
-        ports: service.ports,
-        locality: service.locality,
-        weights: Some(service.weights),
-        enable_tag_override: service.enable_tag_override,
-        token,
-        ..ServiceDefinition::default()
-    }
+    ServiceDefinition { token, ..(&catalog::service(fields)).into() }
 }
 
 fn check(check: &RecordFields<'_>, kind: &RecordFields<'_>, token: String) -> CheckSpec {

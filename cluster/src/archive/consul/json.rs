@@ -1,4 +1,4 @@
-//! Records as JSON, for display.
+//! Records as JSON.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
@@ -36,4 +36,14 @@ fn field(name: String, value: &Value) -> (String, Json) {
     let is_binary = BINARY.contains(&&*name) && matches!(value, Value::String(_) | Value::Binary(_));
     let json = if is_binary { json!(STANDARD.encode(bytes(value))) } else { of(value) };
     (name, json)
+}
+
+/// A value in which strings and bytes are text, whatever they look like.
+pub(super) fn plain(value: &Value) -> Json {
+    match value {
+        Value::Array(items) => items.iter().map(plain).collect(),
+        Value::Map(fields) => fields.iter().map(|(key, value)| (text(key), plain(value))).collect(),
+        Value::String(_) | Value::Binary(_) => text(value).into(),
+        _ => of(value),
+    }
 }

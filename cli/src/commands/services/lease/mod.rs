@@ -15,13 +15,12 @@ mod renewal;
 use std::{convert::Infallible, pin::pin, process::ExitCode, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use usher_model::definition::ServiceDefinition;
+use usher_model::{ServiceDefinition, definition::service_to_json};
 
 use self::{
     child::LeaseChild,
     renewal::{LeaseOutcome, LeaseRenewal, LeaseRequest},
 };
-use super::request_body::registration_body;
 use crate::{
     commands::error::{CommandError, ErrorContext},
     output::Output,
@@ -134,7 +133,7 @@ impl LeasedService<'_> {
         self.client
             .put_for_warnings(
                 self.client.agent_request("/v1/agent/service/register"),
-                Some(&registration_body(self.service)),
+                Some(&service_to_json(self.service)),
             )
             .await
     }

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use usher_model::{NamedPort, Service, ServiceAddress};
+use serde_json::Value;
+use usher_model::{Service, ServiceAddress};
 
 /// The hash in hexadecimal, as in `X-Consul-ContentHash` and `ContentHash`.
 pub(super) fn service_hash(service: &Service) -> String {
@@ -36,17 +37,21 @@ pub(super) fn service_hash(service: &Service) -> String {
         ],
     );
     // Fields that Consul lacks are hashed only if set, so that other services keep Consul's hash.
-    if let Some(priority) = service.priority {
-        hash ^= joined(text("Priority"), number(i64::from(priority)));
-    }
-    for NamedPort { name, port, default } in &service.ports {
-        let port = joined(number(*port), fnv([u8::from(*default)]));
-        hash ^= joined(text("Ports"), joined(text(name), port));
-    }
-    if service.draining {
-        hash ^= joined(text("Draining"), fnv([1]));
+    for (field, value) in service.optional_fields() {
+        hash ^= joined(text(field.api_name), json(&value));
     }
     format!("{hash:x}")
+}
+
+fn json(value: &Value) -> u64 {
+    match value {
+        Value::Null => 0,
+        Value::Bool(flag) => fnv([u8::from(*flag)]),
+        Value::Number(whole) => number(whole.as_i64().unwrap_or_default()),
+        Value::String(string) => text(string),
+        Value::Array(items) => items.iter().fold(0, |hash, item| joined(hash, json(item))),
+        Value::Object(fields) => fields.iter().fold(0, |hash, (key, value)| hash ^ joined(text(key), json(value))),
+    }
 }
 
 fn address(address: &ServiceAddress) -> u64 {

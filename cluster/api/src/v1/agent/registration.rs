@@ -15,8 +15,8 @@ use crate::handler::{
     warnings,
 };
 use usher_model::{
+    definition::{self as definition, InputSource},
     permission::{Permission, Resource},
-    schema::{self as definition, InputSource},
 };
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks.

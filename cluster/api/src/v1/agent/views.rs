@@ -8,9 +8,7 @@ use serde::Serialize;
 use usher_gossip::membership::Member;
 use usher_model::Service;
 
-use crate::v1::catalog::views::{
-    CheckView, LocalityView, PortView, TaggedAddressesView, WeightsView, ports, socket_path,
-};
+use crate::v1::catalog::views::{CheckView, OptionalFields, TaggedAddressesView, WeightsView};
 use usher_syntax::filter::{FieldGetter, FieldTable};
 
 /// A member of a gossip pool. The protocol versions are those of a member of Consul 1.8.
@@ -73,20 +71,12 @@ pub(super) struct AgentServiceView<'a> {
     tags: &'a [String],
     meta: &'a BTreeMap<String, String>,
     port: i64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<PortView<'a>>,
     address: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     tagged_addresses: Option<TaggedAddressesView<'a>>,
     weights: WeightsView,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    priority: Option<u16>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    draining: bool,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    socket_path: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    locality: Option<LocalityView<'a>>,
+    #[serde(flatten)]
+    optional: OptionalFields<'a>,
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     content_hash: Option<&'a str>,
@@ -100,14 +90,10 @@ impl<'a> From<&'a Service> for AgentServiceView<'a> {
             tags: &service.tags,
             meta: &service.meta,
             port: service.port,
-            ports: ports(service),
             address: &service.address,
             tagged_addresses: TaggedAddressesView::unless_empty(&service.tagged_addresses),
             weights: service.weights.into(),
-            priority: service.priority,
-            draining: service.draining,
-            socket_path: socket_path(service),
-            locality: LocalityView::of(service),
+            optional: OptionalFields("", service),
             enable_tag_override: service.enable_tag_override,
             content_hash: None,
         }

@@ -1,7 +1,7 @@
 //! JSON view of a catalog check's definition: the target and timing given at its registration. Pure.
 
 use serde::{Serialize, Serializer};
-use usher_model::{check::CheckDefinition, schema::check_to_json};
+use usher_model::{check::CheckDefinition, definition::check_to_json};
 use usher_syntax::duration;
 
 /// A check definition without its unset fields.

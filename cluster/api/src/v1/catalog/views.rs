@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Serialize, Serializer};
 use usher_catalog::{NodeEntry, ServiceInstance};
-use usher_model::{Check, Locality, NamedPort, Node, Service, ServiceAddress, Weights};
+use usher_model::{Check, Node, Service, ServiceAddress, Weights};
 
 use usher_syntax::duration;
 
@@ -99,39 +99,14 @@ impl Serialize for TaggedAddressesView<'_> {
     }
 }
 
-/// A named port.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct PortView<'a> {
-    name: &'a str,
-    port: i64,
-    default: bool,
-}
+/// The fields of a service that a reply has only if they are set, with a prefix for their names.
+pub(crate) struct OptionalFields<'a>(pub(crate) &'static str, pub(crate) &'a Service);
 
-/// The named ports of a service.
-pub(crate) fn ports<'a>(service: &'a Service) -> Vec<PortView<'a>> {
-    let view = |port: &'a NamedPort| PortView { name: &port.name, port: port.port, default: port.default };
-    service.ports.iter().map(view).collect()
-}
-
-/// Region and zone of a service.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct LocalityView<'a> {
-    region: &'a str,
-    zone: &'a str,
-}
-
-impl<'a> LocalityView<'a> {
-    pub(crate) fn of(service: &'a Service) -> Option<Self> {
-        let Locality { region, zone, .. } = service.locality.as_deref()?;
-        (!region.is_empty() || !zone.is_empty()).then_some(Self { region, zone })
+impl Serialize for OptionalFields<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer
+            .collect_map(self.1.optional_fields().map(|(field, value)| ([self.0, field.api_name].concat(), value)))
     }
-}
-
-/// The Unix socket that a service listens on; empty if none.
-pub(crate) fn socket_path(service: &Service) -> &str {
-    service.locality.as_deref().map_or("", |locality| &locality.socket_path)
 }
 
 /// A service as part of its node (`/v1/catalog/node/:node`, `/v1/health/service/:service`).
@@ -147,17 +122,9 @@ pub(crate) struct NodeServiceView<'a> {
     tagged_addresses: Option<TaggedAddressesView<'a>>,
     meta: Option<&'a BTreeMap<String, String>>,
     port: i64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<PortView<'a>>,
     weights: WeightsView,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    priority: Option<u16>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    draining: bool,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    socket_path: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    locality: Option<LocalityView<'a>>,
+    #[serde(flatten)]
+    optional: OptionalFields<'a>,
     enable_tag_override: bool,
     create_index: u64,
     modify_index: u64,
@@ -173,12 +140,8 @@ impl<'a> From<&'a Service> for NodeServiceView<'a> {
             tagged_addresses: TaggedAddressesView::unless_empty(&service.tagged_addresses),
             meta: map_or_null(&service.meta),
             port: service.port,
-            ports: ports(service),
             weights: service.weights.into(),
-            priority: service.priority,
-            draining: service.draining,
-            socket_path: socket_path(service),
-            locality: LocalityView::of(service),
+            optional: OptionalFields("", service),
             enable_tag_override: service.enable_tag_override,
             create_index: service.create_index,
             modify_index: service.modify_index,
@@ -212,18 +175,10 @@ pub(crate) struct ServiceNodeView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     service_tagged_addresses: Option<TaggedAddressesView<'a>>,
     service_weights: WeightsView,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    service_priority: Option<u16>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    service_draining: bool,
     service_meta: &'a BTreeMap<String, String>,
     service_port: i64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    service_ports: Vec<PortView<'a>>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    service_socket_path: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    service_locality: Option<LocalityView<'a>>,
+    #[serde(flatten)]
+    optional: OptionalFields<'a>,
     service_enable_tag_override: bool,
     create_index: u64,
     modify_index: u64,
@@ -245,13 +200,9 @@ impl<'a> From<&'a ServiceInstance> for ServiceNodeView<'a> {
             service_address: &service.address,
             service_tagged_addresses: TaggedAddressesView::unless_empty(&service.tagged_addresses),
             service_weights: service.weights.into(),
-            service_priority: service.priority,
-            service_draining: service.draining,
             service_meta: &service.meta,
             service_port: service.port,
-            service_ports: ports(service),
-            service_socket_path: socket_path(service),
-            service_locality: LocalityView::of(service),
+            optional: OptionalFields("Service", service),
             service_enable_tag_override: service.enable_tag_override,
             create_index: service.create_index,
             modify_index: service.modify_index,

@@ -4,13 +4,14 @@
 //! texts are Consul's, since clients match them. Errors that depend on the catalog, such as a check of an unknown
 //! instance, arise when the command is applied.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use usher_catalog::command::{Command, Deregistration, Registration};
 use usher_cluster::agent::Datacenter;
 use usher_model::{
-    Check, HealthStatus, Locality, NamedPort, Service, ServiceAddress, Weights,
-    check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSetting, CheckSpec, SettingType},
+    Check, HealthStatus, NamedPort, Service, ServiceDefinition, Weights,
+    check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSpec},
     discoverability::{node_warnings, service_warnings},
+    service::SERVICE_FIELDS,
 };
 
 use crate::handler::{
@@ -164,67 +165,20 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
 }
 
 pub(crate) fn decode_service(mut fields: BodyFields) -> Result<Service, BodyError> {
-    let mut tagged_addresses = std::collections::BTreeMap::new();
-    for (purpose, value) in fields.map("TaggedAddresses")? {
-        let mut address = BodyFields::of(value, "Service.TaggedAddresses")?;
-        let decoded = ServiceAddress { address: address.string("Address")?, port: address.integer("Port")? };
-        address.finish()?;
-        tagged_addresses.insert(purpose, decoded);
+    let mut values = Map::new();
+    for field in SERVICE_FIELDS {
+        values.insert(field.api_name.to_owned(), fields.typed(field.api_name, field.key.value_type)?);
     }
-    let weights = match fields.object("Weights")? {
-        None => Weights::default(),
-        Some(mut weights) => {
-            let decoded = Weights { passing: weights.integer("Passing")?, warning: weights.integer("Warning")? };
-            weights.finish()?;
-            decoded
-        }
-    };
-    let priority = match fields.take("Priority") {
-        None => None,
-        Some(value) => {
-            let priority = value.as_u64().and_then(|priority| u16::try_from(priority).ok());
-            Some(priority.ok_or_else(|| fields.mismatch("Priority", &value, "uint16"))?)
-        }
-    };
-    let ports = fields.list("Ports")?.into_iter().map(decode_port).collect::<Result<_, _>>()?;
-    let (port, ports) = NamedPort::normalise(fields.integer("Port")?, ports);
-    let mut locality = fields.object("Locality")?.unwrap_or_default();
-    let location = Locality {
-        socket_path: fields.string("SocketPath")?,
-        region: locality.string("Region")?,
-        zone: locality.string("Zone")?,
-    };
-    locality.finish()?;
-    let service = Service {
-        id: fields.string("ID")?,
-        name: fields.string("Service")?,
-        tags: fields.strings("Tags")?,
-        address: fields.string("Address")?,
-        tagged_addresses,
-        meta: fields.string_map("Meta")?,
-        port,
-        ports,
-        weights,
-        priority,
-        draining: fields.bool("Draining")?,
-        locality: location.non_empty(),
-        enable_tag_override: fields.bool("EnableTagOverride")?,
-        modify_index: fields.unsigned("ModifyIndex")?,
-        ..Service::default()
-    };
+    let definition = ServiceDefinition::from_fields(|field| values.remove(field.api_name).unwrap_or_default());
+    let service = Service { modify_index: fields.unsigned("ModifyIndex")?, ..(&definition).into() };
+    if service.priority.is_none() && definition.priority.is_some() {
+        return Err(fields.mismatch("Priority", &definition.priority.into(), "uint16"));
+    }
     fields.ignore(&IGNORED_KEYS);
     // Fields of an agent's GET reply that clients send back.
     fields.ignore(&["CreateIndex", "ContentHash", "Datacenter"]);
     fields.finish()?;
     Ok(service)
-}
-
-fn decode_port(value: Value) -> Result<NamedPort, BodyError> {
-    let mut fields = BodyFields::of(value, "Service.Ports")?;
-    let port =
-        NamedPort { name: fields.string("Name")?, port: fields.integer("Port")?, default: fields.bool("Default")? };
-    fields.finish()?;
-    Ok(port)
 }
 
 /// Returns a check, and the node it names.
@@ -260,7 +214,7 @@ pub(crate) fn decode_check(value: Value) -> Result<(Check, String), BodyError> {
 fn decode_definition(mut fields: BodyFields) -> Result<CheckDefinition, BodyError> {
     let mut target = CheckSpec::default();
     for setting in CHECK_SETTINGS.iter().filter(|setting| setting.is_in_catalog()) {
-        setting.set(&mut target, &take_setting(&mut fields, setting)?);
+        setting.set(&mut target, &fields.typed(setting.api_name, setting.value_type.in_files())?);
     }
     let definition = CheckDefinition {
         interval_ns: fields.duration("Interval")?,
@@ -275,22 +229,6 @@ fn decode_definition(mut fields: BodyFields) -> Result<CheckDefinition, BodyErro
     fields.ignore(&["IntervalDuration", "TimeoutDuration", "DeregisterCriticalServiceAfterDuration", "OutputMaxSize"]);
     fields.finish()?;
     Ok(definition)
-}
-
-/// Takes a setting of a check.
-fn take_setting(fields: &mut BodyFields, setting: &CheckSetting) -> Result<Value, BodyError> {
-    let name = setting.api_name;
-    Ok(match setting.value_type {
-        SettingType::Flag => match fields.take(name) {
-            Some(other) if !other.is_boolean() => return Err(fields.mismatch(name, &other, "bool")),
-            flag => flag.into(),
-        },
-        SettingType::Number => fields.integer(name)?.into(),
-        SettingType::Text | SettingType::Status => fields.string(name)?.into(),
-        SettingType::List => fields.strings(name)?.into(),
-        SettingType::ListMap => fields.string_list_map(name)?.into_iter().collect(),
-        SettingType::Duration => fields.duration(name)?.into(),
-    })
 }
 
 /// Checks the format of a node ID. The error texts are Consul's.

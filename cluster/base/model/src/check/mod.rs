@@ -208,3 +208,6 @@ impl CheckSpec {
 pub fn systemd_unit_command(unit: &str) -> Vec<String> {
     ["systemctl", "is-active", "--", unit].map(str::to_owned).to_vec()
 }
+
+/// Highest `output_max_size` of a check, in bytes: its output goes through the Raft log to every server.
+pub const MAX_OUTPUT_BYTES: u32 = 1 << 20;

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Deserializer, de::DeserializeSeed};
 use serde_json::{Value, json};
+use usher_syntax::schema::key::ValueType;
 
 use super::{CheckKind, CheckSpec, HealthStatus};
 
@@ -48,6 +49,20 @@ pub enum SettingType {
     ListMap,
     /// A duration: nanoseconds in JSON values.
     Duration,
+}
+
+impl SettingType {
+    /// Its type in files and requests.
+    pub const fn in_files(self) -> ValueType {
+        match self {
+            Self::Flag => ValueType::Bool,
+            Self::Number => ValueType::Int,
+            Self::Text | Self::Status => ValueType::String,
+            Self::List => ValueType::StringList,
+            Self::ListMap => ValueType::StringListMap,
+            Self::Duration => ValueType::Duration,
+        }
+    }
 }
 
 impl CheckSetting {
