@@ -4,8 +4,11 @@ use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc
 
 use tracing::{debug, info, warn};
 use usher_dns::serve::DnsHandle;
-use usher_dns_core::instance_query::{InstanceList, ListedInstance};
-use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, Instance, InstanceFeed, InstanceSet, ListenAddress};
+use usher_forward::{
+    ClientStatus, ForwardOptions, ForwardSpec, ForwardStatus, Forwarder, Instance, InstanceFeed, InstanceSet,
+    InstanceStatus, ListenAddress,
+};
+use usher_model::api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance};
 use usher_platform::tasks;
 
 use super::{
@@ -26,8 +29,9 @@ pub(crate) struct OpenedSockets(BTreeMap<ListenAddress, ForwardSockets>);
 
 impl AgentForwards {
     /// For the agent's API.
-    pub(crate) fn forwarder(&self) -> &Arc<Forwarder> {
-        &self.forwarder
+    pub(crate) fn reporter(&self) -> Box<dyn Fn() -> Vec<ForwardReport> + Send + Sync> {
+        let forwarder = self.forwarder.clone();
+        Box::new(move || forwarder.status().into_iter().map(report).collect())
     }
 
     /// Opens the sockets of the forwards that are new in `config`, unless they are among those `inherited` from the
@@ -113,6 +117,24 @@ pub fn instance_set(found: InstanceList) -> InstanceSet {
         failed: found.critical,
         reason: found.reason,
     }
+}
+
+fn report(
+    ForwardStatus { listen, target, refused, last_refusal, reason, instances, clients }: ForwardStatus,
+) -> ForwardReport {
+    let client = |it: ClientStatus| ForwardClient { address: it.name(), open: it.open, connections: it.connections };
+    let instance = |it: InstanceStatus| ForwardedInstance {
+        state: it.state().to_owned(),
+        address: it.name,
+        open: it.open.into(),
+        connections: it.connections,
+        errors: it.errors,
+        bytes_to_instance: it.traffic.to_instance,
+        bytes_to_clients: it.traffic.to_client,
+    };
+    let (instances, clients) =
+        (instances.into_iter().map(instance).collect(), clients.into_iter().map(client).collect());
+    ForwardReport { listen, target, refused, last_refusal, reason, instances, clients }
 }
 
 #[cfg(test)]

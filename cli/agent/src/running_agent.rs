@@ -100,8 +100,8 @@ impl RunningAgent {
         let stop_http = CancellationToken::new();
         let api = Arc::new(ApiState {
             agent: agent.clone(),
-            dns: dns.as_ref().map(DnsServer::handle),
-            forwarder: forwards.forwarder().clone(),
+            dns: dns.as_ref().map(|dns| Arc::new(dns.handle()) as _),
+            forwards: forwards.reporter(),
             log: log.clone(),
             events: EventBuffer::default(),
             options: ArcSwap::from_pointee(config.http.options.clone()),

@@ -3,7 +3,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::api::or_empty;
+use usher_model::api::or_empty;
 
 /// A key with its value (`/v1/kv`). The fields have the order in which Consul's watches print them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

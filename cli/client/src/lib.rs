@@ -11,13 +11,12 @@
 //! - [`request_target`]: paths and queries. [`ResultVersion`]: blocking queries.
 //! - [`additional_headers`]: requests to other servers than agents.
 //! - [`upload`]: streamed uploads. [`json_list`]: streamed lists.
-//! - [`api`], [`kv_pair`]: response types, which tolerate missing and unknown fields.
+//! - [`kv_pair`]: keys. The other types of responses are in `usher_model::api`.
 //!
 //! Does not depend on the commands. Each request opens its own connection, because commands send only a few.
 
 mod additional_headers;
 pub mod address;
-pub mod api;
 pub mod auto_join;
 pub mod connect;
 pub mod error;
@@ -50,6 +49,7 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
+use usher_model::api::{AgentMember, AgentSelf};
 use usher_platform::tasks;
 
 use self::{
@@ -139,6 +139,15 @@ impl ApiClient {
     fn scoped(&self, request: RequestTarget) -> RequestTarget {
         let request = request.with_nonempty("dc", &self.datacenter);
         if self.stale { request.with_flag("stale") } else { request }
+    }
+
+    pub async fn agent_self(&self) -> Result<AgentSelf, ClientError> {
+        self.get(self.agent_request("/v1/agent/self")).await
+    }
+
+    /// The members of the agent's datacenter.
+    pub async fn members(&self) -> Result<Vec<AgentMember>, ClientError> {
+        self.get(self.agent_request("/v1/agent/members")).await
     }
 
     /// Sends a GET request and parses the JSON response.

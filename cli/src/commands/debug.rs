@@ -17,7 +17,8 @@ use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
 use crate::output::Output;
-use usher_client::{ApiClient, ClientError, api::AgentSelf, flags::HttpFlags, request_target::RequestTarget};
+use usher_client::{ApiClient, ClientError, flags::HttpFlags, request_target::RequestTarget};
+use usher_model::api::AgentSelf;
 
 /// Record an agent's activity, to investigate a problem
 ///
@@ -85,7 +86,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             "-interval must be at least 1s, and -duration at least as long as -interval".into(),
         ));
     }
-    let agent: AgentSelf = client.get(client.agent_request("/v1/agent/self")).await.context("Error querying agent")?;
+    let agent = client.agent_self().await.context("Error querying agent")?;
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let folder = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("usher-debug-{seconds}")));
     // Removes a slash at the end.

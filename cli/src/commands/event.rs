@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use serde::Deserialize;
 
 use super::{CommandError, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, api::or_empty, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::ApiEvent;
 
 /// Send an event to all agents
 ///
@@ -40,13 +40,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Response of the agent.
-#[derive(Deserialize)]
-struct FiredEvent {
-    #[serde(rename = "ID", default, deserialize_with = "or_empty")]
-    id: String,
-}
-
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.name.is_empty() {
@@ -59,7 +52,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let filters = [("node", &args.node), ("service", &args.service), ("tag", &args.tag)];
     let request = filters.into_iter().fold(request, |request, (key, value)| request.with_nonempty(key, value));
     let payload = Bytes::from(args.payload.clone().unwrap_or_default());
-    let fired: FiredEvent = client.put_bytes(request, payload).await.context("Error firing event")?;
+    let fired: ApiEvent = client.put_bytes(request, payload).await.context("Error firing event")?;
     out.line(format!("Event ID: {}", fired.id))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,10 +1,9 @@
 //! `usher forward`: lists the forwards of an agent, or forwards itself.
 
-use std::{collections::BTreeMap, net::SocketAddr, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
-use serde::Deserialize;
-use usher_dns_core::instance_query::{InstanceList, ListedInstance};
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
+use usher_model::api::{ForwardClient, ForwardReport, InstanceList};
 
 use super::{
     error::{CommandError, ErrorContext},
@@ -57,45 +56,13 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         return forward(&args.forwards, client, out).await;
     }
     let response = client.get(client.agent_request("/v1/agent/forwards")).await.context("Error listing forwards")?;
-    if let Some(forwards) = args.format.print_or_parse::<Vec<Forward>>(out, response)? {
+    if let Some(forwards) = args.format.print_or_parse::<Vec<ForwardReport>>(out, response)? {
         out.line(render(&forwards))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Forward {
-    listen: String,
-    target: String,
-    refused: u64,
-    last_refusal: String,
-    reason: String,
-    instances: Vec<ForwardedInstance>,
-    clients: Vec<ForwardClient>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ForwardClient {
-    address: String,
-    open: u64,
-    connections: u64,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ForwardedInstance {
-    address: String,
-    state: String,
-    open: u64,
-    connections: u64,
-    errors: u64,
-    bytes_to_instance: u64,
-    bytes_to_clients: u64,
-}
-
-fn render(forwards: &[Forward]) -> String {
+fn render(forwards: &[ForwardReport]) -> String {
     if forwards.is_empty() {
         return "This agent forwards no ports: the setting 'forward' names them, or 'usher forward PORT=NAME'."
             .to_owned();
@@ -104,7 +71,7 @@ fn render(forwards: &[Forward]) -> String {
     let mut rows = vec![head.map(str::to_owned)];
     let mut notes = Vec::new();
     for forward in forwards {
-        let Forward { listen, target, refused, last_refusal, reason, instances, .. } = forward;
+        let ForwardReport { listen, target, refused, last_refusal, reason, instances, .. } = forward;
         rows.extend(instances.iter().map(|it| {
             let numbers = [it.open, it.connections, it.errors, it.bytes_to_instance, it.bytes_to_clients];
             let [open, connections, errors, to_instance, to_clients] = numbers.map(|number| number.to_string());
@@ -123,9 +90,9 @@ fn render(forwards: &[Forward]) -> String {
 }
 
 /// A table after an empty line; `None` if nobody has connected.
-fn render_clients(forwards: &[Forward]) -> Option<String> {
+fn render_clients(forwards: &[ForwardReport]) -> Option<String> {
     let mut rows = vec![["Listens at", "Client", "Open", "Total"].map(str::to_owned)];
-    for Forward { listen, clients, .. } in forwards {
+    for ForwardReport { listen, clients, .. } in forwards {
         let row =
             |it: &ForwardClient| [listen.clone(), it.address.clone(), it.open.to_string(), it.connections.to_string()];
         rows.extend(clients.iter().map(row));
@@ -199,45 +166,14 @@ fn parse_forward(text: &str) -> Result<ForwardSpec, String> {
     ForwardSpec::parse(listen, target).map_err(|error| error.to_string())
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct FoundInstances {
-    instances: Vec<FoundInstance>,
-    nearest_first: bool,
-    critical: Vec<SocketAddr>,
-    reason: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct FoundInstance {
-    addresses: Vec<std::net::IpAddr>,
-    host: String,
-    port: u16,
-    priority: u16,
-    weight: u16,
-}
-
 async fn find_instances(client: &ApiClient, name: &str) -> Result<InstanceList, usher_client::ClientError> {
-    let request = client.agent_request("/v1/agent/dns/instances").with("name", name);
-    let found: FoundInstances = client.get(request).await?;
-    let instance = |it: FoundInstance| ListedInstance {
-        addresses: it.addresses,
-        host: it.host,
-        port: it.port,
-        priority: it.priority,
-        weight: it.weight,
-    };
-    Ok(InstanceList {
-        instances: found.instances.into_iter().map(instance).collect(),
-        is_nearest_first: found.nearest_first,
-        critical: found.critical,
-        reason: found.reason,
-    })
+    client.get(client.agent_request("/v1/agent/dns/instances").with("name", name)).await
 }
 
 #[cfg(test)]
 mod tests {
+    use usher_model::api::ForwardedInstance;
+
     use super::*;
 
     #[test]
@@ -251,20 +187,20 @@ mod tests {
             ..ForwardedInstance::default()
         };
         let forwards = [
-            Forward {
+            ForwardReport {
                 listen: "127.0.0.1:5432".into(),
                 target: "db".into(),
                 instances: vec![instance("10.0.0.1:5432", "ready", 3), instance("10.0.0.2:5433", "draining", 0)],
                 clients: vec![ForwardClient { address: "127.0.0.1".into(), open: 3, connections: 34 }],
-                ..Forward::default()
+                ..ForwardReport::default()
             },
-            Forward {
+            ForwardReport {
                 listen: "/run/cache.sock".into(),
                 target: "redis".into(),
                 refused: 2,
                 last_refusal: "no service \"redis\"".into(),
                 reason: "no service \"redis\"".into(),
-                ..Forward::default()
+                ..ForwardReport::default()
             },
         ];
         let wanted = "\

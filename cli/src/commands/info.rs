@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, api::AgentSelf, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Show statistics of a running agent, for operators
 ///
@@ -23,7 +23,7 @@ pub struct Args {
 
 /// Runs the command.
 pub async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let agent: AgentSelf = client.get(client.agent_request("/v1/agent/self")).await.context("Error querying agent")?;
+    let agent = client.agent_self().await.context("Error querying agent")?;
     let text = render_stats(&agent.stats);
     if !text.is_empty() {
         out.line(text)?;

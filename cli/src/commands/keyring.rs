@@ -7,7 +7,8 @@ use serde_json::json;
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags};
 use crate::output::Output;
-use usher_client::{ApiClient, api::KeyringResponse, flags::HttpFlags, request_target::RequestTarget};
+use usher_client::{ApiClient, flags::HttpFlags, request_target::RequestTarget};
+use usher_model::api::KeyringResponse;
 
 const PATH: &str = "/v1/operator/keyring";
 /// Valid relay factors.

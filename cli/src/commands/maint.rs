@@ -6,7 +6,8 @@ use serde::de::IgnoredAny;
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, api, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api;
 use usher_syntax::one_line;
 
 /// ID of the check of a node in maintenance.

@@ -15,7 +15,8 @@ use super::{
     format::{FormatFlags, TableColumns},
 };
 use crate::output::{Output, columns::columns};
-use usher_client::{ApiClient, api::AgentMember, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::AgentMember;
 
 /// Index of the column `Partition`, which Consul has since 1.11. Partitions are part of its enterprise edition.
 const PARTITION: usize = 7;
@@ -198,7 +199,7 @@ mod tests {
 
     fn member(name: &str, addr: &str, status: i64, tags: &[(&str, &str)]) -> AgentMember {
         let tags = tags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        AgentMember { name: name.into(), addr: addr.into(), port: 8301, status, tags }
+        AgentMember { name: name.into(), addr: addr.into(), port: 8301, status, tags, ..AgentMember::default() }
     }
 
     fn pool() -> Vec<AgentMember> {

@@ -2,15 +2,14 @@
 
 use std::process::ExitCode;
 
-use usher_model::coordinate::{Coordinate, DIMENSIONS};
+use usher_model::{
+    api::{self, DatacenterCoordinates, NodeCoordinate},
+    coordinate::Coordinate,
+};
 
 use super::{CommandError, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{
-    ApiClient,
-    api::{self, AgentSelf, DatacenterCoordinates, NodeCoordinate},
-    flags::HttpFlags,
-};
+use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Estimate the round-trip time between two nodes
 ///
@@ -52,7 +51,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     };
     let known = if args.wan { wan_coordinates(client).await? } else { lan_coordinates(client).await? };
     let find_coordinate = |name: &str| {
-        let found = known.iter().find(|it| it.node.eq_ignore_ascii_case(name)).map(|it| parse_coordinate(&it.coord));
+        let found = known.iter().find(|it| it.node.eq_ignore_ascii_case(name)).map(|it| Coordinate::from(&it.coord));
         found.ok_or_else(|| CommandError::Other(format!("Could not find a coordinate for node {name:?}")))
     };
     out.line(render_estimate(one, &other, &find_coordinate(one)?, &find_coordinate(&other)?, args.wan))?;
@@ -61,8 +60,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
 
 /// Name of the queried agent.
 async fn own_name(client: &ApiClient, wan: bool) -> Result<String, CommandError> {
-    let agent: AgentSelf =
-        client.get(client.agent_request("/v1/agent/self")).await.context("Unable to look up agent info")?;
+    let agent = client.agent_self().await.context("Unable to look up agent info")?;
     let api::AgentConfig { node_name, datacenter, .. } = agent.config;
     Ok(if wan { format!("{node_name}.{datacenter}") } else { node_name })
 }
@@ -75,17 +73,11 @@ async fn lan_coordinates(client: &ApiClient) -> Result<Vec<NodeCoordinate>, Comm
 async fn wan_coordinates(client: &ApiClient) -> Result<Vec<NodeCoordinate>, CommandError> {
     let datacenters: Vec<DatacenterCoordinates> =
         client.get(client.agent_request("/v1/coordinate/datacenters")).await.context("Error getting coordinates")?;
-    let servers = datacenters.into_iter().flat_map(|DatacenterCoordinates { datacenter, coordinates }| {
+    let servers = datacenters.into_iter().flat_map(|DatacenterCoordinates { datacenter, coordinates, .. }| {
         let named = move |it: NodeCoordinate| NodeCoordinate { node: format!("{}.{datacenter}", it.node), ..it };
         coordinates.into_iter().map(named)
     });
     Ok(servers.collect())
-}
-
-fn parse_coordinate(api_coordinate: &api::ApiCoordinate) -> Coordinate {
-    let mut vec = [0.0; DIMENSIONS];
-    vec.iter_mut().zip(&api_coordinate.vec).for_each(|(part, api_coordinate)| *part = *api_coordinate);
-    Coordinate { vec, adjustment: api_coordinate.adjustment, height: api_coordinate.height, ..Coordinate::default() }
 }
 
 fn render_estimate(one: &str, other: &str, from: &Coordinate, to: &Coordinate, wan: bool) -> String {
@@ -101,7 +93,8 @@ mod tests {
     // Consul's command prints the same coordinates this way.
     #[test]
     fn an_estimate_in_milliseconds() {
-        let at = |vec: Vec<f64>| parse_coordinate(&api::ApiCoordinate { vec, adjustment: 0.0, height: 1e-5 });
+        let at =
+            |vec: Vec<f64>| Coordinate::from(&api::ApiCoordinate { vec, error: 0.0, adjustment: 0.0, height: 1e-5 });
         assert_eq!(
             render_estimate("a", "b", &at(vec![0.001]), &at(vec![0.02, 0.0]), false),
             "Estimated a <-> b rtt: 19.020 ms (using LAN coordinates)"

@@ -31,5 +31,4 @@ pub use self::{
     },
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     ui::is_ui_path,
-    v1::catalog::fail_open::FailOpenView,
 };

@@ -16,6 +16,7 @@ use hickory_proto::{
 use usher_catalog::{ServiceInstance, fail_open::FailingOpen, prepared_query::ServiceQuery};
 use usher_model::{
     Check, HealthStatus, LAN_IPV4, LAN_IPV6,
+    api::{Explanation, InstanceExplanation},
     discoverability::parse_address,
     permission::{Permission, Resource},
 };
@@ -49,37 +50,6 @@ pub enum ExplainError {
     Name(String, InvalidName),
     #[error("{0:?} is not a type of DNS records")]
     Type(String),
-}
-
-/// The explanation of a query.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Explanation {
-    pub question: String,
-    /// The target that the name was parsed as.
-    pub read_as: String,
-    /// Lookups in the catalog, and their results.
-    pub steps: Vec<String>,
-    /// The instances of the service, if the query is for one.
-    pub instances: Vec<InstanceExplanation>,
-    /// The size of the response in bytes.
-    pub size: usize,
-    /// The response: code and flags first, then one line for each record.
-    pub reply: Vec<String>,
-    /// The Extended DNS Error of the response (RFC 8914), if it has one.
-    pub reason: Option<String>,
-}
-
-/// An instance, and whether it may be returned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InstanceExplanation {
-    pub node: String,
-    pub id: String,
-    /// The address of the service, else that of its node.
-    pub address: String,
-    pub port: i64,
-    pub status: String,
-    pub answerable: bool,
-    pub why: String,
 }
 
 /// The conditions for an instance to be returned. An error is the reason why it is not.

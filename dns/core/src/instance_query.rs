@@ -8,6 +8,8 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use usher_model::api::{InstanceList, ListedInstance};
+
 use crate::{
     answer::{Answer, AnswerContext, InstancePicker, answer, critical_addresses},
     answer_config::AnswerConfig,
@@ -35,32 +37,6 @@ pub struct InstanceQueryError {
 pub struct InstanceQuery {
     name: String,
     query: ExplainQuery,
-}
-
-/// An instance, with what is needed to connect to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListedInstance {
-    /// Its addresses. If they are not known, `host` has to be resolved.
-    pub addresses: Vec<IpAddr>,
-    /// The target of its SRV record.
-    pub host: String,
-    pub port: u16,
-    /// Clients use the lowest first.
-    pub priority: u16,
-    /// Its share of connections among those of equal priority; 0 while it drains.
-    pub weight: u16,
-}
-
-/// The instances of a name at one point in time.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InstanceList {
-    pub instances: Vec<ListedInstance>,
-    /// Whether the nearest come first, because the name asks for that.
-    pub is_nearest_first: bool,
-    /// Instances of the same service that are critical, and not returned.
-    pub critical: Vec<SocketAddr>,
-    /// Why there are no instances; empty if there are some, or in Consul mode.
-    pub reason: String,
 }
 
 impl InstanceQuery {

@@ -9,17 +9,21 @@ use std::{
 use futures_util::future::BoxFuture;
 
 use super::{
-    async_lookup, remote_datacenter::DatacenterSearch, secondaries::SecondaryStatus, server_state::DnsServerState,
+    async_lookup,
+    instance_follower::{InstanceFollower, find_instances},
+    remote_datacenter::DatacenterSearch,
+    server_state::DnsServerState,
     single_request::answer_request,
 };
 use usher_dns_core::{
     answer::ExternalNames,
     client::{DnsClient, DnsTransport},
-    explain::{ExplainError, ExplainQuery, Explanation},
-    query_stats::QueryStats,
+    explain::ExplainQuery,
+    instance_query::{InstanceQuery, InstanceQueryError},
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
     wire::{flag, read_u16, request::UPDATE},
 };
+use usher_model::api::{DnsInspector, Explanation, InspectionError, InstanceList, QueryStats, SecondaryStatus};
 
 /// The handle to a DNS server, which it may outlive.
 #[derive(Clone)]
@@ -27,17 +31,16 @@ pub struct DnsHandle {
     pub(super) state: Arc<DnsServerState>,
 }
 
-impl DnsHandle {
-    /// Runs a query for `name` and the type named `kind`, as from a client on this host, and explains the answer.
-    /// Lookups are done as for any query.
-    pub fn explain<'a>(
+impl DnsInspector for DnsHandle {
+    fn explain<'a>(
         &'a self,
         name: &'a str,
         qtype: &'a str,
-        transport: DnsTransport,
-    ) -> BoxFuture<'a, Result<Explanation, ExplainError>> {
+        over_tcp: bool,
+    ) -> BoxFuture<'a, Result<Explanation, InspectionError>> {
         Box::pin(async move {
-            let query = ExplainQuery::new(name, qtype)?;
+            let query = ExplainQuery::new(name, qtype).map_err(|error| InspectionError::Invalid(error.to_string()))?;
+            let transport = if over_tcp { DnsTransport::Tcp } else { DnsTransport::Udp };
             let client = DnsClient { address: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), ..DnsClient::by(transport) };
             let (mut reply, mut search) = (Vec::new(), DatacenterSearch::new(&self.state, &client));
             if let Some(lookup) = self.ask(&query, &client, &mut reply) {
@@ -75,32 +78,47 @@ impl DnsHandle {
         })
     }
 
-    /// Query statistics of the last hour; `None` if `history` is off.
-    pub fn query_stats(&self) -> Option<QueryStats> {
+    fn query_stats(&self) -> Option<QueryStats> {
         let snapshot = self.state.snapshot(None);
         let is_enabled = self.state.context(&snapshot, None).config.policy.history;
         is_enabled.then(|| self.state.query_stats.stats_at(SystemTime::now()))
     }
 
-    /// The secondaries that this server notifies, with each zone that they may transfer.
-    pub fn secondaries(&self) -> Vec<SecondaryStatus> {
+    fn secondaries(&self) -> Vec<SecondaryStatus> {
         self.state.secondary_statuses()
     }
 
-    /// Responds to a dynamic update that a client agent passes on; `None` if it is none. The client's address is not
-    /// known here, so the update has to be signed.
-    pub fn answer_update<'a>(&'a self, packet: &'a [u8]) -> BoxFuture<'a, Option<Vec<u8>>> {
+    fn answer_update<'a>(&'a self, packet: &'a [u8]) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move {
             read_u16(packet, 2).filter(|flags| (flags & flag::OPCODE) >> 11 == UPDATE)?;
             answer_request(&self.state, packet, &DnsClient::by(DnsTransport::Udp)).await
         })
     }
 
-    /// The service that `name` refers to, if it is one in this datacenter.
-    pub fn service_of(&self, name: &str) -> Option<String> {
+    fn service_of(&self, name: &str) -> Option<String> {
         let query = ExplainQuery::new(name, "SRV").ok()?;
         let snapshot = self.state.snapshot(None);
         query.target_service(&self.state.context(&snapshot, None))
+    }
+
+    fn instances<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(String, InstanceList), InspectionError>> {
+        Box::pin(async move {
+            let query = self.instance_query(name).map_err(|error| InspectionError::Invalid(error.to_string()))?;
+            let (_, found) = find_instances(&self.state, &query).await;
+            Ok((query.name().to_owned(), found.map_err(|failure| InspectionError::Failed(failure.to_string()))?))
+        })
+    }
+}
+
+impl DnsHandle {
+    /// The query for the instances of `name`: a service, or a DNS name of one or of a prepared query.
+    pub fn instance_query(&self, name: &str) -> Result<InstanceQuery, InstanceQueryError> {
+        let snapshot = self.state.snapshot(None);
+        InstanceQuery::new(name, self.state.context(&snapshot, None).config)
+    }
+
+    pub fn follow_instances(&self, query: InstanceQuery) -> InstanceFollower {
+        InstanceFollower::new(self.state.clone(), query)
     }
 
     fn ask(&self, query: &ExplainQuery, client: &DnsClient, reply: &mut Vec<u8>) -> Option<AsyncLookup> {

@@ -9,17 +9,17 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use tokio::{sync::watch, time::sleep};
 use usher_catalog::{Topic, TopicWatch};
 
-use super::{async_lookup, handle::DnsHandle, remote_datacenter::DatacenterSearch, server_state::DnsServerState};
+use super::{async_lookup, remote_datacenter::DatacenterSearch, server_state::DnsServerState};
 use usher_dns_core::{
     answer::ExternalNames,
     client::{DnsClient, DnsTransport},
-    instance_query::{InstanceList, InstanceQuery, InstanceQueryError},
+    instance_query::InstanceQuery,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
 };
+use usher_model::api::InstanceList;
 
 /// Maximum time between looks at the instances. Changes of the service and of prepared queries are seen at once, those of
 /// permissions and distances at the next look.
@@ -29,7 +29,7 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// Where the instances come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct InstanceSource {
+pub(super) struct InstanceSource {
     /// The other datacenter that answers, if one does.
     datacenter: Option<String>,
     service: Option<String>,
@@ -48,37 +48,20 @@ pub struct InstanceFollower {
     has_looked: bool,
 }
 
-impl DnsHandle {
-    /// The query for the instances of `name`: a service, or a DNS name of one or of a prepared query.
-    pub fn instance_query(&self, name: &str) -> Result<InstanceQuery, InstanceQueryError> {
-        let snapshot = self.state.snapshot(None);
-        InstanceQuery::new(name, self.state.context(&snapshot, None).config)
-    }
-
-    /// The instances that a client on this host gets for `query`.
-    pub fn find_instances<'a>(
-        &'a self,
-        query: &'a InstanceQuery,
-    ) -> BoxFuture<'a, Result<InstanceList, LookupFailure>> {
-        Box::pin(async move { find_instances(&self.state, query).await.1 })
-    }
-
-    /// Follows the instances of `query`.
-    pub fn follow_instances(&self, query: InstanceQuery) -> InstanceFollower {
-        InstanceFollower {
-            state: self.state.clone(),
+impl InstanceFollower {
+    pub(super) fn new(state: Arc<DnsServerState>, query: InstanceQuery) -> Self {
+        Self {
             query,
             source: InstanceSource::default(),
             changes: [None, None],
-            query_changes: self.state.catalog().watch(Topic::Queries),
-            knowledge_changes: self.state.catalog().watch(Topic::Knowledge),
-            reloads: self.state.reloads.subscribe(),
+            query_changes: state.catalog().watch(Topic::Queries),
+            knowledge_changes: state.catalog().watch(Topic::Knowledge),
+            reloads: state.reloads.subscribe(),
             has_looked: false,
+            state,
         }
     }
-}
 
-impl InstanceFollower {
     /// The instances: at the first call at once, then as soon as they may have changed.
     pub async fn next(&mut self) -> Result<InstanceList, LookupFailure> {
         if std::mem::replace(&mut self.has_looked, true) {
@@ -121,7 +104,7 @@ async fn changed(changes: &mut Option<TopicWatch>) {
 }
 
 /// Finds the instances in the datacenter that answers, and fetches what is missing.
-async fn find_instances(
+pub(super) async fn find_instances(
     state: &DnsServerState,
     query: &InstanceQuery,
 ) -> (InstanceSource, Result<InstanceList, LookupFailure>) {

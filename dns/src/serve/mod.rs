@@ -45,7 +45,6 @@ pub use self::{
     handle::DnsHandle,
     handover::InheritedSockets,
     instance_follower::InstanceFollower,
-    secondaries::SecondaryStatus,
     tls_identity::TlsIdentity,
     update_route::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter},
 };

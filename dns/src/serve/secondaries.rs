@@ -5,20 +5,6 @@ use std::{collections::HashMap, net::SocketAddr, time::SystemTime};
 
 use parking_lot::Mutex;
 
-/// The copy of a zone on a secondary.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SecondaryStatus {
-    pub address: SocketAddr,
-    pub zone: String,
-    /// The serial that the secondary answers with, if it has told it.
-    pub serial: Option<u32>,
-    /// The newest serial here, if there is a version.
-    pub newest_serial: Option<u32>,
-    /// When the secondary last accepted a NOTIFY.
-    pub notified_at: Option<SystemTime>,
-    pub last_error: Option<(SystemTime, String)>,
-}
-
 /// Status of one copy of a zone on a secondary.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CopyStatus {

@@ -19,9 +19,10 @@ use usher_catalog::{
     authz::{AclResolver, AgentTokens, DnsClientMatcher},
     knowledge::KnownCatalog,
 };
+use usher_model::api::{SecondaryStatus, format_time};
 
 use super::{
-    secondaries::{SecondaryStatus, SecondaryTable, has_version},
+    secondaries::{SecondaryTable, has_version},
     shared_counters::SharedCounters,
     update_route::UpdateRoute,
 };
@@ -329,13 +330,15 @@ impl DnsServerState {
         let pairs = secondaries.iter().flat_map(|address| zones.iter().map(move |zone| (*address, &zone.origin)));
         let status = |(address, origin): (SocketAddr, &Vec<u8>)| {
             let copy = self.secondaries.status(address, origin);
+            let (failed, error) = copy.last_error.unzip();
             SecondaryStatus {
-                address,
+                server: address.to_string(),
                 zone: display_name(origin),
                 serial: copy.serial,
                 newest_serial: self.zone_version(origin).map(|version| version.serial()),
-                notified_at: copy.notified_at,
-                last_error: copy.last_error,
+                notified: copy.notified_at.map(format_time).unwrap_or_default(),
+                failed: failed.map(format_time).unwrap_or_default(),
+                error: error.unwrap_or_default(),
             }
         };
         pairs.map(status).collect()

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
+use usher_model::api::CreatedSession;
 
 use super::procedure::{LockAction, LockEvent, Procedure, ReadTarget, StoreFailure, StoreRequest};
 use crate::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair, request_target::RequestTarget};
@@ -15,12 +16,6 @@ pub struct LockSession<'a> {
     id: String,
     /// Time before the session was created.
     opened_at: Instant,
-}
-
-#[derive(serde::Deserialize)]
-struct CreatedSession {
-    #[serde(rename = "ID")]
-    id: String,
 }
 
 impl<'a> LockSession<'a> {

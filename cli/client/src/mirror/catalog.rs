@@ -18,10 +18,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
-use usher_model::{Service, ServiceDefinition, service::FieldPresence};
+use usher_model::{Service, ServiceDefinition, api::or_empty, service::FieldPresence};
 
 use super::MirrorPlan;
-use crate::api::or_empty;
 
 /// Mark of copies from Consul.
 pub const ORIGIN_CONSUL: &str = "consul";

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::sync_status::PartReporter;
-use crate::{ApiClient, ClientError, api::AgentMember};
+use crate::{ApiClient, ClientError};
 
 /// Poll interval. It is shorter than the time in which a moved host starts again.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ pub(super) async fn prune_left_members(consul: &ApiClient, part: PartReporter<'_
 }
 
 async fn once(consul: &ApiClient) -> Result<(), ClientError> {
-    let members: Vec<AgentMember> = consul.get(consul.agent_request("/v1/agent/members")).await?;
+    let members = consul.members().await?;
     for member in members.iter().filter(|member| member.status == LEFT) {
         let request = consul.agent_request("/v1/agent/force-leave").segment(&member.name);
         consul.put(request.with_flag("prune"), None).await?;

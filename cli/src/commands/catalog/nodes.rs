@@ -11,7 +11,8 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, api::CatalogNode, flags::ClusterFlags};
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::CatalogNode;
 
 /// List the nodes of a datacenter
 ///

@@ -11,7 +11,8 @@ use crate::{
     },
     output::{Output, columns::columns_with_gap},
 };
-use usher_client::{ApiClient, api::NodeServices, flags::ClusterFlags, request_target::RequestTarget};
+use usher_client::{ApiClient, flags::ClusterFlags, request_target::RequestTarget};
+use usher_model::api::NodeServices;
 
 /// Number of spaces between a service and its tags.
 const GAP: usize = 6;
@@ -109,7 +110,7 @@ fn render_with_tags(services: ServiceTags) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use usher_client::api::NodeService;
+    use usher_model::api::NodeService;
 
     fn instance(id: &str, service: &str, tags: &[&str]) -> (String, NodeService) {
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();

@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
@@ -13,6 +12,7 @@ use crate::{
     output::{Output, columns::columns},
 };
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{Explanation, InstanceExplanation};
 
 /// Explain the response to a DNS query
 ///
@@ -48,7 +48,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         request = request.with_flag("tcp");
     }
     let response = client.get(request).await.context("Error explaining the answer")?;
-    let Some(explanation) = args.format.print_or_parse::<ExplainResponse>(out, response)? else {
+    let Some(explanation) = args.format.print_or_parse::<Explanation>(out, response)? else {
         return Ok(ExitCode::SUCCESS);
     };
     out.line(render_explanation(&explanation))?;
@@ -61,35 +61,12 @@ async fn complete_name(name: &str, client: &ApiClient) -> String {
         return name.to_owned();
     }
     // Without the permission to ask, the default domain is the best guess.
-    let agent: Value = client.get(client.agent_request("/v1/agent/self")).await.unwrap_or_default();
-    let domain = agent.pointer("/DebugConfig/DNSDomain").and_then(Value::as_str).unwrap_or("consul.");
+    let agent = client.agent_self().await.unwrap_or_default();
+    let domain = agent.debug_config.get("DNSDomain").and_then(Value::as_str).unwrap_or("consul.");
     format!("{name}.service.{domain}")
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ExplainResponse {
-    question: String,
-    read_as: String,
-    steps: Vec<String>,
-    instances: Vec<ExplainedInstance>,
-    reply: Vec<String>,
-    reason: Option<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ExplainedInstance {
-    node: String,
-    #[serde(rename = "ServiceID")]
-    service_id: String,
-    address: String,
-    port: i64,
-    answerable: bool,
-    why: String,
-}
-
-fn render_explanation(explanation: &ExplainResponse) -> String {
+fn render_explanation(explanation: &Explanation) -> String {
     let mut lines = vec![format!("Query:     {}", explanation.question), format!("Read as:   {}", explanation.read_as)];
     lines.extend(explanation.steps.iter().map(|step| format!("           {step}")));
     if !explanation.instances.is_empty() {
@@ -107,10 +84,10 @@ fn render_explanation(explanation: &ExplainResponse) -> String {
     lines.join("\n")
 }
 
-fn row(instance: &ExplainedInstance) -> Vec<String> {
-    let ExplainedInstance { node, service_id, address, port, answerable, why } = instance;
+fn row(instance: &InstanceExplanation) -> Vec<String> {
+    let InstanceExplanation { node, id, address, port, answerable, why, .. } = instance;
     let answerable = if *answerable { "yes" } else { "no" };
-    vec![node.clone(), service_id.clone(), format!("{address}:{port}"), answerable.to_owned(), why.clone()]
+    vec![node.clone(), id.clone(), format!("{address}:{port}"), answerable.to_owned(), why.clone()]
 }
 
 #[cfg(test)]
@@ -119,21 +96,22 @@ mod tests {
 
     #[test]
     fn an_explanation_is_formatted() {
-        let instance = |id: &str, answerable, why: &str| ExplainedInstance {
+        let instance = |id: &str, answerable, why: &str| InstanceExplanation {
             node: "n1".into(),
-            service_id: id.into(),
+            id: id.into(),
+            status: String::new(),
             address: "10.0.0.1".into(),
             port: 80,
             answerable,
             why: why.into(),
         };
-        let explanation = ExplainResponse {
+        let explanation = Explanation {
             question: "web.service.consul. A".into(),
             read_as: "instances of service \"web\"".into(),
             steps: vec!["1 of 2 instances may be answered".into()],
             instances: vec![instance("a", true, "weight 1"), instance("b", false, "critical: check \"x\"")],
             reply: vec!["No Error aa".into(), "answer web.service.consul. 0 A 10.0.0.1".into()],
-            reason: None,
+            ..Explanation::default()
         };
         let wanted = "\
 Query:     web.service.consul. A

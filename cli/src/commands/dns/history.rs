@@ -2,9 +2,6 @@
 
 use std::process::ExitCode;
 
-use serde::Deserialize;
-
-use super::ClientQueries;
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -13,6 +10,7 @@ use crate::{
     output::{Output, columns::columns},
 };
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{ChangeView, NameHistoryView};
 
 /// Show how a name's instances changed in the last hour, and which clients queried it
 ///
@@ -38,37 +36,14 @@ pub struct Args {
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.agent_request("/v1/agent/dns/history").with("name", &args.name);
     let response = client.get(request).await.context("Error reading the history")?;
-    let Some(history) = args.format.print_or_parse::<HistoryResponse>(out, response)? else {
+    let Some(history) = args.format.print_or_parse::<NameHistoryView>(out, response)? else {
         return Ok(ExitCode::SUCCESS);
     };
     out.line(render_history(&history))?;
     Ok(ExitCode::SUCCESS)
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HistoryResponse {
-    name: String,
-    service: String,
-    since: String,
-    changes: Vec<HistoryChange>,
-    questions: u64,
-    askers: Vec<ClientQueries>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HistoryChange {
-    time: String,
-    node: String,
-    #[serde(rename = "ServiceID")]
-    service_id: String,
-    before: String,
-    after: String,
-    why: String,
-}
-
-fn render_history(history: &HistoryResponse) -> String {
+fn render_history(history: &NameHistoryView) -> String {
     let mut parts = vec![match (history.service.as_str(), history.since.as_str()) {
         ("", _) => format!("{} is not the name of a service.", history.name),
         (service, "") => format!("No server has recorded changes of {service}."),
@@ -98,8 +73,8 @@ fn render_history(history: &HistoryResponse) -> String {
     parts.join("\n\n")
 }
 
-fn row(change: &HistoryChange) -> [String; 5] {
-    let HistoryChange { time, node, service_id, before, after, why } = change;
+fn row(change: &ChangeView) -> [String; 5] {
+    let ChangeView { time, node, service_id, before, after, why, .. } = change;
     let word = |state: &str, none: &str| if state.is_empty() { none.to_owned() } else { state.to_owned() };
     let transition = format!("{} > {}", word(before, "new"), word(after, "gone"));
     [time.clone(), node.clone(), service_id.clone(), transition, why.clone()]
@@ -107,26 +82,30 @@ fn row(change: &HistoryChange) -> [String; 5] {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::api::ClientStatsView;
+
     use super::*;
 
     #[test]
     fn a_history_is_formatted() {
-        let change = |before: &str, after: &str, why: &str| HistoryChange {
+        let change = |before: &str, after: &str, why: &str| ChangeView {
             time: "2026-01-01T00:00:00.5Z".into(),
             node: "n1".into(),
             service_id: "w1".into(),
             before: before.into(),
             after: after.into(),
             why: why.into(),
+            ..ChangeView::default()
         };
         let client_queries =
-            ClientQueries { address: "10.0.0.1".into(), questions: 3, last: "2026-01-01T00:00:01Z".into() };
-        let history = HistoryResponse {
+            ClientStatsView { address: "10.0.0.1".into(), questions: 3, last: "2026-01-01T00:00:01Z".into() };
+        let history = NameHistoryView {
             name: "web.service.consul.".into(),
             service: "web".into(),
             since: "2026-01-01T00:00:00Z".into(),
             changes: vec![change("passing", "critical", "check \"http\""), change("", "passing", "registered")],
             questions: 3,
+            minutes: Vec::new(),
             askers: vec![client_queries],
         };
         let wanted = "\
@@ -139,7 +118,7 @@ This agent received 3 queries for web.service.consul. in the last hour.
 Client    Queries  Last
 10.0.0.1  3        2026-01-01T00:00:01Z";
         assert_eq!(render_history(&history), wanted);
-        let nothing = HistoryResponse { name: "a.consul.".into(), ..HistoryResponse::default() };
+        let nothing = NameHistoryView { name: "a.consul.".into(), ..NameHistoryView::default() };
         assert_eq!(
             render_history(&nothing),
             "a.consul. is not the name of a service.\n\nThis agent received no queries for a.consul. in the last hour."

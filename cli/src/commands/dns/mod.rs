@@ -36,12 +36,3 @@ impl Command {
         }
     }
 }
-
-/// Queries of one client.
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ClientQueries {
-    address: String,
-    questions: u64,
-    last: String,
-}

@@ -2,8 +2,6 @@
 
 use std::process::ExitCode;
 
-use serde::Deserialize;
-
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -12,6 +10,7 @@ use crate::{
     output::{Output, columns::columns},
 };
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::SecondaryStatus;
 
 /// List the secondary name servers
 ///
@@ -33,25 +32,13 @@ pub struct Args {
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let response = client.get(client.agent_request("/v1/agent/dns/secondaries")).await;
     let response = response.context("Error listing secondary name servers")?;
-    if let Some(secondaries) = args.format.print_or_parse::<Vec<Secondary>>(out, response)? {
+    if let Some(secondaries) = args.format.print_or_parse::<Vec<SecondaryStatus>>(out, response)? {
         out.line(render(&secondaries))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Secondary {
-    server: String,
-    zone: String,
-    serial: Option<u32>,
-    newest_serial: Option<u32>,
-    notified: String,
-    failed: String,
-    error: String,
-}
-
-fn render(secondaries: &[Secondary]) -> String {
+fn render(secondaries: &[SecondaryStatus]) -> String {
     if secondaries.is_empty() {
         return "This agent notifies no secondary name servers: dns_config.notify and dns_config.transfers name them and \
                 the zones."
@@ -73,7 +60,7 @@ mod tests {
 
     #[test]
     fn secondaries_are_formatted() {
-        let secondary = |server: &str, serial, notified: &str, error: &str| Secondary {
+        let secondary = |server: &str, serial, notified: &str, error: &str| SecondaryStatus {
             server: server.into(),
             zone: "consul.".into(),
             serial,

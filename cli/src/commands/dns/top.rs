@@ -2,9 +2,6 @@
 
 use std::process::ExitCode;
 
-use serde::Deserialize;
-
-use super::ClientQueries;
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -13,6 +10,7 @@ use crate::{
     output::{Output, columns::columns},
 };
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{ClientStatsView, NameStatsView, TopNamesView};
 
 /// Maximum number of clients that are shown for each name.
 const ASKERS: usize = 3;
@@ -44,32 +42,15 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         request = request.with("limit", &limit.to_string());
     }
     let response = client.get(request).await.context("Error listing queries")?;
-    let Some(top) = args.format.print_or_parse::<TopResponse>(out, response)? else {
+    let Some(top) = args.format.print_or_parse::<TopNamesView>(out, response)? else {
         return Ok(ExitCode::SUCCESS);
     };
     out.line(render_top(&top))?;
     Ok(ExitCode::SUCCESS)
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct TopResponse {
-    names: Vec<QueriedName>,
-    missing: Vec<QueriedName>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct QueriedName {
-    name: String,
-    questions: u64,
-    last: String,
-    askers: Vec<ClientQueries>,
-    nearest: Option<String>,
-}
-
-fn render_top(top: &TopResponse) -> String {
-    let TopResponse { names, missing } = top;
+fn render_top(top: &TopNamesView) -> String {
+    let TopNamesView { names, missing } = top;
     if names.is_empty() && missing.is_empty() {
         return "This agent received no queries for its domain in the last hour.".to_owned();
     }
@@ -85,13 +66,13 @@ fn render_top(top: &TopResponse) -> String {
     parts.join("\n\n")
 }
 
-fn table(head: [&str; 4], names: &[QueriedName], last: impl Fn(&QueriedName) -> String) -> String {
+fn table(head: [&str; 4], names: &[NameStatsView], last: impl Fn(&NameStatsView) -> String) -> String {
     let mut rows = vec![head.map(str::to_owned)];
     rows.extend(names.iter().map(|it| [it.name.clone(), it.questions.to_string(), it.last.clone(), last(it)]));
     columns(rows)
 }
 
-fn join_clients(askers: &[ClientQueries]) -> String {
+fn join_clients(askers: &[ClientStatsView]) -> String {
     let mut named: Vec<String> =
         askers.iter().take(ASKERS).map(|client| format!("{} ({})", client.address, client.questions)).collect();
     if askers.len() > ASKERS {
@@ -107,8 +88,8 @@ mod tests {
     #[test]
     fn queries_are_formatted() {
         let client =
-            |address: &str, questions| ClientQueries { address: address.into(), questions, last: String::new() };
-        let queried = |name: &str, askers: Vec<ClientQueries>, nearest: Option<&str>| QueriedName {
+            |address: &str, questions| ClientStatsView { address: address.into(), questions, last: String::new() };
+        let queried = |name: &str, askers: Vec<ClientStatsView>, nearest: Option<&str>| NameStatsView {
             name: name.into(),
             questions: 7,
             last: "2026-01-01T00:00:00Z".into(),
@@ -116,7 +97,7 @@ mod tests {
             nearest: nearest.map(str::to_owned),
         };
         let askers = vec![client("10.0.0.1", 4), client("10.0.0.2", 1), client("10.0.0.3", 1), client("10.0.0.4", 1)];
-        let top = TopResponse {
+        let top = TopNamesView {
             names: vec![queried("web.service.consul.", askers, None)],
             missing: vec![queried("wbe.service.consul.", vec![], Some("web.service.consul."))],
         };
@@ -128,6 +109,6 @@ Nonexistent name     Queries  Last                  Similar name
 wbe.service.consul.  7        2026-01-01T00:00:00Z  web.service.consul.";
         assert_eq!(render_top(&top), wanted);
         let nothing = "This agent received no queries for its domain in the last hour.";
-        assert_eq!(render_top(&TopResponse::default()), nothing);
+        assert_eq!(render_top(&TopNamesView::default()), nothing);
     }
 }

@@ -15,7 +15,8 @@ use crate::{
     },
     output::{Output, progress::ProgressLine},
 };
-use usher_client::{ApiClient, api::or_empty, kv_pair::ApiKvPair};
+use usher_client::{ApiClient, kv_pair::ApiKvPair};
+use usher_model::api::or_empty;
 
 /// Import keys from JSON
 ///

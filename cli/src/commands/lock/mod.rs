@@ -21,7 +21,6 @@ use super::error::{CommandError, ErrorContext};
 use crate::output::Output;
 use usher_client::{
     ApiClient,
-    api::AgentSelf,
     flags::ClusterFlags,
     lock::{
         acquire::{Acquire, AcquireOutcome},
@@ -134,7 +133,7 @@ impl LockOptions {
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let options = LockOptions::from_args(args)?;
-    let _agent: AgentSelf = client.get(client.agent_request("/v1/agent/self")).await.context("Error querying agent")?;
+    let _agent = client.agent_self().await.context("Error querying agent")?;
     let signals = CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     let open_result = LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await;
     let store = open_result.context("Lock acquisition failed: failed to create session")?;

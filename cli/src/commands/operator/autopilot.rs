@@ -8,7 +8,8 @@ use crate::{
     commands::{CommandError, IgnoredArgs, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::Output,
 };
-use usher_client::{ApiClient, api::AutopilotConfiguration, flags::ClusterFlags};
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::AutopilotConfiguration;
 use usher_syntax::duration;
 
 const PATH: &str = "/v1/operator/autopilot/configuration";
@@ -199,7 +200,7 @@ fn merge_config(args: &SetConfig, config: AutopilotConfiguration) -> AutopilotCo
         redundancy_zone_tag: text(&args.redundancy_zone_tag, config.redundancy_zone_tag),
         disable_upgrade_migration: args.disable_upgrade_migration.unwrap_or(config.disable_upgrade_migration),
         upgrade_version_tag: text(&args.upgrade_version_tag, config.upgrade_version_tag),
-        modify_index: config.modify_index,
+        ..config
     }
 }
 

@@ -12,11 +12,8 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{
-    ApiClient,
-    api::{RaftConfiguration, RaftServer},
-    flags::ClusterFlags,
-};
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::{RaftConfiguration, RaftServer};
 
 /// List the Raft servers, remove one or transfer leadership
 ///

@@ -1,14 +1,13 @@
 //! `usher operator usage`: counts the entries of the catalog.
 
-use std::{collections::BTreeMap, process::ExitCode};
-
-use serde::Deserialize;
+use std::process::ExitCode;
 
 use crate::{
     commands::{CommandError, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::{Output, columns::columns_with_gap},
 };
 use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::UsageResponse;
 
 /// Count the entries of the catalog
 ///
@@ -43,21 +42,6 @@ pub struct Instances {
     cluster: ClusterFlags,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct UsageResponse {
-    usage: BTreeMap<String, DatacenterUsage>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct DatacenterUsage {
-    nodes: u64,
-    services: u64,
-    billable_service_instances: u64,
-    connect_service_instances: BTreeMap<String, u64>,
-}
-
 impl Command {
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
@@ -88,7 +72,7 @@ async fn instances(args: &Instances, client: &ApiClient, out: &mut Output) -> Re
 // The layout is that of Consul's command.
 
 fn totals(response: &UsageResponse) -> String {
-    let total: u64 = response.usage.values().map(|counts| counts.billable_service_instances).sum();
+    let total: usize = response.usage.values().map(|counts| counts.billable_service_instances).sum();
     let mut lines = vec![format!("Billable Service Instances Total: {total}")];
     lines.extend(response.usage.iter().map(|(datacenter, counts)| {
         format!("{datacenter} Billable Service Instances: {}", counts.billable_service_instances)
@@ -100,7 +84,7 @@ fn services(response: &UsageResponse, by_datacenter: bool) -> String {
     let rows = response.usage.iter().map(|(datacenter, counts)| {
         (datacenter.as_str(), counts.services.to_string(), counts.billable_service_instances)
     });
-    let total = response.usage.values().map(|counts| counts.services).sum::<u64>().to_string();
+    let total = response.usage.values().map(|counts| counts.services).sum::<usize>().to_string();
     format!("Billable Services\n{}", table("Services", rows.collect(), &total, by_datacenter))
 }
 
@@ -112,8 +96,8 @@ fn mesh(response: &UsageResponse, by_datacenter: bool) -> String {
 }
 
 /// Table of instance counts. With datacenters it has a sum, with `total` in the first column.
-fn table(first: &str, rows: Vec<(&str, String, u64)>, total: &str, by_datacenter: bool) -> String {
-    let sum: u64 = rows.iter().map(|(_, _, count)| count).sum();
+fn table(first: &str, rows: Vec<(&str, String, usize)>, total: &str, by_datacenter: bool) -> String {
+    let sum: usize = rows.iter().map(|(_, _, count)| count).sum();
     let mut lines = vec![["Datacenter".to_owned(), first.to_owned(), "Service instances".to_owned()]];
     lines.extend(rows.into_iter().map(|(datacenter, cell, count)| [datacenter.to_owned(), cell, count.to_string()]));
     if by_datacenter {
@@ -125,7 +109,7 @@ fn table(first: &str, rows: Vec<(&str, String, u64)>, total: &str, by_datacenter
 fn nodes(response: &UsageResponse) -> String {
     let mut lines = vec![["Datacenter".to_owned(), "Count".to_owned()]];
     lines.extend(response.usage.iter().map(|(datacenter, counts)| [datacenter.clone(), counts.nodes.to_string()]));
-    let total: u64 = response.usage.values().map(|counts| counts.nodes).sum();
+    let total: usize = response.usage.values().map(|counts| counts.nodes).sum();
     lines.extend([[const { String::new() }; 2], ["Total".to_owned(), total.to_string()]]);
     format!("Nodes\n{}", columns_with_gap(lines, GAP))
 }

@@ -9,7 +9,8 @@ use crate::{
     commands::{CommandError, error::ErrorContext},
     output::Output,
 };
-use usher_client::{ApiClient, api::AgentMember, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::AgentMember;
 
 /// Revoke the token and the certificates of a lost host
 ///
@@ -51,8 +52,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         return Err(CommandError::Other(text));
     }
     out.step(format!("==> Revoked the token and the certificates of {node}"))?;
-    let members: Vec<AgentMember> =
-        client.get(client.agent_request("/v1/agent/members")).await.context("Error retrieving members")?;
+    let members = client.members().await.context("Error retrieving members")?;
     if is_active(&members, node) {
         out.line(format!(
             "{node} is still connected and knows the gossip key. As a member it would learn the next one, too. Keep it \

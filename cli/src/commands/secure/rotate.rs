@@ -10,7 +10,8 @@ use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::Output,
 };
-use usher_client::{ApiClient, api::KeyringResponse, flags::HttpFlags};
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::KeyringResponse;
 
 /// Time for client agents to get their new secrets.
 const DEADLINE: Duration = Duration::from_secs(120);

@@ -8,8 +8,8 @@ use crate::{
     commands::error::CommandError,
     output::{Output, columns::columns},
 };
-use usher_api::FailOpenView;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_model::api::FailOpenView;
 use usher_syntax::{duration, one_line, values::go_duration};
 
 /// Path of the rules in the API.

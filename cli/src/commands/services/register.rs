@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use usher_model::{ServiceAddress, ServiceDefinition, definition::service_to_json};
+use usher_model::{ServiceAddress, ServiceDefinition, api::AgentMember, definition::service_to_json};
 
 use super::{check_flags::CheckFlags, definition_files, field_flags::FieldFlags, lease};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     },
     output::Output,
 };
-use usher_client::{ApiClient, ClientError, api::AgentMember, flags::ClusterFlags};
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_syntax::values::go_int;
 
 /// Register services with the agent
@@ -103,7 +103,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
 
 /// Explains why there may be no leader. `error` is that of the request for it.
 async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
-    let members: Result<Vec<AgentMember>, _> = client.get(client.agent_request("/v1/agent/members")).await;
+    let members = client.members().await;
     let members = members.unwrap_or_default();
     let is_server = |member: &AgentMember| member.tags.get("role").is_some_and(|role| role == "consul");
     if let Some(error) = error.filter(|_| members.iter().any(is_server)) {

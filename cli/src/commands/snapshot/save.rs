@@ -15,7 +15,8 @@ use crate::{
     commands::{CommandError, error::ErrorContext},
     output::{Output, progress::ProgressLine},
 };
-use usher_client::{ApiClient, api::AgentSelf, flags::ClusterFlags};
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::AgentSelf;
 
 /// Save the state of the cluster to a file
 ///
@@ -78,8 +79,7 @@ fn append_to_filename(path: &Path, parts: &[&str]) -> PathBuf {
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut path = PathBuf::from(super::file(&args.files)?);
     if !args.append_filename.is_empty() {
-        let agent: AgentSelf =
-            client.get(client.agent_request("/v1/agent/self")).await.context("Error querying agent")?;
+        let agent = client.agent_self().await.context("Error querying agent")?;
         let parts: Vec<&str> = args.append_filename.iter().map(|part| part.text_for(&agent)).collect();
         path = append_to_filename(&path, &parts);
     }

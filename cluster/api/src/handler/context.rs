@@ -24,9 +24,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Origin, authz::Authorizer};
 use usher_cluster::{agent::Datacenter, datacenter::RouteError};
-use usher_dns::serve::DnsHandle;
 use usher_model::{
     Check,
+    api::DnsInspector,
     permission::{Permission, Resource},
 };
 
@@ -59,7 +59,7 @@ pub(crate) struct RequestContext {
     /// The datacenter of `?dc=`, or the agent's own.
     pub(crate) datacenter: Result<Datacenter, RouteError>,
     /// The DNS of this agent, for its statistics; `None` if it does not serve DNS.
-    pub(crate) dns: Option<DnsHandle>,
+    pub(crate) dns: Option<Arc<dyn DnsInspector>>,
     /// Whether the caller prefers text to JSON.
     pub(crate) wants_text: bool,
     /// Whether `Accept` names JSON.

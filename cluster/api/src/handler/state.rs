@@ -13,14 +13,15 @@ use super::{
     options::Options,
     request_limiter::RequestLimiter,
 };
+use usher_model::api::{DnsInspector, ForwardReport};
 use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
 /// State shared by all requests.
 pub struct ApiState {
     pub agent: usher_cluster::agent::Agent,
     /// This agent's DNS; `None` if it does not serve any.
-    pub dns: Option<usher_dns::serve::DnsHandle>,
-    pub forwarder: Arc<usher_forward::Forwarder>,
+    pub dns: Option<Arc<dyn DnsInspector>>,
+    pub forwards: Box<dyn Fn() -> Vec<ForwardReport> + Send + Sync>,
     pub log: LogHub,
     /// User events that this agent received.
     pub events: EventBuffer,

@@ -36,11 +36,11 @@ pub(crate) static ROUTES: &[Route] = &[
     get("/v1/agent/metrics/stream", Auth::AgentRead, Agent(|cx| Box::pin(agent::metrics::stream(cx)))),
     get("/v1/agent/monitor", Auth::AgentRead, Agent(|cx| Box::pin(agent::monitor::monitor(cx)))),
     get("/v1/agent/dns/explain", Auth::AgentRead, Agent(|cx| Box::pin(agent::dns::explain(cx)))),
-    get("/v1/agent/dns/instances", Auth::AgentRead, Agent(|cx| Box::pin(agent::forwards::instances(cx)))),
+    get("/v1/agent/dns/instances", Auth::AgentRead, Agent(|cx| Box::pin(agent::dns::instances(cx)))),
     get("/v1/agent/dns/top", Auth::AgentRead, Agent(|cx| Box::pin(agent::query_stats::top(cx)))),
     get("/v1/agent/dns/secondaries", Auth::AgentRead, Agent(|cx| Box::pin(agent::dns::secondaries(cx)))),
     get("/v1/agent/dns/history", Auth::AgentRead, Agent(|cx| Box::pin(agent::query_stats::history(cx)))),
-    get("/v1/agent/forwards", Auth::AgentRead, Agent(|cx| Box::pin(agent::forwards::list(cx)))),
+    get("/v1/agent/forwards", Auth::AgentRead, Agent(|cx| Box::pin(agent::dns::forwards(cx)))),
     get("/v1/agent/members", Auth::Filtered, Agent(|cx| Box::pin(agent::members(cx)))),
     put("/v1/agent/join/", Auth::AgentWrite, Agent(|cx| Box::pin(agent::join(cx)))),
     put("/v1/agent/force-leave/", Auth::OperatorWrite, Agent(|cx| Box::pin(agent::force_leave(cx))))

@@ -47,7 +47,7 @@ pub(crate) async fn serve_agent(agent: Agent, options: Options, socket: Option<&
     let api = Arc::new(ApiState {
         agent,
         dns: None,
-        forwarder: Arc::default(),
+        forwards: Box::new(Vec::new),
         log: LogHub::open(logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None })
             .unwrap(),
         events: EventBuffer::default(),

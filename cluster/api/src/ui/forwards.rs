@@ -1,7 +1,7 @@
 //! Page with the forwarded ports of this agent: their instances, traffic and clients.
 
 use maud::{Markup, html};
-use usher_forward::ForwardStatus;
+use usher_model::api::ForwardReport;
 
 use super::{
     frame::{self, Site, UiSection},
@@ -15,7 +15,7 @@ use crate::handler::{
 /// `GET /ui/forwards`.
 pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
     let site = site_for(&cx, cx.api.agent.own_datacenter());
-    let forwards = cx.api.forwarder.status();
+    let forwards = (cx.api.forwards)();
     let content = html! {
         @if forwards.is_empty() {
             p {
@@ -30,12 +30,12 @@ pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
     Ok(site.page(UiSection::Forwards, "Forwards", &content))
 }
 
-fn section(site: &Site<'_>, forward: &ForwardStatus, domain: &str) -> Markup {
-    let ForwardStatus { listen, target, .. } = forward;
+fn section(site: &Site<'_>, forward: &ForwardReport, domain: &str) -> Markup {
+    let ForwardReport { listen, target, .. } = forward;
     let name = if target.contains('.') { target.clone() } else { format!("{target}.service.{domain}") };
     html! {
         h2 { (listen) " → " a href=(site.link_to_name(&name, "SRV")) { (target) } }
-        @if !forward.instances.iter().any(|instance| instance.is_listed) {
+        @if !forward.instances.iter().any(|instance| instance.state != "gone") {
             p.warning { "No instance" @if !forward.reason.is_empty() { ": " (forward.reason) } "." }
         }
         @if !forward.instances.is_empty() { (instances_table(forward)) }
@@ -44,24 +44,24 @@ fn section(site: &Site<'_>, forward: &ForwardStatus, domain: &str) -> Markup {
     }
 }
 
-fn instances_table(forward: &ForwardStatus) -> Markup {
+fn instances_table(forward: &ForwardReport) -> Markup {
     let head = head(&["Instance", "State", "Open", "Connections", "Errors", "To it", "Back"]);
     let rows = html! {
         @for it in &forward.instances {
             tr {
-                th scope="row" { code { (it.name) } } td { (frame::status(it.state())) }
+                th scope="row" { code { (it.address) } } td { (frame::status(&it.state)) }
                 td { (it.open) } td { (it.connections) } td { (it.errors) }
-                td { (byte_size(it.traffic.to_instance)) } td { (byte_size(it.traffic.to_client)) }
+                td { (byte_size(it.bytes_to_instance)) } td { (byte_size(it.bytes_to_clients)) }
             }
         }
     };
     frame::table(&format!("Instances of {}", forward.listen), &head, &rows)
 }
 
-fn clients_table(forward: &ForwardStatus) -> Markup {
+fn clients_table(forward: &ForwardReport) -> Markup {
     let rows = html! {
         @for it in &forward.clients {
-            tr { th scope="row" { code { (it.name()) } } td { (it.open) } td { (it.connections) } }
+            tr { th scope="row" { code { (it.address) } } td { (it.open) } td { (it.connections) } }
         }
     };
     frame::table(&format!("Clients of {}", forward.listen), &head(&["Client", "Open", "Connections"]), &rows)

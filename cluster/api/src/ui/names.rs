@@ -2,7 +2,7 @@
 //! it contains each instance or not, and the changes of the last hour.
 
 use maud::{Markup, html};
-use usher_dns_core::{client::DnsTransport, explain::Explanation};
+use usher_model::api::{ClientStatsView, Explanation, NameHistoryView, NameStatsView, SecondaryStatus};
 
 use super::{
     chart,
@@ -15,8 +15,8 @@ use crate::{
         reply::{ApiError, Reply},
     },
     v1::agent::{
-        dns::{SecondaryView, explain_to_caller},
-        query_stats::{ClientStatsView, NameHistoryView, NameStatsView, name_history, top_names},
+        dns::explain_to_caller,
+        query_stats::{name_history, top_names},
     },
 };
 
@@ -30,13 +30,13 @@ pub(crate) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
     let (name, kind) = (cx.params.value("name").trim(), cx.params.value("type"));
     let kind = if kind.is_empty() { "SRV" } else { kind };
     let site = site_for(&cx, cx.api.agent.own_datacenter());
-    let found = match (&cx.api.dns, name) {
+    let found = match (cx.api.dns.as_deref(), name) {
         (None, _) => html! { p { "This agent does not answer DNS." } },
         (Some(dns), "") => {
-            let secondaries: Vec<_> = dns.secondaries().into_iter().map(SecondaryView::from).collect();
+            let secondaries = dns.secondaries();
             html! { (top_names_tables(&cx, &site).await) (secondaries_table(&secondaries)) }
         }
-        (Some(dns), name) => match explain_to_caller(&cx, dns, name, kind, DnsTransport::Udp).await {
+        (Some(dns), name) => match explain_to_caller(&cx, dns, name, kind, false).await {
             Err(failure) => html! { p role="alert" { (failure.message) } },
             Ok(explanation) => match name_history(&cx, name).await {
                 Ok(history) => html! { (explained(&site, &explanation, &history)) (last_hour(&site, &history)) },
@@ -105,7 +105,7 @@ async fn top_names_tables(cx: &AgentContext, site: &Site<'_>) -> Markup {
 }
 
 /// The secondaries that this agent notifies, if there are any.
-fn secondaries_table(secondaries: &[SecondaryView]) -> Markup {
+fn secondaries_table(secondaries: &[SecondaryStatus]) -> Markup {
     let serial = |serial: Option<u32>| html! { @match serial { Some(serial) => (serial), None => "unknown" } };
     let head = html! {
         th scope="col" { "Server" } th scope="col" { "Zone" } th scope="col" { "Its serial" } th scope="col" { "Newest serial" }

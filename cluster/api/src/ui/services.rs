@@ -8,8 +8,7 @@ use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
 };
-use usher_dns_core::query_stats::MINUTES;
-use usher_model::HealthStatus;
+use usher_model::{HealthStatus, api::MINUTES};
 
 use super::{
     chart, dashboard,

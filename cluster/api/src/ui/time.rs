@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 
-use crate::v1::catalog::history::{format_time, parse_time};
+use usher_model::api::{format_time, parse_time};
 
 /// A duration in words. The coarse units keep a live page from changing all the time.
 pub(super) fn words(time: Duration) -> String {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::Serialize;
 use usher_catalog::{CatalogState, CoordinateEntry, Indexed, Topic};
 use usher_model::{
+    api::{DatacenterCoordinates, NodeCoordinate},
     coordinate::{Coordinate, DIMENSIONS},
     permission::{Permission, Resource},
 };
@@ -41,7 +41,7 @@ async fn list(
         located.retain(|located| located.segment == cx.params.value("segment"));
     }
     cx.retain_readable(&mut located, |located| ItemPermission::node(&located.node));
-    let views: Vec<_> = located.iter().map(|located| NodeCoordinateView::from(&**located)).collect();
+    let views: Vec<_> = located.iter().map(|located| node_coordinate(located)).collect();
     Ok((Reply::json(&views)?.with_meta(meta.without_cache()), views.len()))
 }
 
@@ -52,10 +52,10 @@ pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
     let views: Vec<_> = nearest_first
         .iter()
         .filter_map(|name| datacenters.get_key_value(name))
-        .map(|(datacenter, servers)| DatacenterCoordinatesView {
-            datacenter,
-            area_id: "wan",
-            coordinates: servers.iter().map(NodeCoordinateView::from).collect(),
+        .map(|(datacenter, servers)| DatacenterCoordinates {
+            datacenter: datacenter.clone(),
+            area_id: "wan".to_owned(),
+            coordinates: servers.iter().map(node_coordinate).collect(),
         })
         .collect();
     Reply::json(&views)
@@ -99,43 +99,8 @@ fn coordinate(mut fields: BodyFields) -> Result<Option<Coordinate>, BodyError> {
     Ok(vec.ok().map(|vec| Coordinate { vec, error, adjustment, height }))
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct DatacenterCoordinatesView<'a> {
-    datacenter: &'a str,
-    #[serde(rename = "AreaID")]
-    area_id: &'static str,
-    coordinates: Vec<NodeCoordinateView<'a>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct NodeCoordinateView<'a> {
-    node: &'a str,
-    segment: &'a str,
-    coord: CoordinateView,
-}
-
-impl<'a> From<&'a CoordinateEntry> for NodeCoordinateView<'a> {
-    fn from(located: &'a CoordinateEntry) -> Self {
-        Self { node: &located.node, segment: &located.segment, coord: located.coordinate.into() }
-    }
-}
-
-/// A coordinate in Consul's JSON.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct CoordinateView {
-    vec: [f64; DIMENSIONS],
-    error: f64,
-    adjustment: f64,
-    height: f64,
-}
-
-impl From<Coordinate> for CoordinateView {
-    fn from(Coordinate { vec, error, adjustment, height }: Coordinate) -> Self {
-        Self { vec, error, adjustment, height }
-    }
+fn node_coordinate(CoordinateEntry { node, segment, coordinate }: &CoordinateEntry) -> NodeCoordinate {
+    NodeCoordinate { node: node.clone(), segment: segment.clone(), coord: (*coordinate).into() }
 }
 
 #[cfg(test)]

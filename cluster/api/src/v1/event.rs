@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::StatusCode;
-use serde::Serialize;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, EventError, NewEvent, RENEWAL_EVENT, UserEvent};
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    api::ApiEvent,
+    permission::{Permission, Resource},
+};
 use usher_platform::tasks;
 use uuid::Uuid;
 
@@ -66,7 +68,7 @@ pub(crate) async fn fire(cx: RequestContext) -> Result<Reply, ApiError> {
     }
     Audience::of(&event).map_err(ApiError::internal)?;
     let fired = datacenter.fire(event).await?;
-    Reply::json(&EventView::from(&fired))
+    Reply::json(&event_view(&fired))
 }
 
 /// `GET /v1/event/list`: the newest events of this agent; `?name=` selects those of one name. The index identifies the
@@ -83,7 +85,7 @@ pub(crate) async fn list(cx: AgentContext) -> Result<Reply, ApiError> {
         }
     }
     let shown = visible_events(&cx);
-    let views: Vec<EventView<'_>> = shown.iter().map(|event| (&**event).into()).collect();
+    let views: Vec<_> = shown.iter().map(|event| event_view(event)).collect();
     Ok(Reply::json(&views)?.with_header("x-consul-index", last_event_index(&shown).to_string()))
 }
 
@@ -116,33 +118,18 @@ impl From<EventError> for ApiError {
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct EventView<'a> {
-    #[serde(rename = "ID")]
-    id: Uuid,
-    name: &'a str,
-    payload: Option<String>,
-    node_filter: &'a str,
-    service_filter: &'a str,
-    tag_filter: &'a str,
-    version: u8,
-    #[serde(rename = "LTime")]
-    time: u64,
-}
-
-impl<'a> From<&'a UserEvent> for EventView<'a> {
-    fn from(UserEvent { id, time, event }: &'a UserEvent) -> Self {
-        Self {
-            id: *id,
-            name: &event.name,
-            payload: (!event.payload.is_empty()).then(|| STANDARD.encode(&event.payload)),
-            node_filter: &event.node_filter,
-            service_filter: &event.service_filter,
-            tag_filter: &event.tag_filter,
-            version: EVENT_VERSION,
-            time: *time,
-        }
+fn event_view(UserEvent { id, time, event }: &UserEvent) -> ApiEvent {
+    let NewEvent { name, payload, node_filter, service_filter, tag_filter } = event.clone();
+    let payload = (!payload.is_empty()).then(|| STANDARD.encode(payload));
+    ApiEvent {
+        id: id.to_string(),
+        name,
+        payload,
+        node_filter,
+        service_filter,
+        tag_filter,
+        version: EVENT_VERSION,
+        time: *time,
     }
 }
 

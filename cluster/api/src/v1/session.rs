@@ -13,6 +13,7 @@ use usher_catalog::{
 };
 use usher_model::{
     SERF_HEALTH,
+    api::CreatedSession,
     permission::{Permission, Resource},
 };
 use uuid::Uuid;
@@ -42,7 +43,7 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         session.node = cx.source_node.clone();
     }
     session.id = Uuid::new_v4();
-    let created = CreatedSessionView { id: session.id };
+    let created = CreatedSession { id: session.id.to_string() };
     let own = session.node.eq_ignore_ascii_case(&cx.source_node);
     let change = SessionChange::Create(session);
     let deadline = Instant::now() + cx.datacenter()?.options().rpc_hold;
@@ -187,12 +188,6 @@ fn node_checks(fields: &mut BodyFields) -> Result<Vec<String>, BodyError> {
         Some(old) if old.is_empty() => old,
         Some(old) => own().into_iter().chain(old.into_iter().filter(|check| check != SERF_HEALTH)).collect(),
     })
-}
-
-#[derive(Serialize)]
-struct CreatedSessionView {
-    #[serde(rename = "ID")]
-    id: Uuid,
 }
 
 #[derive(Serialize)]

@@ -1,6 +1,6 @@
 //! `/v1/status/…` and `/v1/operator/raft/configuration`: the leader and the servers.
 
-use serde::Serialize;
+use usher_model::api::{RaftConfiguration, RaftServer};
 use usher_raft::RaftPeer;
 
 use crate::handler::{
@@ -37,44 +37,14 @@ pub(crate) async fn raft_configuration(cx: RequestContext) -> Result<Reply, ApiE
         let known = health.iter().flat_map(|health| &health.servers).find(|server| server.id == peer.node_id);
         known.map_or(0, |server| server.last_index)
     };
-    let servers = status.peers.iter().map(|peer| {
-        let view = RaftServerView::from(peer);
-        RaftServerView { leader: peer.leader && has_leader, last_index: last_index(peer), ..view }
+    let servers = status.peers.iter().map(|peer| RaftServer {
+        id: peer.node_id.clone(),
+        node: peer.node_name.clone(),
+        address: peer.address.clone(),
+        leader: peer.leader && has_leader,
+        protocol_version: PROTOCOL_VERSION.to_owned(),
+        voter: peer.voter,
+        last_index: last_index(peer),
     });
-    Reply::json(&RaftConfigurationView { servers: servers.collect(), index: status.configuration_index })
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct RaftConfigurationView<'a> {
-    servers: Vec<RaftServerView<'a>>,
-    index: u64,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct RaftServerView<'a> {
-    #[serde(rename = "ID")]
-    id: &'a str,
-    node: &'a str,
-    address: &'a str,
-    leader: bool,
-    protocol_version: &'static str,
-    voter: bool,
-    /// Last index of its log as known to the leader. Newer versions of Consul have this field.
-    last_index: u64,
-}
-
-impl<'a> From<&'a RaftPeer> for RaftServerView<'a> {
-    fn from(peer: &'a RaftPeer) -> Self {
-        Self {
-            id: &peer.node_id,
-            node: &peer.node_name,
-            address: &peer.address,
-            leader: peer.leader,
-            protocol_version: PROTOCOL_VERSION,
-            voter: peer.voter,
-            last_index: 0,
-        }
-    }
+    Reply::json(&RaftConfiguration { servers: servers.collect(), index: status.configuration_index })
 }

@@ -11,7 +11,7 @@
 use std::slice;
 
 use crate::{
-    Locality, NamedPort, ServiceAddress, ServiceDefinition, Weights,
+    ServiceDefinition,
     check::{CHECK_SETTINGS, CheckSetting, CheckSpec, SettingType},
     service::{SERVICE_FIELDS, ServiceField},
 };
@@ -211,6 +211,7 @@ pub fn check_to_json(spec: &CheckSpec) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
+    use crate::Weights;
     use std::time::Duration;
 
     use serde_json::json;

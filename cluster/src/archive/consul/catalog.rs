@@ -10,7 +10,7 @@ use usher_catalog::{
     session::{Session, SessionBehavior},
 };
 use usher_model::{
-    Check, HealthStatus, Locality, NamedPort, Node, Service, ServiceAddress, Weights,
+    Check, HealthStatus, Node, Service,
     check::{CheckDefinition, CheckSetting, CheckSpec, SettingType},
     coordinate::Coordinate,
 };

@@ -1,65 +1,25 @@
-//! How this agent's DNS answers a query, and why, at `GET /v1/agent/dns/explain?name=NAME&type=TYPE`, and the secondaries
-//! that it notifies at `GET /v1/agent/dns/secondaries`. Consul has neither.
+//! This agent's DNS and forwarded ports: how it answers a query and why, the instances of a name, and the secondaries that
+//! it notifies. Consul has none of these routes.
 
 use http::StatusCode;
-use serde::Serialize;
-use serde_json::{Value, json};
-use usher_dns::serve::{DnsHandle, SecondaryStatus};
-use usher_dns_core::{
-    client::DnsTransport,
-    explain::{Explanation, InstanceExplanation},
+use usher_model::api::{DnsInspector, Explanation, InspectionError};
+
+use crate::handler::{
+    context::{AgentContext, ItemPermission},
+    reply::{ApiError, Reply},
 };
-
-use crate::{
-    handler::{
-        context::{AgentContext, ItemPermission},
-        reply::{ApiError, Reply},
-    },
-    v1::catalog::history::format_time,
-};
-
-/// The copy of a zone on a secondary that this agent notifies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct SecondaryView {
-    pub(crate) server: String,
-    pub(crate) zone: String,
-    /// The serial that the secondary answers with.
-    pub(crate) serial: Option<u32>,
-    pub(crate) newest_serial: Option<u32>,
-    /// When the secondary last accepted a NOTIFY; empty if it did not.
-    pub(crate) notified: String,
-    /// Time of the last error, or empty.
-    pub(crate) failed: String,
-    pub(crate) error: String,
-}
-
-impl From<SecondaryStatus> for SecondaryView {
-    fn from(status: SecondaryStatus) -> Self {
-        let (failed, error) = status.last_error.unzip();
-        Self {
-            server: status.address.to_string(),
-            zone: status.zone,
-            serial: status.serial,
-            newest_serial: status.newest_serial,
-            notified: status.notified_at.map(format_time).unwrap_or_default(),
-            failed: failed.map(format_time).unwrap_or_default(),
-            error: error.unwrap_or_default(),
-        }
-    }
-}
 
 /// `GET /v1/agent/dns/secondaries`.
 pub(crate) async fn secondaries(cx: AgentContext) -> Result<Reply, ApiError> {
     let dns = own_dns(&cx)?;
-    Reply::json(&dns.secondaries().into_iter().map(SecondaryView::from).collect::<Vec<_>>())
+    Reply::json(&dns.secondaries())
 }
 
 /// The handle to this agent's DNS.
-pub(crate) fn own_dns(cx: &AgentContext) -> Result<&DnsHandle, ApiError> {
+pub(crate) fn own_dns(cx: &AgentContext) -> Result<&dyn DnsInspector, ApiError> {
     cx.api
         .dns
-        .as_ref()
+        .as_deref()
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "This agent does not answer DNS (ports.dns is -1)"))
 }
 
@@ -70,21 +30,19 @@ pub(crate) async fn explain(cx: AgentContext) -> Result<Reply, ApiError> {
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "Missing name: ?name=web.service.consul&type=SRV"));
     }
     let kind = Some(cx.params.value("type")).filter(|kind| !kind.is_empty()).unwrap_or("A");
-    let transport = if cx.params.has("tcp") { DnsTransport::Tcp } else { DnsTransport::Udp };
-    Reply::json(&view(&explain_to_caller(&cx, own_dns(&cx)?, name, kind, transport).await?))
+    Reply::json(&explain_to_caller(&cx, own_dns(&cx)?, name, kind, cx.params.has("tcp")).await?)
 }
 
 /// Explains an answer without the instances that the caller may not read. Without permission to read the service there
 /// is only what any DNS client gets.
 pub(crate) async fn explain_to_caller(
     cx: &AgentContext,
-    dns: &DnsHandle,
+    dns: &dyn DnsInspector,
     name: &str,
     kind: &str,
-    transport: DnsTransport,
+    over_tcp: bool,
 ) -> Result<Explanation, ApiError> {
-    let explained = dns.explain(name, kind, transport).await;
-    let mut explanation = explained.map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    let mut explanation = dns.explain(name, kind, over_tcp).await?;
     explanation.instances.retain(|instance| cx.may_read_item(&ItemPermission::node(&instance.node)));
     if !may_read_service_of(cx, dns, name) {
         explanation.instances.clear();
@@ -94,30 +52,31 @@ pub(crate) async fn explain_to_caller(
 }
 
 /// Whether the caller may read the service that a DNS name belongs to, if it belongs to one.
-pub(crate) fn may_read_service_of(cx: &AgentContext, dns: &DnsHandle, name: &str) -> bool {
+pub(crate) fn may_read_service_of(cx: &AgentContext, dns: &dyn DnsInspector, name: &str) -> bool {
     dns.service_of(name).is_none_or(|service| cx.may_read_item(&ItemPermission::service(&service)))
 }
 
-fn view(explanation: &Explanation) -> Value {
-    json!({
-        "Question": explanation.question,
-        "ReadAs": explanation.read_as,
-        "Steps": explanation.steps,
-        "Instances": explanation.instances.iter().map(instance).collect::<Vec<_>>(),
-        "Size": explanation.size,
-        "Reply": explanation.reply,
-        "Reason": explanation.reason,
-    })
+/// `GET /v1/agent/dns/instances?name=NAME`.
+pub(crate) async fn instances(cx: AgentContext) -> Result<Reply, ApiError> {
+    let dns = own_dns(&cx)?;
+    let (name, mut found) = dns.instances(cx.params.value("name")).await?;
+    // Every DNS client gets the others.
+    if !may_read_service_of(&cx, dns, &name) {
+        found.critical.clear();
+    }
+    Reply::json(&found)
 }
 
-fn instance(considered: &InstanceExplanation) -> Value {
-    json!({
-        "Node": considered.node,
-        "ServiceID": considered.id,
-        "Address": considered.address,
-        "Port": considered.port,
-        "Status": considered.status,
-        "Answerable": considered.answerable,
-        "Why": considered.why,
-    })
+/// `GET /v1/agent/forwards`.
+pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
+    Reply::json(&(cx.api.forwards)())
+}
+
+impl From<InspectionError> for ApiError {
+    fn from(error: InspectionError) -> Self {
+        match error {
+            InspectionError::Invalid(text) => Self::new(StatusCode::BAD_REQUEST, text),
+            InspectionError::Failed(text) => Self::internal(text),
+        }
+    }
 }

@@ -5,7 +5,6 @@
 
 mod content_hash;
 pub(crate) mod dns;
-pub(crate) mod forwards;
 pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod maintenance;
@@ -31,7 +30,7 @@ use usher_gossip::membership::Member;
 use usher_local::LocalState;
 use usher_model::{Check, Service};
 
-use self::views::{MEMBER, MemberView};
+use self::views::{MEMBER, member_view};
 use crate::handler::{
     context::{AgentContext, ItemPermission},
     reply::{ApiError, Reply},
@@ -48,7 +47,7 @@ pub(crate) async fn members(cx: AgentContext) -> Result<Reply, ApiError> {
     let agent = &cx.api.agent;
     let mut members = if cx.params.value("wan").is_empty() { agent.members_lan() } else { agent.members_wan() };
     cx.retain_readable(&mut members, |member| ItemPermission::node(member_node(member)));
-    let mut views: Vec<_> = members.into_iter().map(MemberView::from).collect();
+    let mut views: Vec<_> = members.into_iter().map(member_view).collect();
     filter.retain(&mut views, |view| view);
     Reply::json(&views)
 }

@@ -4,85 +4,26 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
-use usher_dns_core::query_stats::{ClientStats, MINUTES, NameStats};
-use usher_model::permission::{Permission, Resource};
+use serde::Deserialize;
+use usher_model::{
+    api::{
+        CatalogNode, ClientStatsView, MINUTES, NameHistoryView, NameStats, NameStatsView, ServiceHistoryView,
+        TopNamesView,
+    },
+    permission::{Permission, Resource},
+};
 
 use super::{
     dns::{may_read_service_of, own_dns},
     suggest::suggest_name,
 };
-use crate::{
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply},
-    },
-    v1::catalog::history::{ChangeView, ServiceHistoryView, format_time},
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
 };
 
 /// Default of `?limit=`.
 const DEFAULT_LIMIT: usize = 20;
-
-/// The most frequently queried names, in descending order.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct TopNamesView {
-    pub(crate) names: Vec<NameStatsView>,
-    /// Names that do not exist.
-    pub(crate) missing: Vec<NameStatsView>,
-}
-
-/// Statistics of one name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct NameStatsView {
-    pub(crate) name: String,
-    /// Queries in the last hour.
-    pub(crate) questions: u64,
-    pub(crate) last: String,
-    pub(crate) askers: Vec<ClientStatsView>,
-    /// For a name that does not exist: the existing name most like it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) nearest: Option<String>,
-}
-
-/// Statistics of one client.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ClientStatsView {
-    pub(crate) address: String,
-    pub(crate) questions: u64,
-    pub(crate) last: String,
-}
-
-/// Queries for one name in the last hour, and changes of its instances.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct NameHistoryView {
-    pub(crate) name: String,
-    /// The service that the name belongs to; empty if none.
-    pub(crate) service: String,
-    /// Start of the recorded changes; empty if none are recorded.
-    pub(crate) since: String,
-    pub(crate) changes: Vec<ChangeView>,
-    pub(crate) questions: u64,
-    /// Queries per minute, the oldest first.
-    pub(crate) minutes: Vec<u32>,
-    pub(crate) askers: Vec<ClientStatsView>,
-}
-
-impl From<ClientStats> for ClientStatsView {
-    fn from(client: ClientStats) -> Self {
-        Self { address: client.address.to_string(), questions: client.queries, last: format_time(client.last) }
-    }
-}
-
-impl From<NameStats> for NameStatsView {
-    fn from(name: NameStats) -> Self {
-        let askers = name.clients.into_iter().map(ClientStatsView::from).collect();
-        Self { name: name.name, questions: name.queries, last: format_time(name.last), askers, nearest: None }
-    }
-}
 
 /// `GET /v1/agent/dns/top`.
 pub(crate) async fn top(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -115,7 +56,7 @@ pub(crate) async fn top_names(cx: &AgentContext, limit: usize) -> Result<TopName
         // Only servers know all names. If they cannot be reached, there are no suggestions.
         let services =
             fetch::<BTreeMap<String, Vec<String>>>(cx, "/v1/catalog/services?stale").await.unwrap_or_default();
-        let nodes = fetch::<Vec<ListedNode>>(cx, "/v1/catalog/nodes?stale").await.unwrap_or_default();
+        let nodes = fetch::<Vec<CatalogNode>>(cx, "/v1/catalog/nodes?stale").await.unwrap_or_default();
         for entry in &mut top.missing {
             let nodes = nodes.iter().map(|node| node.node.as_str());
             entry.nearest = suggest_name(&entry.name, services.keys().map(String::as_str), nodes);
@@ -152,12 +93,6 @@ pub(crate) async fn name_history(cx: &AgentContext, name: &str) -> Result<NameHi
         view.askers = entry.clients.into_iter().map(ClientStatsView::from).collect();
     }
     Ok(view)
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ListedNode {
-    node: String,
 }
 
 fn history_disabled(subject: &str) -> ApiError {

@@ -2,20 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use usher_cluster::agent::{Agent, Options};
 use usher_gossip::membership::{API_VERSION, Member, MemberStatus};
 use usher_local::LocalState;
+use usher_model::api::{AgentConfig, AgentSelf, ApiCoordinate};
 use usher_raft::RaftStatus;
 
-use super::views::MemberView;
-use crate::{
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply},
-    },
-    v1::coordinate::CoordinateView,
+use super::views::member_view;
+use crate::handler::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
 };
 
 /// Consul's value for a build without a date. Clients parse it as a time.
@@ -29,21 +26,24 @@ pub(crate) async fn read_self(cx: AgentContext) -> Result<Reply, ApiError> {
     // Only servers report the number of datacenters, which they know without an RPC.
     let datacenters = if options.server { agent.datacenters().await.len() } else { 0 };
     let own = members.iter().find(|member| member.name.eq_ignore_ascii_case(&options.node_name));
-    Reply::json(&SelfView {
-        config: ConfigView {
-            datacenter: &options.datacenter,
-            node_name: &options.node_name,
-            node_id: agent.node_id(),
-            revision: "",
-            build_date: BUILD_DATE,
+    Reply::json(&AgentSelf {
+        config: AgentConfig {
+            datacenter: options.datacenter.clone(),
+            node_name: options.node_name.clone(),
+            node_id: agent.node_id().to_owned(),
+            revision: String::new(),
+            build_date: BUILD_DATE.to_owned(),
             server: options.server,
-            version: API_VERSION,
+            version: API_VERSION.to_owned(),
         },
-        debug_config: &cx.api.debug_config,
-        coord: agent.coordinate().await.map(CoordinateView::from),
-        member: own.cloned().map(MemberView::from),
-        stats: stats(agent, &members, datacenters),
-        meta: meta(&options.node_meta),
+        debug_config: cx.api.debug_config.clone(),
+        coord: agent.coordinate().await.map(ApiCoordinate::from),
+        member: own.cloned().map(member_view),
+        stats: stats(agent, &members, datacenters)
+            .into_iter()
+            .map(|(name, section)| (name.to_owned(), owned(section)))
+            .collect(),
+        meta: owned(meta(&options.node_meta)),
     })
 }
 
@@ -52,29 +52,8 @@ pub(crate) async fn version() -> Result<Reply, ApiError> {
     Reply::json(&json!({"SHA": "", "BuildDate": BUILD_DATE, "HumanVersion": API_VERSION, "FIPS": ""}))
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct SelfView<'a> {
-    config: ConfigView<'a>,
-    debug_config: &'a Value,
-    /// `null` if coordinates are disabled.
-    coord: Option<CoordinateView>,
-    member: Option<MemberView>,
-    stats: Stats,
-    meta: BTreeMap<&'a str, &'a str>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ConfigView<'a> {
-    datacenter: &'a str,
-    node_name: &'a str,
-    #[serde(rename = "NodeID")]
-    node_id: &'a str,
-    revision: &'a str,
-    build_date: &'a str,
-    server: bool,
-    version: &'a str,
+fn owned(map: BTreeMap<&str, impl Into<String>>) -> BTreeMap<String, String> {
+    map.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
 
 /// The configured node metadata, and the key that Consul adds.

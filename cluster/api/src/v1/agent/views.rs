@@ -6,35 +6,18 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use usher_gossip::membership::Member;
-use usher_model::Service;
+use usher_model::{Service, api::AgentMember};
 
 use crate::v1::catalog::views::{CheckView, OptionalFields, TaggedAddressesView, WeightsView};
 use usher_syntax::filter::{FieldGetter, FieldTable};
 
-/// A member of a gossip pool. The protocol versions are those of a member of Consul 1.8.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct MemberView {
-    name: String,
-    addr: String,
-    port: u16,
-    tags: BTreeMap<String, String>,
-    status: u8,
-    protocol_min: u8,
-    protocol_max: u8,
-    protocol_cur: u8,
-    delegate_min: u8,
-    delegate_max: u8,
-    delegate_cur: u8,
-}
-
 /// Selectors of members in filter expressions.
-pub(super) const MEMBER: FieldTable<MemberView> = &[
+pub(super) const MEMBER: FieldTable<AgentMember> = &[
     ("Name", FieldGetter::String(|member| &member.name)),
     ("Addr", FieldGetter::String(|member| &member.addr)),
     ("Port", FieldGetter::Int(|member| member.port.into())),
     ("Tags", FieldGetter::StringMap(|member| &member.tags)),
-    ("Status", FieldGetter::Int(|member| member.status.into())),
+    ("Status", FieldGetter::Int(|member| member.status)),
     ("ProtocolMin", FieldGetter::Int(|member| member.protocol_min.into())),
     ("ProtocolMax", FieldGetter::Int(|member| member.protocol_max.into())),
     ("ProtocolCur", FieldGetter::Int(|member| member.protocol_cur.into())),
@@ -42,24 +25,6 @@ pub(super) const MEMBER: FieldTable<MemberView> = &[
     ("DelegateMax", FieldGetter::Int(|member| member.delegate_max.into())),
     ("DelegateCur", FieldGetter::Int(|member| member.delegate_cur.into())),
 ];
-
-impl From<Member> for MemberView {
-    fn from(member: Member) -> Self {
-        Self {
-            name: member.name.clone(),
-            addr: member.address.to_string(),
-            port: member.port,
-            tags: member.tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-            status: member.status as u8,
-            protocol_min: 1,
-            protocol_max: 5,
-            protocol_cur: 2,
-            delegate_min: 2,
-            delegate_max: 5,
-            delegate_cur: 4,
-        }
-    }
-}
 
 /// A service registered on this agent.
 #[derive(Serialize)]
@@ -157,6 +122,23 @@ impl Default for EmptyDefinitionView {
     }
 }
 
+/// The protocol versions are those of a member of Consul 1.8.
+pub(super) fn member_view(member: Member) -> AgentMember {
+    AgentMember {
+        name: member.name.clone(),
+        addr: member.address.to_string(),
+        port: member.port,
+        tags: member.tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        status: member.status as i64,
+        protocol_min: 1,
+        protocol_max: 5,
+        protocol_cur: 2,
+        delegate_min: 2,
+        delegate_max: 5,
+        delegate_cur: 4,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
@@ -164,7 +146,7 @@ mod tests {
     use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
     use usher_model::Service;
 
-    use super::{AgentServiceView, MemberView, ServiceHealthView};
+    use super::{AgentServiceView, ServiceHealthView, member_view};
 
     #[test]
     fn a_member() {
@@ -176,7 +158,7 @@ mod tests {
             status: MemberStatus::Failed,
         });
         assert_eq!(
-            serde_json::to_string(&MemberView::from(member)).unwrap(),
+            serde_json::to_string(&member_view(member)).unwrap(),
             r#"{"Name":"n1","Addr":"127.0.0.1","Port":8301,"Tags":{"role":"consul"},"Status":4,"ProtocolMin":1,"ProtocolMax":5,"ProtocolCur":2,"DelegateMin":2,"DelegateMax":5,"DelegateCur":4}"#
         );
     }

@@ -2,16 +2,17 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use serde::{Deserialize, Serialize};
 use usher_catalog::{
     CatalogState, ServiceEntry,
     command::Command,
     fail_open::{FailOpenChange, FailOpenRule, FailingOpen},
 };
-use usher_model::HealthStatus;
+use usher_model::{
+    HealthStatus,
+    api::{FailOpenView, format_time},
+};
 use usher_syntax::duration;
 
-use super::history::format_time;
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
@@ -19,20 +20,6 @@ use crate::handler::{
     reply::{ApiError, Consistency, Reply},
     warnings,
 };
-
-/// A rule.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct FailOpenView {
-    /// The name of a service, or a pattern.
-    pub service: String,
-    /// The percentage of healthy instances below which failing ones are returned.
-    pub below: u8,
-    /// The end of the rule, if it has one.
-    pub until: Option<String>,
-    /// The services that fail open by it at this moment.
-    pub open: Vec<String>,
-}
 
 /// `GET /v1/catalog/fail-open`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -2,39 +2,20 @@
 //!
 //! Pure: converts the reports of the gossip pools.
 
-use std::collections::BTreeMap;
-
-use serde::Serialize;
 use usher_cluster::agent::PoolKeyReport;
+use usher_gossip::KeyringReport;
+use usher_model::api::KeyringResponse;
 
-/// The keys of one gossip pool.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct KeyringView<'a> {
-    #[serde(rename = "WAN")]
-    wan: bool,
-    datacenter: &'a str,
-    segment: &'static str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    messages: &'a BTreeMap<String, String>,
-    keys: &'a BTreeMap<String, usize>,
-    primary_keys: &'a BTreeMap<String, usize>,
-    num_nodes: usize,
-}
-
-impl<'a> KeyringView<'a> {
-    /// The view of a pool's report.
-    pub(crate) fn of(pool: &'a PoolKeyReport, datacenter: &'a str) -> Self {
-        let report = &pool.report;
-        Self {
-            wan: pool.wan,
-            datacenter,
-            segment: "",
-            messages: &report.messages,
-            keys: &report.keys,
-            primary_keys: &report.primary_keys,
-            num_nodes: report.nodes,
-        }
+pub(crate) fn keyring_view(PoolKeyReport { wan, report }: PoolKeyReport, datacenter: &str) -> KeyringResponse {
+    let KeyringReport { messages, keys, primary_keys, nodes: num_nodes, .. } = report;
+    KeyringResponse {
+        wan,
+        datacenter: datacenter.to_owned(),
+        segment: String::new(),
+        messages,
+        keys,
+        primary_keys,
+        num_nodes,
     }
 }
 
@@ -60,6 +41,8 @@ pub(crate) fn keyring_errors(pools: &[PoolKeyReport], datacenter: &str) -> Optio
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use usher_gossip::KeyringReport;
 
     use super::*;
@@ -76,7 +59,7 @@ mod tests {
     fn keys_as_consul_lists_them() {
         let pool = pool(false, 4, &[]);
         assert_eq!(
-            serde_json::to_string(&KeyringView::of(&pool, "dc1")).unwrap(),
+            serde_json::to_string(&keyring_view(pool, "dc1")).unwrap(),
             r#"{"WAN":false,"Datacenter":"dc1","Segment":"","Keys":{"K=":4},"PrimaryKeys":{"K=":4},"NumNodes":4}"#
         );
     }

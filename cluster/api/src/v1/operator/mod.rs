@@ -20,8 +20,8 @@ use usher_catalog::{
 };
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
+use usher_model::api::AutopilotConfiguration;
 
-use self::keyring::KeyringView;
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{AgentContext, RequestContext},
@@ -59,7 +59,7 @@ pub(crate) async fn autopilot(cx: RequestContext) -> Result<Reply, ApiError> {
     let options = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
     let datacenter = cx.datacenter()?;
     query::ensure_consistency(datacenter, options.consistency).await?;
-    Reply::json(&AutopilotView::from(datacenter.catalog().load().autopilot()))
+    Reply::json(&autopilot_view(datacenter.catalog().load().autopilot()))
 }
 
 /// `PUT /v1/operator/autopilot/configuration`. `?cas=` writes only if the configuration has that index. Replies whether
@@ -154,7 +154,7 @@ pub(crate) async fn list_keys(cx: AgentContext) -> Result<Reply, ApiError> {
     // Consul lists the WAN pool first.
     pools.sort_by_key(|pool| !pool.wan);
     let datacenter = cx.api.agent.own_datacenter();
-    let views: Vec<KeyringView<'_>> = pools.iter().map(|pool| KeyringView::of(pool, datacenter)).collect();
+    let views: Vec<_> = pools.into_iter().map(|pool| keyring::keyring_view(pool, datacenter)).collect();
     Reply::json(&views)
 }
 
@@ -225,37 +225,23 @@ fn check_relay_factor(text: &str) -> Result<(), ApiError> {
     Err(ApiError::bad_request("Invalid relay-factor: Relay factor must be in range: [0, 5]"))
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct AutopilotView {
-    cleanup_dead_servers: bool,
-    last_contact_threshold: String,
-    max_trailing_logs: u64,
-    min_quorum: u64,
-    server_stabilization_time: String,
-    /// This field and the next two belong to Consul Enterprise; clients print them.
-    redundancy_zone_tag: &'static str,
-    disable_upgrade_migration: bool,
-    upgrade_version_tag: &'static str,
-    create_index: u64,
-    modify_index: u64,
-}
-
-impl From<&StoredAutopilotConfig> for AutopilotView {
-    fn from(autopilot: &StoredAutopilotConfig) -> Self {
-        let config = &autopilot.config;
-        Self {
-            cleanup_dead_servers: config.cleanup_dead_servers,
-            last_contact_threshold: duration::format(config.last_contact_threshold),
-            max_trailing_logs: config.max_trailing_logs,
-            min_quorum: config.min_quorum,
-            server_stabilization_time: duration::format(config.server_stabilization_time),
-            redundancy_zone_tag: "",
-            disable_upgrade_migration: false,
-            upgrade_version_tag: "",
-            create_index: autopilot.create_index,
-            modify_index: autopilot.modify_index,
-        }
+fn autopilot_view(autopilot: &StoredAutopilotConfig) -> AutopilotConfiguration {
+    let AutopilotConfig {
+        cleanup_dead_servers,
+        last_contact_threshold,
+        max_trailing_logs,
+        min_quorum,
+        server_stabilization_time,
+    } = autopilot.config;
+    AutopilotConfiguration {
+        cleanup_dead_servers,
+        last_contact_threshold: duration::format(last_contact_threshold),
+        max_trailing_logs,
+        min_quorum,
+        server_stabilization_time: duration::format(server_stabilization_time),
+        create_index: autopilot.create_index,
+        modify_index: autopilot.modify_index,
+        ..AutopilotConfiguration::default()
     }
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use serde_json::{Map, Value, json};
 use usher_catalog::{CatalogState, Indexed, Topic};
+use usher_model::api::{DatacenterUsage, UsageResponse};
 
 use crate::handler::{
     context::RequestContext,
@@ -22,39 +22,39 @@ const MESH: [&str; 5] = ["connect-native", "connect-proxy", "ingress-gateway", "
 pub(crate) async fn usage(cx: RequestContext) -> Result<Reply, ApiError> {
     let (counted, meta) = query::read(&cx, Topic::Catalog, count_usage).await?;
     let datacenter = cx.datacenter()?;
-    let mut usage = Map::from_iter([(datacenter.name().to_owned(), counted)]);
+    let mut usage = BTreeMap::from([(datacenter.name().to_owned(), counted)]);
     if cx.params.has("global") {
         for remote in datacenter.other_datacenters() {
             let reply = forward::ask_datacenter(&cx, datacenter, &remote, "GET", PATH).await?;
             usage.append(&mut parse_usage(&remote, reply)?);
         }
     }
-    Ok(Reply::json(&json!({ "Usage": usage }))?.with_meta(meta.without_cache()))
+    Ok(Reply::json(&UsageResponse { usage })?.with_meta(meta.without_cache()))
 }
 
 /// Counts objects. Consul's billable instances are all except those of the servers.
-fn count_usage(state: &CatalogState) -> Indexed<Value> {
+fn count_usage(state: &CatalogState) -> Indexed<DatacenterUsage> {
     let Indexed { index, value: nodes } = state.node_dump();
     let instances = nodes.iter().map(|entry| entry.services.len()).sum::<usize>();
     let servers = state.service_entry("consul").map_or(0, |entry| entry.instances.len());
-    let value = json!({
-        "Nodes": nodes.len(),
-        "Services": state.services(&[]).value.len(),
-        "ServiceInstances": instances,
-        "ConnectServiceInstances": MESH.map(|kind| (kind, 0)).into_iter().collect::<BTreeMap<_, _>>(),
-        "BillableServiceInstances": instances - servers,
-    });
+    let value = DatacenterUsage {
+        nodes: nodes.len(),
+        services: state.services(&[]).value.len(),
+        service_instances: instances,
+        connect_service_instances: MESH.map(|kind| (kind.to_owned(), 0)).into(),
+        billable_service_instances: instances - servers,
+    };
     Indexed { index, value }
 }
 
 /// Parses the reply of another datacenter.
-fn parse_usage(remote: &str, reply: Reply) -> Result<Map<String, Value>, ApiError> {
+fn parse_usage(remote: &str, reply: Reply) -> Result<BTreeMap<String, DatacenterUsage>, ApiError> {
     let failed = |text: &str| ApiError::internal(format!("datacenter {remote:?}: {text}")).with_read_headers();
     let body = match &reply.body {
         ReplyBody::Json(body) if reply.status == StatusCode::OK => body,
         ReplyBody::Json(text) | ReplyBody::Text(_, text) => return Err(failed(&String::from_utf8_lossy(text))),
         _ => return Err(failed("its response cannot be parsed")),
     };
-    let answer: Value = serde_json::from_slice(body).map_err(|error| failed(&error.to_string()))?;
-    answer.get("Usage").and_then(Value::as_object).cloned().ok_or_else(|| failed("its response has no usage"))
+    let answer: UsageResponse = serde_json::from_slice(body).map_err(|error| failed(&error.to_string()))?;
+    Some(answer.usage).filter(|usage| !usage.is_empty()).ok_or_else(|| failed("its response has no usage"))
 }

@@ -1,0 +1,80 @@
+//! Nodes, services and checks, their history, and sessions.
+
+use std::collections::BTreeMap;
+
+api_types! {
+    /// A rule of `/v1/catalog/fail-open`.
+    pub struct FailOpenView {
+        /// The name of a service, or a pattern.
+        service: String,
+        /// The percentage of healthy instances below which failing ones are returned.
+        below: u8,
+        until: Option<String>,
+        /// The services that fail open by it at this moment.
+        open: Vec<String>,
+    }
+
+    /// Changes of a service's instances, the newest first (`/v1/catalog/history/:service`).
+    pub struct ServiceHistoryView {
+        /// Start of the recorded changes.
+        since: String,
+        changes: Vec<ChangeView>,
+    }
+
+    /// A change of one instance.
+    pub struct ChangeView {
+        time: String,
+        node: String,
+        #[serde(rename = "ServiceID")]
+        service_id: String,
+        address: String,
+        port: i64,
+        before: String,
+        after: String,
+        answered: bool,
+        why: String,
+    }
+
+    /// `/v1/session/create`.
+    pub struct CreatedSession {
+        #[serde(rename = "ID")]
+        id: String,
+    }
+}
+
+// The parts of long lists that commands read. The server writes these lists from views that borrow from the catalog.
+api_types! {
+    /// `/v1/catalog/nodes`, and the node of an instance in `/v1/catalog/service/:service`.
+    pub struct CatalogNode {
+        #[serde(rename = "ID")]
+        id: String,
+        node: String,
+        address: String,
+        datacenter: String,
+        tagged_addresses: BTreeMap<String, String>,
+        #[serde(alias = "NodeMeta")]
+        meta: BTreeMap<String, String>,
+    }
+
+    /// `/v1/catalog/node/:name`.
+    pub struct NodeServices {
+        /// By ID.
+        services: BTreeMap<String, NodeService>,
+    }
+
+    pub struct NodeService {
+        service: String,
+        tags: Vec<String>,
+    }
+
+    /// `/v1/agent/checks` and `/v1/health/…`.
+    pub struct AgentCheck {
+        node: String,
+        #[serde(rename = "CheckID")]
+        check_id: String,
+        notes: String,
+        /// Empty for a check of the node.
+        #[serde(rename = "ServiceID")]
+        service_id: String,
+    }
+}
