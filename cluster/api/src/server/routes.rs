@@ -6,7 +6,10 @@
 
 use std::borrow::Cow;
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::{
+    SubscriptionKey,
+    acl::{AclPolicy, AclRole, AclToken, AuthMethod, BindingRule},
+};
 
 use crate::{
     eureka,
@@ -84,31 +87,37 @@ pub(crate) static ROUTES: &[Route] = &[
     get("/v1/acl/token/self", Auth::InHandler, Datacenter(|cx| Box::pin(acl::own_token(cx)))).by(AnsweredBy::Server),
     get("/v1/acl/token/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_token(cx)))).by(AnsweredBy::Server),
     put("/v1/acl/token/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::update_token(cx)))).by(AnsweredBy::Leader),
-    delete("/v1/acl/token/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_token(cx)))).by(AnsweredBy::Leader),
+    delete("/v1/acl/token/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_object::<AclToken>(cx))))
+        .by(AnsweredBy::Leader),
     get("/v1/acl/policies", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_policies(cx)))).by(AnsweredBy::Server),
     put("/v1/acl/policy", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_policy(cx)))).by(AnsweredBy::Leader),
-    get("/v1/acl/policy/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_policy(cx)))).by(AnsweredBy::Server),
+    get("/v1/acl/policy/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_object::<AclPolicy>(cx))))
+        .by(AnsweredBy::Server),
     put("/v1/acl/policy/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_policy(cx)))).by(AnsweredBy::Leader),
-    delete("/v1/acl/policy/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_policy(cx)))).by(AnsweredBy::Leader),
+    delete("/v1/acl/policy/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_object::<AclPolicy>(cx))))
+        .by(AnsweredBy::Leader),
     get("/v1/acl/roles", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_roles(cx)))).by(AnsweredBy::Server),
     put("/v1/acl/role", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_role(cx)))).by(AnsweredBy::Leader),
-    get("/v1/acl/role/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_role(cx)))).by(AnsweredBy::Server),
+    get("/v1/acl/role/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_object::<AclRole>(cx))))
+        .by(AnsweredBy::Server),
     put("/v1/acl/role/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_role(cx)))).by(AnsweredBy::Leader),
-    delete("/v1/acl/role/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_role(cx)))).by(AnsweredBy::Leader),
+    delete("/v1/acl/role/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_object::<AclRole>(cx))))
+        .by(AnsweredBy::Leader),
     get("/v1/acl/auth-methods", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_methods(cx)))).by(AnsweredBy::Server),
     put("/v1/acl/auth-method", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_method(cx)))).by(AnsweredBy::Leader),
-    get("/v1/acl/auth-method/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_method(cx)))).by(AnsweredBy::Server),
+    get("/v1/acl/auth-method/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_object::<AuthMethod>(cx))))
+        .by(AnsweredBy::Server),
     put("/v1/acl/auth-method/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_method(cx)))).by(AnsweredBy::Leader),
-    delete("/v1/acl/auth-method/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_method(cx))))
+    delete("/v1/acl/auth-method/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_object::<AuthMethod>(cx))))
         .by(AnsweredBy::Leader),
     get("/v1/acl/binding-rules", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_bindings(cx))))
         .by(AnsweredBy::Server),
     put("/v1/acl/binding-rule", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_binding(cx)))).by(AnsweredBy::Leader),
-    get("/v1/acl/binding-rule/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_binding(cx))))
+    get("/v1/acl/binding-rule/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_object::<BindingRule>(cx))))
         .by(AnsweredBy::Server),
     put("/v1/acl/binding-rule/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::put_binding(cx))))
         .by(AnsweredBy::Leader),
-    delete("/v1/acl/binding-rule/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_binding(cx))))
+    delete("/v1/acl/binding-rule/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::delete_object::<BindingRule>(cx))))
         .by(AnsweredBy::Leader),
     get("/v1/acl/templated-policies", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_templates(cx))))
         .by(AnsweredBy::Server),

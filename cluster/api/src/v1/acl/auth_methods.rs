@@ -1,14 +1,19 @@
 //! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: whose JSON web tokens a login accepts, and the permissions it
 //! gets for them. Both belong to their datacenter.
 
+use std::sync::Arc;
+
 use serde_json::{Map, Value};
-use usher_catalog::acl::{AclChange, AuthMethod, BindType, BindingRule};
+use usher_catalog::{
+    CatalogState, Indexed,
+    acl::{AclChange, AuthMethod, BindType, BindingRule},
+};
 use uuid::Uuid;
 
 use super::{
-    check_name, issuer_keys, milliseconds, not_found, parse_id, require_existing,
+    check_name, issuer_keys, milliseconds,
+    object::{self, AclObject},
     views::{AuthMethodView, BindingRuleView},
-    write,
 };
 use crate::{
     handler::{
@@ -30,17 +35,32 @@ pub(crate) async fn list_methods(cx: RequestContext) -> Result<Reply, ApiError> 
     Ok(Reply::json(&views)?.with_meta(meta))
 }
 
-/// `GET /v1/acl/auth-method/:name`.
-pub(crate) async fn read_method(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (method, meta) = super::read(&cx, |state| state.auth_method(&cx.path_param)).await?;
-    let method = method.ok_or_else(|| not_found("auth method", &cx.path_param))?;
-    Ok(Reply::json(&AuthMethodView::of(&method, true))?.with_meta(meta))
+/// Its binding rules and tokens are deleted with it.
+impl AclObject for AuthMethod {
+    type Key = String;
+    const KIND: &'static str = "auth method";
+    const TYPE_NAME: &'static str = "AuthMethod";
+
+    fn is_global(_: &CatalogState, _: &String) -> bool {
+        false
+    }
+
+    fn find(state: &CatalogState, key: &String) -> Indexed<Option<Arc<Self>>> {
+        state.auth_method(key)
+    }
+
+    fn reply(&self, _: &RequestContext, _: &CatalogState) -> Result<Reply, ApiError> {
+        Reply::json(&AuthMethodView::of(self, true))
+    }
+
+    fn deletion(_: &RequestContext, key: &String) -> Result<AclChange, ApiError> {
+        Ok(AclChange::DeleteMethod(key.clone()))
+    }
 }
 
 /// `PUT /v1/acl/auth-method` creates a method; with a name in the path it replaces that one.
 pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (mut method, locality, ttl) = decode_method(&cx.body)
-        .map_err(|error| ApiError::bad_request(format!("AuthMethod decoding failed: {error}")))?;
+    let (mut method, locality, ttl) = decode_method(&cx.body).map_err(object::decoding_failed::<AuthMethod>)?;
     if !cx.path_param.is_empty() {
         if !method.name.is_empty() && method.name != cx.path_param {
             return Err(ApiError::bad_request("AuthMethod Name in URL and payload do not match"));
@@ -84,25 +104,12 @@ pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
         "" => return Err(invalid("no Type is set: expected \"jwt\"".to_owned())),
         other => return Err(invalid(format!("Type {other:?} is not supported: expected \"jwt\""))),
     }
-    let name = method.name.clone();
-    write(datacenter, AclChange::PutMethod(Box::new(method))).await?;
-    let written = datacenter.catalog().load().auth_method(&name).value;
-    Reply::json(&AuthMethodView::of(&*written.ok_or_else(|| not_found("auth method", &name))?, true))
+    object::put::<AuthMethod>(&cx, method.name.clone(), AclChange::PutMethod(Box::new(method))).await
 }
 
 /// Parses the configuration of a method.
 pub(super) fn parse_config(config: &str) -> Map<String, Value> {
     serde_json::from_str(config).unwrap_or_default()
-}
-
-/// `DELETE /v1/acl/auth-method/:name`. Deletes the method's binding rules and tokens, too.
-pub(crate) async fn delete_method(cx: RequestContext) -> Result<Reply, ApiError> {
-    if cx.path_param.is_empty() {
-        return Err(ApiError::bad_request("Missing auth method name"));
-    }
-    require_existing(&cx, "auth method", |state| state.auth_method(&cx.path_param)).await?;
-    write(cx.datacenter()?, AclChange::DeleteMethod(cx.path_param.clone())).await?;
-    Reply::json(&true)
 }
 
 /// Returns the method, its `TokenLocality`, and its `MaxTokenTTL` in nanoseconds.
@@ -131,33 +138,37 @@ pub(crate) async fn list_bindings(cx: RequestContext) -> Result<Reply, ApiError>
     Ok(Reply::json(&rules.iter().map(|rule| BindingRuleView::of(rule)).collect::<Vec<_>>())?.with_meta(meta))
 }
 
-/// `GET /v1/acl/binding-rule/:id`.
-pub(crate) async fn read_binding(cx: RequestContext) -> Result<Reply, ApiError> {
-    let id = parse_id(&cx.path_param)?;
-    let (rule, meta) = super::read(&cx, |state| state.binding_rule(&id)).await?;
-    let rule = rule.ok_or_else(|| not_found("binding rule", &cx.path_param))?;
-    Ok(Reply::json(&BindingRuleView::of(&rule))?.with_meta(meta))
+impl AclObject for BindingRule {
+    type Key = Uuid;
+    const KIND: &'static str = "binding rule";
+    const TYPE_NAME: &'static str = "BindingRule";
+
+    fn is_global(_: &CatalogState, _: &Uuid) -> bool {
+        false
+    }
+
+    fn find(state: &CatalogState, key: &Uuid) -> Indexed<Option<Arc<Self>>> {
+        state.binding_rule(key)
+    }
+
+    fn reply(&self, _: &RequestContext, _: &CatalogState) -> Result<Reply, ApiError> {
+        Reply::json(&BindingRuleView::of(self))
+    }
+
+    fn deletion(_: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {
+        Ok(AclChange::DeleteBinding(*key))
+    }
 }
 
 /// `PUT /v1/acl/binding-rule` creates a rule; with an ID in the path it replaces that one.
 pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (given, kind, mut rule) = decode_binding(&cx.body)
-        .map_err(|error| ApiError::bad_request(format!("BindingRule decoding failed: {error}")))?;
+    let (given, kind, mut rule) = decode_binding(&cx.body).map_err(object::decoding_failed::<BindingRule>)?;
     let datacenter = cx.datacenter()?;
     let state = datacenter.catalog().state();
     let invalid = |problem: String| ApiError::internal(format!("Invalid Binding Rule: {problem}"));
-    if cx.path_param.is_empty() {
-        if !given.is_empty() {
-            return Err(ApiError::bad_request("Cannot specify the ID when creating a new binding rule"));
-        }
-        rule.id = Uuid::new_v4();
-    } else {
-        if !given.is_empty() && !given.eq_ignore_ascii_case(&cx.path_param) {
-            return Err(ApiError::bad_request("BindingRule ID in URL and payload do not match"));
-        }
-        rule.id = parse_id(&cx.path_param)?;
-        let unknown = || ApiError::internal(format!("cannot find binding rule {}", rule.id));
-        let known = state.binding_rule(&rule.id).value.ok_or_else(unknown)?;
+    let id = object::replaced_id::<BindingRule>(&cx, &given)?;
+    rule.id = id.unwrap_or_else(Uuid::new_v4);
+    if let Some(known) = object::replaced::<BindingRule>(&state, id)? {
         if rule.method.is_empty() {
             rule.method.clone_from(&known.method);
         }
@@ -179,21 +190,7 @@ pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
     if !rule.bind_vars_name.is_empty() {
         jwt::check_binding(&parse_config(&method.config), &rule.bind_vars_name, "").map_err(invalid)?;
     }
-    let id = rule.id;
-    write(datacenter, AclChange::PutBinding(Box::new(rule))).await?;
-    let written = datacenter.catalog().load().binding_rule(&id).value;
-    Reply::json(&BindingRuleView::of(&*written.ok_or_else(|| not_found("binding rule", &id.to_string()))?))
-}
-
-/// `DELETE /v1/acl/binding-rule/:id`.
-pub(crate) async fn delete_binding(cx: RequestContext) -> Result<Reply, ApiError> {
-    if cx.path_param.is_empty() {
-        return Err(ApiError::bad_request("Missing binding rule ID"));
-    }
-    let id = parse_id(&cx.path_param)?;
-    require_existing(&cx, "binding rule", |state| state.binding_rule(&id)).await?;
-    write(cx.datacenter()?, AclChange::DeleteBinding(id)).await?;
-    Reply::json(&true)
+    object::put::<BindingRule>(&cx, rule.id, AclChange::PutBinding(Box::new(rule))).await
 }
 
 /// Returns the ID, the `BindType` and the rule that a body has.

@@ -12,6 +12,7 @@ mod explain;
 mod issuer_keys;
 mod links;
 mod login;
+mod object;
 mod policies;
 mod roles;
 mod templates;
@@ -31,18 +32,17 @@ use usher_cluster::agent::Datacenter;
 use uuid::Uuid;
 
 pub(crate) use self::{
-    auth_methods::{
-        delete_binding, delete_method, list_bindings, list_methods, put_binding, put_method, read_binding, read_method,
-    },
+    auth_methods::{list_bindings, list_methods, put_binding, put_method},
     explain::{explain, list_denials},
     login::{login, logout},
-    policies::{delete as delete_policy, list as list_policies, put as put_policy, read as read_policy},
-    roles::{delete as delete_role, list as list_roles, put as put_role, read as read_role},
+    object::{delete as delete_object, read as read_object},
+    policies::{list as list_policies, put as put_policy},
+    roles::{list as list_roles, put as put_role},
     templates::{list as list_templates, preview as preview_template, read as read_template},
     tickets::create as create_ticket,
     tokens::{
-        bootstrap, create as create_token, delete as delete_token, list as list_tokens, read as read_token,
-        read_own as own_token, update as update_token,
+        bootstrap, create as create_token, list as list_tokens, read as read_token, read_own as own_token,
+        update as update_token,
     },
 };
 use crate::handler::{
@@ -68,15 +68,6 @@ pub(crate) async fn replication(cx: RequestContext) -> Result<Reply, ApiError> {
 async fn read<T>(cx: &RequestContext, read: impl Fn(&CatalogState) -> Indexed<T>) -> Result<(T, QueryMeta), ApiError> {
     let (found, meta) = query::read(cx, Topic::Acl, read).await?;
     Ok((found, meta.without_cache()))
-}
-
-/// Returns 404 if there is nothing to delete.
-async fn require_existing<T>(
-    cx: &RequestContext,
-    kind: &str,
-    find: impl Fn(&CatalogState) -> Indexed<Option<T>>,
-) -> Result<(), ApiError> {
-    read(cx, find).await?.0.map(drop).ok_or_else(|| not_found(kind, &cx.path_param))
 }
 
 /// Commits a change. An invalid one gets status 500, as from Consul.

@@ -1,13 +1,18 @@
 //! `/v1/acl/policies` and `/v1/acl/policy…`.
 
-use usher_catalog::acl::{AclChange, AclPolicy};
+use std::sync::Arc;
+
+use usher_catalog::{
+    CatalogState, Indexed,
+    acl::{AclChange, AclPolicy},
+};
 use usher_cluster::acl_rules;
 use uuid::Uuid;
 
 use super::{
-    check_name, forward_to_primary, not_found, parse_id, require_existing,
+    check_name,
+    object::{self, AclObject, FindNamed},
     views::{PolicySummaryView, PolicyView},
-    write,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -24,46 +29,36 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     Ok(Reply::json(&policies.iter().map(|policy| PolicySummaryView::of(policy)).collect::<Vec<_>>())?.with_meta(meta))
 }
 
-/// `GET /v1/acl/policy/:id` and `/v1/acl/policy/name/:name`.
-pub(crate) async fn read(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (found, meta) = match cx.path_param.strip_prefix("name/") {
-        Some(name) => super::read(&cx, |state| state.policy_named(name)).await?,
-        None => {
-            let id = parse_id(&cx.path_param)?;
-            super::read(&cx, |state| state.policy(&id)).await?
+impl AclObject for AclPolicy {
+    type Key = Uuid;
+    const KIND: &'static str = "policy";
+    const TYPE_NAME: &'static str = "Policy";
+    const FIND_NAMED: Option<FindNamed<Self>> = Some(CatalogState::policy_named);
+
+    fn find(state: &CatalogState, key: &Uuid) -> Indexed<Option<Arc<Self>>> {
+        state.policy(key)
+    }
+
+    fn reply(&self, _: &RequestContext, _: &CatalogState) -> Result<Reply, ApiError> {
+        Reply::json(&PolicyView::of(self))
+    }
+
+    fn deletion(_: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {
+        if *key == Self::MANAGEMENT {
+            return Err(ApiError::internal("Delete operation not permitted on the builtin global-management policy"));
         }
-    };
-    let policy = found.ok_or_else(|| not_found("policy", cx.path_param.trim_start_matches("name/")))?;
-    Ok(Reply::json(&PolicyView::of(&policy))?.with_meta(meta))
+        Ok(AclChange::DeletePolicy(*key))
+    }
 }
 
 /// `PUT /v1/acl/policy` creates a policy; with an ID in the path it replaces that one.
 pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (given, mut policy) =
-        decode(&cx.body).map_err(|error| ApiError::bad_request(format!("Policy decoding failed: {error}")))?;
-    let is_new = cx.path_param.is_empty();
-    match (is_new, given.as_str()) {
-        (_, "") => {}
-        (true, _) => return Err(ApiError::bad_request("Cannot specify the ID when creating a new policy")),
-        (false, given) if !given.eq_ignore_ascii_case(&cx.path_param) => {
-            return Err(ApiError::bad_request("Policy ID in URL and payload do not match"));
-        }
-        _ => {}
-    }
-    let path =
-        if is_new { "/v1/acl/policy".to_owned() } else { format!("/v1/acl/policy/{}", parse_id(&cx.path_param)?) };
-    if let Some(reply) = forward_to_primary(&cx, "PUT", &path).await? {
+    let (given, mut policy) = decode(&cx.body).map_err(object::decoding_failed::<AclPolicy>)?;
+    let id = object::replaced_id::<AclPolicy>(&cx, &given)?;
+    if let Some(reply) = object::put_in_primary::<AclPolicy>(&cx, id).await? {
         return Ok(reply);
     }
-    let datacenter = cx.datacenter()?;
-    let known = match is_new {
-        true => None,
-        false => {
-            let id = parse_id(&cx.path_param)?;
-            let known = datacenter.catalog().load().policy(&id).value;
-            Some(known.ok_or_else(|| ApiError::internal(format!("cannot find policy {id}")))?)
-        }
-    };
+    let known = object::replaced::<AclPolicy>(&cx.datacenter()?.catalog().state(), id)?;
     if let Some(known) =
         known.as_ref().filter(|known| [AclPolicy::MANAGEMENT, AclPolicy::READ_ONLY].contains(&known.id))
     {
@@ -86,28 +81,8 @@ pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
         None => check_name(&policy.name, "Policy")?,
     }
     policy.rules = acl_rules::parse(&policy.text).map_err(ApiError::internal)?;
-    policy.id = known.map_or_else(Uuid::new_v4, |known| known.id);
-    let id = policy.id;
-    write(datacenter, AclChange::PutPolicy(Box::new(policy))).await?;
-    let written = datacenter.catalog().load().policy(&id).value;
-    Reply::json(&PolicyView::of(&*written.ok_or_else(|| not_found("policy", &id.to_string()))?))
-}
-
-/// `DELETE /v1/acl/policy/:id`.
-pub(crate) async fn delete(cx: RequestContext) -> Result<Reply, ApiError> {
-    if cx.path_param.is_empty() {
-        return Err(ApiError::bad_request("Missing policy ID"));
-    }
-    let id = parse_id(&cx.path_param)?;
-    if let Some(reply) = forward_to_primary(&cx, "DELETE", &format!("/v1/acl/policy/{id}")).await? {
-        return Ok(reply);
-    }
-    if id == AclPolicy::MANAGEMENT {
-        return Err(ApiError::internal("Delete operation not permitted on the builtin global-management policy"));
-    }
-    require_existing(&cx, "policy", |state| state.policy(&id)).await?;
-    write(cx.datacenter()?, AclChange::DeletePolicy(id)).await?;
-    Reply::json(&true)
+    policy.id = id.unwrap_or_else(Uuid::new_v4);
+    object::put::<AclPolicy>(&cx, policy.id, AclChange::PutPolicy(Box::new(policy))).await
 }
 
 /// Returns the ID that the body has, and the policy without its parsed rules.

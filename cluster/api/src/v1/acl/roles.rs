@@ -1,17 +1,19 @@
 //! `/v1/acl/roles` and `/v1/acl/role…`.
 
+use std::sync::Arc;
+
 use usher_catalog::{
-    Indexed,
+    CatalogState, Indexed,
     acl::{AclChange, AclRole},
 };
 use uuid::Uuid;
 
 use super::{
-    check_name, forward_to_primary,
+    check_name,
     links::{AclLinks, ResolvedLinks},
-    not_found, parse_id, require_existing,
+    object::{self, AclObject, FindNamed},
+    parse_id,
     views::RoleView,
-    write,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -32,67 +34,38 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     Ok(Reply::json(&views)?.with_meta(meta))
 }
 
-/// `GET /v1/acl/role/:id` and `/v1/acl/role/name/:name`.
-pub(crate) async fn read(cx: RequestContext) -> Result<Reply, ApiError> {
-    let by_name = cx.path_param.strip_prefix("name/");
-    let id = if by_name.is_some() { Uuid::nil() } else { parse_id(&cx.path_param)? };
-    let (found, meta) = super::read(&cx, |state| {
-        let found = by_name.map_or_else(|| state.role(&id), |name| state.role_named(name));
-        Indexed { index: found.index, value: found.value.map(|role| RoleView::of(&role, state)) }
-    })
-    .await?;
-    let role = found.ok_or_else(|| not_found("role", by_name.unwrap_or(&cx.path_param)))?;
-    Ok(Reply::json(&role)?.with_meta(meta))
+impl AclObject for AclRole {
+    type Key = Uuid;
+    const KIND: &'static str = "role";
+    const TYPE_NAME: &'static str = "Role";
+    const FIND_NAMED: Option<FindNamed<Self>> = Some(CatalogState::role_named);
+
+    fn find(state: &CatalogState, key: &Uuid) -> Indexed<Option<Arc<Self>>> {
+        state.role(key)
+    }
+
+    fn reply(&self, _: &RequestContext, state: &CatalogState) -> Result<Reply, ApiError> {
+        Reply::json(&RoleView::of(self, state))
+    }
+
+    fn deletion(_: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {
+        Ok(AclChange::DeleteRole(*key))
+    }
 }
 
 /// `PUT /v1/acl/role` creates a role; with an ID in the path it replaces that one.
 pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (given, mut role, links) =
-        decode(&cx.body).map_err(|error| ApiError::bad_request(format!("Role decoding failed: {error}")))?;
-    let is_new = cx.path_param.is_empty();
-    match (is_new, given.as_str()) {
-        (_, "") => {}
-        (true, _) => return Err(ApiError::bad_request("Cannot specify the ID when creating a new role")),
-        (false, given) if !given.eq_ignore_ascii_case(&cx.path_param) => {
-            return Err(ApiError::bad_request("Role ID in URL and payload do not match"));
-        }
-        _ => {}
-    }
-    let path = if is_new { "/v1/acl/role".to_owned() } else { format!("/v1/acl/role/{}", parse_id(&cx.path_param)?) };
-    if let Some(reply) = forward_to_primary(&cx, "PUT", &path).await? {
+    let (given, role, links) = decode(&cx.body).map_err(object::decoding_failed::<AclRole>)?;
+    let id = object::replaced_id::<AclRole>(&cx, &given)?;
+    if let Some(reply) = object::put_in_primary::<AclRole>(&cx, id).await? {
         return Ok(reply);
     }
-    let datacenter = cx.datacenter()?;
-    let state = datacenter.catalog().state();
-    role.id = match is_new {
-        true => Uuid::new_v4(),
-        false => {
-            let id = parse_id(&cx.path_param)?;
-            state.role(&id).value.ok_or_else(|| ApiError::internal(format!("cannot find role {id}")))?.id
-        }
-    };
+    let state = cx.datacenter()?.catalog().state();
+    object::replaced::<AclRole>(&state, id)?;
     check_name(&role.name, "Role")?;
     let ResolvedLinks { policies, services, nodes, templates, .. } = links.resolve(&state, "role")?;
-    let role = AclRole { policies, services, nodes, templates, ..role };
-    let id = role.id;
-    write(datacenter, AclChange::PutRole(Box::new(role))).await?;
-    let state = datacenter.catalog().state();
-    let written = state.role(&id).value.ok_or_else(|| not_found("role", &id.to_string()))?;
-    Reply::json(&RoleView::of(&written, &state))
-}
-
-/// `DELETE /v1/acl/role/:id`.
-pub(crate) async fn delete(cx: RequestContext) -> Result<Reply, ApiError> {
-    if cx.path_param.is_empty() {
-        return Err(ApiError::bad_request("Missing role ID"));
-    }
-    let id = parse_id(&cx.path_param)?;
-    if let Some(reply) = forward_to_primary(&cx, "DELETE", &format!("/v1/acl/role/{id}")).await? {
-        return Ok(reply);
-    }
-    require_existing(&cx, "role", |state| state.role(&id)).await?;
-    write(cx.datacenter()?, AclChange::DeleteRole(id)).await?;
-    Reply::json(&true)
+    let role = AclRole { id: id.unwrap_or_else(Uuid::new_v4), policies, services, nodes, templates, ..role };
+    object::put::<AclRole>(&cx, role.id, AclChange::PutRole(Box::new(role))).await
 }
 
 fn decode(bytes: &[u8]) -> Result<(String, AclRole, AclLinks), BodyError> {

@@ -1,23 +1,23 @@
 //! `/v1/acl/token…`, and `/v1/acl/bootstrap` for the first token.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use http::StatusCode;
 use usher_catalog::{
-    Indexed,
+    CatalogState, Indexed,
     acl::{AclChange, AclToken, Secret},
     command::CommandRefusal,
 };
-use usher_cluster::agent::Datacenter;
 use usher_model::permission::{Permission, Resource};
 use uuid::Uuid;
 
 use super::{
     forward_to_primary,
     links::{AclLinks, ResolvedLinks},
-    milliseconds, not_found, now, parse_id, refusal_error, require_existing,
+    milliseconds, not_found, now,
+    object::{self, AclObject},
+    parse_id, refusal_error,
     views::{BootstrapTokenView, ExpandedTokenView, TokenView},
-    write,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -60,7 +60,7 @@ fn may_see_secrets(cx: &RequestContext) -> bool {
 /// `GET /v1/acl/token/self`. Every token may read itself, its secret included.
 pub(crate) async fn read_own(cx: RequestContext) -> Result<Reply, ApiError> {
     let accessor = cx.authorizer.accessor().unwrap_or(AclToken::ANONYMOUS);
-    token_reply(&cx, accessor, true).await
+    object::read_found(&cx, &accessor.to_string(), |state| state.token(&accessor)).await
 }
 
 /// `GET /v1/acl/token/:accessor`. `?expanded` adds the policies and roles behind its links.
@@ -68,22 +68,7 @@ pub(crate) async fn read(cx: RequestContext) -> Result<Reply, ApiError> {
     if cx.path_param.is_empty() {
         return Err(ApiError::bad_request("Missing token ID"));
     }
-    token_reply(&cx, parse_id(&cx.path_param)?, may_see_secrets(&cx)).await
-}
-
-async fn token_reply(cx: &RequestContext, accessor: Uuid, with_secret: bool) -> Result<Reply, ApiError> {
-    let settings = cx.authorizer.settings().clone();
-    let expanded = cx.params.has("expanded");
-    let (reply, meta) = super::read(cx, |state| {
-        let Indexed { index, value } = state.token(&accessor);
-        let reply = value.map(|token| match expanded {
-            true => Reply::json(&ExpandedTokenView::of(&token, state, with_secret, &settings)),
-            false => Reply::json(&TokenView::of(&token, state, with_secret)),
-        });
-        Indexed { index, value: reply }
-    })
-    .await?;
-    Ok(reply.ok_or_else(|| not_found("token", &accessor.to_string()))??.with_meta(meta))
+    object::read::<AclToken>(cx).await
 }
 
 /// The body of a token request.
@@ -129,7 +114,7 @@ fn decode(bytes: &[u8]) -> Result<TokenBody, BodyError> {
 }
 
 fn parse_body(cx: &RequestContext) -> Result<TokenBody, ApiError> {
-    decode(&cx.body).map_err(|error| ApiError::bad_request(format!("Token decoding failed: {error}")))
+    decode(&cx.body).map_err(object::decoding_failed::<AclToken>)
 }
 
 /// The ID that the caller chose, or a random one if `text` is empty. IDs up to `0xFFFF` are refused: built-in objects
@@ -207,14 +192,7 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         until,
         ..AclToken::default()
     };
-    write(datacenter, AclChange::CreateToken(Box::new(token))).await?;
-    written_token_reply(datacenter, accessor)
-}
-
-fn written_token_reply(datacenter: &Datacenter, accessor: Uuid) -> Result<Reply, ApiError> {
-    let state = datacenter.catalog().state();
-    let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
-    Reply::json(&TokenView::of(&token, &state, true))
+    object::put::<AclToken>(&cx, accessor, AclChange::CreateToken(Box::new(token))).await
 }
 
 /// `PUT /v1/acl/token/:accessor` changes the token; `…/clone` creates a copy.
@@ -266,8 +244,7 @@ async fn replace_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, Api
         given.links.resolve(&datacenter.catalog().state(), "token")?;
     let description = given.description.unwrap_or_default();
     let next = AclToken { description, policies, roles, services, nodes, templates, ..AclToken::clone(&known) };
-    write(datacenter, AclChange::UpdateToken(Box::new(next))).await?;
-    written_token_reply(datacenter, accessor)
+    object::put::<AclToken>(cx, accessor, AclChange::UpdateToken(Box::new(next))).await
 }
 
 async fn clone_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, ApiError> {
@@ -291,29 +268,41 @@ async fn clone_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, ApiEr
         ..AclToken::clone(&known)
     };
     let accessor = copy.accessor;
-    write(cx.datacenter()?, AclChange::CreateToken(Box::new(copy))).await?;
-    written_token_reply(cx.datacenter()?, accessor)
+    object::put::<AclToken>(cx, accessor, AclChange::CreateToken(Box::new(copy))).await
 }
 
-/// `DELETE /v1/acl/token/:accessor`.
-pub(crate) async fn delete(cx: RequestContext) -> Result<Reply, ApiError> {
-    if cx.path_param.is_empty() {
-        return Err(ApiError::bad_request("Missing token ID"));
+impl AclObject for AclToken {
+    type Key = Uuid;
+    const KIND: &'static str = "token";
+    const TYPE_NAME: &'static str = "Token";
+
+    fn is_global(state: &CatalogState, key: &Uuid) -> bool {
+        !state.token(key).value.is_some_and(|token| token.local)
     }
-    let accessor = parse_id(&cx.path_param)?;
-    if accessor == AclToken::ANONYMOUS {
-        return Err(ApiError::internal("Delete operation not permitted on the anonymous token"));
+
+    fn find(state: &CatalogState, key: &Uuid) -> Indexed<Option<Arc<Self>>> {
+        state.token(key)
     }
-    if cx.authorizer.accessor() == Some(accessor) {
-        return Err(ApiError::internal("Deletion of the request's authorization token is not permitted"));
+
+    fn reply(&self, cx: &RequestContext, state: &CatalogState) -> Result<Reply, ApiError> {
+        // Every token may read its own secret at `self`, which has no key in its path.
+        let is_own = cx.authorizer.accessor().unwrap_or(Self::ANONYMOUS) == self.accessor && cx.path_param.is_empty();
+        let with_secret = is_own || may_see_secrets(cx);
+        match cx.params.has("expanded") {
+            true => Reply::json(&ExpandedTokenView::of(self, state, with_secret, cx.authorizer.settings())),
+            false => Reply::json(&TokenView::of(self, state, with_secret)),
+        }
     }
-    let is_local = cx.datacenter()?.catalog().load().token(&accessor).value.is_some_and(|token| token.local);
-    if !is_local && let Some(reply) = forward_to_primary(&cx, "DELETE", &format!("/v1/acl/token/{accessor}")).await? {
-        return Ok(reply);
+
+    fn deletion(cx: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {
+        if *key == Self::ANONYMOUS {
+            return Err(ApiError::internal("Delete operation not permitted on the anonymous token"));
+        }
+        if cx.authorizer.accessor() == Some(*key) {
+            return Err(ApiError::internal("Deletion of the request's authorization token is not permitted"));
+        }
+        Ok(AclChange::DeleteTokens(vec![*key]))
     }
-    require_existing(&cx, "token", |state| state.token(&accessor)).await?;
-    write(cx.datacenter()?, AclChange::DeleteTokens(vec![accessor])).await?;
-    Reply::json(&true)
 }
 
 /// `PUT /v1/acl/bootstrap` creates the first token, which has all permissions. The caller may choose its secret.
