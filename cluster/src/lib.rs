@@ -28,5 +28,3 @@ mod outage;
 mod reintroduced_bugs;
 pub mod rpc;
 pub mod subscription;
-
-pub use usher_probe::fetch;

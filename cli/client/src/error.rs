@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use usher_net::tls::TlsError;
+use usher_net::{error_text, tls::TlsError};
 
 use usher_syntax::one_line;
 
@@ -27,7 +27,7 @@ pub enum ClientError {
     Tls(String),
     #[error(
         "no agent responds at {address}: {} (is it running there? -http-addr sets another address)",
-        describe_io_error(source)
+        error_text::io_error(source)
     )]
     Unreachable { address: String, source: io::Error },
     /// The response did not arrive in time.
@@ -58,14 +58,6 @@ impl From<TlsError> for ClientError {
             error => Self::TlsFile(error),
         }
     }
-}
-
-/// The system's message for an error, in lower case and without its number.
-pub fn describe_io_error(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or_default();
-    let mut characters = text.chars();
-    characters.next().map_or_else(String::new, |first| first.to_lowercase().chain(characters).collect())
 }
 
 fn describe_http_error(error: &hyper::Error) -> String {

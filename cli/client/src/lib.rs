@@ -9,13 +9,11 @@
 //! - [`address`]: address of the agent.
 //! - [`tls`], [`connect`]: connections.
 //! - [`request_target`]: paths and queries. [`ResultVersion`]: blocking queries.
-//! - [`additional_headers`]: requests to other servers than agents.
-//! - [`upload`]: streamed uploads. [`json_list`]: streamed lists.
+//! - [`json_list`]: streamed lists.
 //! - [`kv_pair`]: keys. The other types of responses are in `usher_model::api`.
 //!
 //! Does not depend on the commands. Each request opens its own connection, because commands send only a few.
 
-mod additional_headers;
 pub mod address;
 pub mod auto_join;
 pub mod connect;
@@ -31,8 +29,6 @@ mod result_version;
 pub mod settings;
 pub mod subprocess;
 pub mod tls;
-mod upload;
-mod warnings;
 pub mod watch;
 
 use std::time::Duration;
@@ -41,16 +37,14 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Method, StatusCode,
-    body::{Body, Incoming},
-    client::conn::http1,
+    body::Body,
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
-use usher_model::api::{AgentMember, AgentSelf};
-use usher_platform::tasks;
+use usher_model::api::{AgentMember, AgentSelf, WARNING_HEADER, WARNING_SEPARATOR};
+use usher_net::http::{OWN_USER_AGENT, ResponseBody};
 
 use self::{
     address::ApiAddress, connect::Connector, json_list::JsonListParser, request_target::RequestTarget,
@@ -62,6 +56,8 @@ pub use self::{error::ClientError, result_version::ResultVersion};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to wait for a response. For `join` and `leave` the agent waits for others before it responds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum time for an upload and its processing.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Maximum size of a response in bytes. All instances of a catalog of 100,000 take about a quarter of it.
 const MAX_ANSWER: usize = 256 << 20;
 /// Header with the index of a response.
@@ -223,6 +219,36 @@ impl ApiClient {
         self.parse_json(&request, &response)
     }
 
+    /// Uploads a file and returns the response.
+    pub async fn upload<B>(&self, request: RequestTarget, body: B) -> Result<Bytes, ClientError>
+    where
+        B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+    {
+        let url = self.url(&request);
+        let message = self.head(Method::PUT, &request).body(body).map_err(|source| ClientError::Request { source })?;
+        let exchange = async {
+            let response = self.send_message(&request, message).await?;
+            collect(response.into_body(), MAX_ANSWER, &url).await
+        };
+        match timeout(UPLOAD_TIMEOUT, exchange).await {
+            Ok(result) => result,
+            Err(_) => Err(ClientError::Timeout { url: url.clone(), seconds: UPLOAD_TIMEOUT.as_secs() }),
+        }
+    }
+
+    /// Sends a PUT request, and returns the agent's warnings of it.
+    pub async fn put_for_warnings(
+        &self,
+        request: RequestTarget,
+        body: Option<&Value>,
+    ) -> Result<Vec<String>, ClientError> {
+        let body = OutgoingBody::from(body);
+        let url = self.url(&request);
+        let response = with_timeout(&url, self.exchange(Method::PUT, &request, body)).await?;
+        let header = response.headers().get(WARNING_HEADER).and_then(|value| value.to_str().ok());
+        Ok(header.iter().flat_map(|header| header.split(WARNING_SEPARATOR)).map(str::to_owned).collect())
+    }
+
     /// Sends a GET request whose response does not end.
     pub async fn stream(&self, request: RequestTarget) -> Result<ResponseStream, ClientError> {
         let url = self.url(&request);
@@ -265,7 +291,7 @@ impl ApiClient {
         method: Method,
         request: &RequestTarget,
         body: OutgoingBody<'_>,
-    ) -> Result<Incoming, ClientError> {
+    ) -> Result<ResponseBody, ClientError> {
         self.exchange(method, request, body).await.map(http::Response::into_body)
     }
 
@@ -275,7 +301,7 @@ impl ApiClient {
         method: Method,
         request: &RequestTarget,
         body: OutgoingBody<'_>,
-    ) -> Result<http::Response<Incoming>, ClientError> {
+    ) -> Result<http::Response<ResponseBody>, ClientError> {
         let message = self.message(method, request, body).map_err(|source| ClientError::Request { source })?;
         self.send_message(request, message).await
     }
@@ -285,7 +311,7 @@ impl ApiClient {
         &self,
         request: &RequestTarget,
         message: hyper::Request<B>,
-    ) -> Result<http::Response<Incoming>, ClientError>
+    ) -> Result<http::Response<ResponseBody>, ClientError>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
     {
@@ -295,10 +321,7 @@ impl ApiClient {
             Ok(io) => io?,
             Err(_) => return Err(ClientError::Timeout { url, seconds: CONNECT_TIMEOUT.as_secs() }),
         };
-        let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(failed)?;
-        // Ends when the response is read or the client is dropped. Errors appear in the response.
-        tasks::spawn(connection);
-        let response = sender.send_request(message).await.map_err(failed)?;
+        let response = usher_net::http::exchange(io, message).await.map_err(failed)?;
         let is_missing = response.status() == StatusCode::NOT_FOUND && response.body().is_end_stream();
         if response.status().is_success() || (is_missing && request.may_be_missing()) {
             return Ok(response);
@@ -329,7 +352,7 @@ impl ApiClient {
             .method(method)
             .uri(target)
             .header(HOST, self.connector.address().host_header())
-            .header(USER_AGENT, concat!("usher/", env!("CARGO_PKG_VERSION")));
+            .header(USER_AGENT, OWN_USER_AGENT);
         if !self.token.is_empty() {
             message = message.header("X-Consul-Token", &self.token);
         }
@@ -346,20 +369,14 @@ impl ApiClient {
 
 /// A response that arrives in pieces.
 pub struct ResponseStream {
-    body: Incoming,
+    body: ResponseBody,
     url: String,
 }
 
 impl ResponseStream {
     /// The next piece. `None` when the agent has ended the response.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
-        while let Some(frame) = self.body.frame().await {
-            let frame = frame.map_err(|source| ClientError::Http { url: self.url.clone(), source })?;
-            if let Ok(bytes) = frame.into_data() {
-                return Ok(Some(bytes));
-            }
-        }
-        Ok(None)
+        self.body.next().await.map_err(|source| ClientError::Http { url: self.url.clone(), source })
     }
 }
 
@@ -391,7 +408,7 @@ async fn with_timeout<T>(url: &str, step: impl Future<Output = Result<T, ClientE
     timeout(ANSWER_TIMEOUT, step).await.map_err(timed_out)?
 }
 
-async fn collect(body: Incoming, limit: usize, url: &str) -> Result<Bytes, ClientError> {
+async fn collect(body: ResponseBody, limit: usize, url: &str) -> Result<Bytes, ClientError> {
     match Limited::new(body, limit).collect().await {
         Ok(collected) => Ok(collected.to_bytes()),
         Err(error) => match error.downcast::<hyper::Error>() {
@@ -402,7 +419,7 @@ async fn collect(body: Incoming, limit: usize, url: &str) -> Result<Bytes, Clien
 }
 
 /// Error for a refused request, with the text of the response. For a redirect, the text is its target.
-async fn error_from_response(response: http::Response<Incoming>, url: &str) -> ClientError {
+async fn error_from_response(response: http::Response<ResponseBody>, url: &str) -> ClientError {
     let code = response.status().as_u16();
     if let Some(location) = response.headers().get(LOCATION).filter(|_| response.status().is_redirection()) {
         return ClientError::Status {

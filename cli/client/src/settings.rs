@@ -9,9 +9,10 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 
 use super::{
     address::ApiAddress,
-    error::{ClientError, describe_io_error},
+    error::ClientError,
     flags::{ClusterFlags, HttpFlags},
 };
+use usher_net::error_text;
 use usher_syntax::values::go_bool;
 
 /// Address of the agent if none is set.
@@ -103,7 +104,7 @@ impl ClientSettings {
     pub fn resolve_token(&self) -> Result<String, ClientError> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
         let failed = |problem| ClientError::File { what: "token file", path: path.clone(), problem };
-        let bytes = std::fs::read(path).map_err(|error| failed(describe_io_error(&error)))?;
+        let bytes = std::fs::read(path).map_err(|error| failed(error_text::io_error(&error)))?;
         let text = usher_syntax::decode_text(&bytes).map_err(|problem| failed(problem.to_string()))?;
         match text.trim() {
             "" => Ok(self.token.clone()),

@@ -4,8 +4,11 @@
 use std::{path::PathBuf, time::Duration};
 
 use usher_local::health::Options;
-use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
-use usher_probe::{CheckTlsOptions, ProbeOptions};
+use usher_net::{
+    dial::tls_client::ClientTlsOptions,
+    tls::{CertificateAuthorities, certificate::CertificateFiles},
+};
+use usher_probe::ProbeOptions;
 
 use super::{ConfigError, keys::Settings};
 
@@ -24,9 +27,9 @@ pub(crate) fn build(settings: &Settings) -> Result<Options, ConfigError> {
 }
 
 /// TLS options of checks. The agent's certificates apply only with `enable_agent_tls_for_checks`.
-fn tls(settings: &Settings) -> Result<CheckTlsOptions, ConfigError> {
+fn tls(settings: &Settings) -> Result<ClientTlsOptions, ConfigError> {
     if !settings.enable_agent_tls_for_checks {
-        return Ok(CheckTlsOptions::default());
+        return Ok(ClientTlsOptions::default());
     }
     let path = |text: &str| (!text.is_empty()).then(|| PathBuf::from(text));
     let identity = match (path(&settings.cert_file), path(&settings.key_file)) {
@@ -42,7 +45,7 @@ fn tls(settings: &Settings) -> Result<CheckTlsOptions, ConfigError> {
         folder: path(&settings.ca_path),
         settings: ["ca_file", "ca_path"],
     };
-    Ok(CheckTlsOptions { authorities, identity, server_name: settings.server_name.clone() })
+    Ok(ClientTlsOptions { authorities, identity, server_name: settings.server_name.clone() })
 }
 
 fn missing_counterpart(given: &str, missing: &str) -> ConfigError {
@@ -73,7 +76,7 @@ mod tests {
             enable_agent_tls_for_checks: enabled,
             ..Settings::default()
         };
-        assert_eq!(build(&files("c", "", false)).unwrap().probe.tls, CheckTlsOptions::default());
+        assert_eq!(build(&files("c", "", false)).unwrap().probe.tls, ClientTlsOptions::default());
         let tls = build(&files("c", "k", true)).unwrap().probe.tls;
         let identity = tls.identity.unwrap();
         assert_eq!((identity.certificate, identity.key), ("c".into(), "k".into()));

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::commands::CommandError;
-use usher_client::error::describe_io_error;
+use usher_net::error_text;
 
 /// Maximum number of bytes that are read. It also limits files without an end.
 const SIZE_MAX: u64 = 1 << 30;
@@ -20,7 +20,7 @@ pub fn load(word: &str) -> Result<Vec<u8>, CommandError> {
     }
     let Some(path) = word.strip_prefix('@') else { return Ok(word.as_bytes().to_vec()) };
     let file =
-        File::open(path).map_err(|error| failed("file", format!("open {path}: {}", describe_io_error(&error))))?;
+        File::open(path).map_err(|error| failed("file", format!("open {path}: {}", error_text::io_error(&error))))?;
     read_limited(file, SIZE_MAX).map_err(|problem| failed("file", format!("{path}: {problem}")))
 }
 
@@ -33,7 +33,7 @@ pub fn load_text(word: &str) -> Result<String, CommandError> {
 
 fn read_limited(source: impl Read, max: u64) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let count = source.take(max + 1).read_to_end(&mut bytes).map_err(|error| describe_io_error(&error))?;
+    let count = source.take(max + 1).read_to_end(&mut bytes).map_err(|error| error_text::io_error(&error))?;
     if u64::try_from(count).is_ok_and(|count| count <= max) {
         Ok(bytes)
     } else {

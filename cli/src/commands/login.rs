@@ -19,7 +19,7 @@ use super::{
     error::ErrorContext,
 };
 use crate::output::Output;
-use usher_client::error::describe_io_error;
+use usher_net::error_text;
 
 /// Log in with a token that another system has signed
 ///
@@ -81,7 +81,11 @@ pub async fn run(args: &Args, acl: &AclClient, _out: &mut Output) -> Result<Exit
 }
 
 fn unwritten(path: &Path, error: &io::Error) -> CommandError {
-    CommandError::Other(format!("Error writing token to file sink '{}': {}", path.display(), describe_io_error(error)))
+    CommandError::Other(format!(
+        "Error writing token to file sink '{}': {}",
+        path.display(),
+        error_text::io_error(error)
+    ))
 }
 
 /// A file that replaces another one once it is complete.

@@ -6,25 +6,26 @@ use h2::{Ping, client};
 use tokio::time::timeout_at;
 use usher_model::check::CheckSpec;
 
-use super::{
-    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical,
-    dial::HostPort,
-    error_outcome, passing,
-    stream::{ProbeStream, connect},
-    text, tls,
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing, tls_client};
+use usher_net::{
+    dial::{
+        ClientStream, HostPort, TimeLimit, connect,
+        tls_client::{Alpn, TlsClient},
+    },
+    error_text,
 };
 
 /// An HTTP/2 ping check.
 pub(super) struct H2PingProbe {
     target: HostPort,
-    tls: Option<tls::TlsClient>,
+    tls: Option<TlsClient>,
 }
 
 impl H2PingProbe {
     pub(super) fn parse(spec: &CheckSpec, options: &ProbeOptions) -> Result<Self, ProbeError> {
         let target = HostPort::parse(&spec.h2ping).map_err(|error| ProbeError::field("H2PING", &spec.h2ping, error))?;
         let tls = spec.h2ping_use_tls.unwrap_or(true);
-        let tls = tls.then(|| tls::TlsClient::parse(spec, &options.tls, tls::Alpn::Http2)).transpose()?;
+        let tls = tls.then(|| tls_client(spec, options, Alpn::Http2)).transpose()?;
         Ok(Self { target, tls })
     }
 }
@@ -47,13 +48,13 @@ impl ProbeRunner for H2PingProbe {
 /// The ping was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 enum PingError {
-    #[error("{}", text::chain(.0))]
+    #[error("{}", error_text::chain(.0))]
     Http2(#[from] h2::Error),
     #[error("the connection was closed")]
     Closed,
 }
 
-async fn ping(stream: ProbeStream) -> Result<(), PingError> {
+async fn ping(stream: ClientStream) -> Result<(), PingError> {
     // The request sender keeps the connection open.
     let (_requests, mut connection) = client::handshake(stream).await?;
     // `ping_pong` returns `None` only after a first call.

@@ -6,27 +6,19 @@
 //! definition, so that thousands cost little.
 //!
 //! ```text
-//!   CheckSpec ─► Probe::new: parsed ─► Probe::run ─► CheckOutcome
-//!                                        ├─ dial      addresses, connections in time
-//!                                        ├─ resolver  from names to addresses
-//!                                        └─ tls       shared client configurations
+//!   CheckSpec ─► Probe::new: parsed ─► Probe::run ─► usher_net::{dial, http} ─► CheckOutcome
 //! ```
 //!
 //! Only HTTP checks use the proxies in the environment. [`output_tail`] keeps the end of a program's output.
 
-mod dial;
 mod dns;
 mod docker;
 mod grpc;
 mod h2ping;
 mod http;
 pub mod output_tail;
-mod resolver;
 mod script;
-mod stream;
 mod tcp;
-mod text;
-mod tls;
 mod udp;
 
 use std::{error::Error, io, sync::Arc, time::Duration};
@@ -34,16 +26,15 @@ use std::{error::Error, io, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use rustix::io::Errno;
-use tokio::time::Instant;
 use usher_model::check::{CheckKind, CheckSpec, HealthStatus};
+use usher_net::dial::{
+    TimeLimit,
+    tls_client::{Alpn, ClientTlsOptions, TlsClient, TlsFilesError},
+};
 
 use self::{
     dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe, script::ScriptProbe,
     tcp::TcpProbe, udp::UdpProbe,
-};
-pub use self::{
-    http::fetch,
-    tls::{CheckTlsOptions, reload_files},
 };
 
 /// Timeout of a run without a configured one (Consul's: 10 s, scripts 30 s).
@@ -56,12 +47,13 @@ const DEFAULT_SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct ProbeOptions {
     /// Bytes of output kept per run, unless the check sets its own limit (`check_output_max_size`).
     pub output_max_size: usize,
-    pub tls: CheckTlsOptions,
+    /// The agent's certificates with `enable_agent_tls_for_checks`, else none.
+    pub tls: ClientTlsOptions,
 }
 
 impl Default for ProbeOptions {
     fn default() -> Self {
-        Self { output_max_size: 4096, tls: CheckTlsOptions::default() }
+        Self { output_max_size: 4096, tls: ClientTlsOptions::default() }
     }
 }
 
@@ -115,13 +107,6 @@ trait ProbeRunner: Send + Sync {
     async fn run(&self, limit: TimeLimit) -> CheckOutcome;
 }
 
-/// Deadline of a run, and the whole timeout for messages.
-#[derive(Clone, Copy)]
-struct TimeLimit {
-    deadline: Instant,
-    timeout: Duration,
-}
-
 impl Probe {
     /// Parses a definition; `None` for a check that is not active (TTL, alias, maintenance).
     pub fn new(spec: &CheckSpec, options: &ProbeOptions) -> Result<Option<Self>, ProbeError> {
@@ -146,13 +131,19 @@ impl Probe {
     ///
     /// The future is boxed, so that a check that waits for its next run does not hold the memory of one.
     pub fn run(&self) -> BoxFuture<'_, CheckOutcome> {
-        self.runner.run(TimeLimit { deadline: Instant::now() + self.timeout, timeout: self.timeout })
+        self.runner.run(TimeLimit::after(self.timeout))
     }
 }
 
 /// Fails if a check can never run, such as one with an invalid URL or an address without a port.
 pub fn validate(spec: &CheckSpec) -> Result<(), ProbeError> {
     Probe::new(spec, &ProbeOptions::default()).map(drop)
+}
+
+fn tls_client(spec: &CheckSpec, options: &ProbeOptions, alpn: Alpn) -> Result<TlsClient, ProbeError> {
+    let name = if spec.tls_server_name.is_empty() { &options.tls.server_name } else { &spec.tls_server_name };
+    let client = TlsClient::new(options.tls.clone(), alpn).skip_verify(spec.tls_skip_verify);
+    client.named(name).map_err(|error| ProbeError::field("TLSServerName", name, error))
 }
 
 fn passing(output: String) -> CheckOutcome {
@@ -173,7 +164,7 @@ fn error_outcome(output: String, error: &(dyn Error + 'static)) -> CheckOutcome 
     let resource_errors = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM];
     let mut chain = std::iter::successors(Some(error), |error| Error::source(*error));
     let inconclusive = chain.any(|error| {
-        error.is::<ProbeError>() || system_error(error).is_some_and(|code| resource_errors.contains(&code))
+        error.is::<TlsFilesError>() || system_error(error).is_some_and(|code| resource_errors.contains(&code))
     });
     CheckOutcome { inconclusive, ..critical(output) }
 }

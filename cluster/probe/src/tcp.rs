@@ -3,22 +3,23 @@
 use async_trait::async_trait;
 use usher_model::check::CheckSpec;
 
-use super::{
-    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, dial::HostPort, error_outcome, passing,
-    stream::connect, tls,
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, error_outcome, passing, tls_client};
+use usher_net::dial::{
+    HostPort, TimeLimit, connect,
+    tls_client::{Alpn, TlsClient},
 };
 
 /// A TCP check.
 pub(super) struct TcpProbe {
     target: HostPort,
-    tls: Option<tls::TlsClient>,
+    tls: Option<TlsClient>,
     address: Box<str>,
 }
 
 impl TcpProbe {
     pub(super) fn parse(spec: &CheckSpec, options: &ProbeOptions) -> Result<Self, ProbeError> {
         let target = HostPort::parse(&spec.tcp).map_err(|error| ProbeError::field("TCP", &spec.tcp, error))?;
-        let tls = spec.tcp_use_tls.then(|| tls::TlsClient::parse(spec, &options.tls, tls::Alpn::Any)).transpose()?;
+        let tls = spec.tcp_use_tls.then(|| tls_client(spec, options, Alpn::Any)).transpose()?;
         Ok(Self { target, tls, address: spec.tcp.as_str().into() })
     }
 }

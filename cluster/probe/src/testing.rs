@@ -21,9 +21,9 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 use usher_model::check::CheckSpec;
-use usher_net::tls::CertificateAuthorities;
+use usher_net::{dial::tls_client::ClientTlsOptions, tls::CertificateAuthorities};
 
-use super::{CheckOutcome, CheckTlsOptions, Probe, ProbeOptions};
+use super::{CheckOutcome, Probe, ProbeOptions};
 
 /// Timeout for anything that ends by itself, even on a busy machine.
 pub(super) const AMPLE: Duration = Duration::from_secs(60);
@@ -161,7 +161,7 @@ impl Authority {
     /// Options whose checks trust this authority.
     pub(super) fn trusted(&self) -> ProbeOptions {
         ProbeOptions {
-            tls: CheckTlsOptions { authorities: authority_file(self.file("ca.pem")), ..CheckTlsOptions::default() },
+            tls: ClientTlsOptions { authorities: authority_file(self.file("ca.pem")), ..ClientTlsOptions::default() },
             ..ProbeOptions::default()
         }
     }

@@ -17,7 +17,11 @@ use tokio::{
 
 use usher_model::check::CheckSpec;
 
-use super::{CheckOutcome, ProbeError, ProbeRunner, TimeLimit, critical, dial::HostPort, error_outcome, passing, text};
+use super::{CheckOutcome, ProbeError, ProbeRunner, critical, error_outcome, passing};
+use usher_net::{
+    dial::{HostPort, TimeLimit},
+    error_text,
+};
 
 /// Longer than a host needs to find that a neighbour is missing (three ARP or NDP requests, a second each).
 const SILENCE: Duration = Duration::from_secs(4);
@@ -54,7 +58,7 @@ impl ProbeRunner for UdpProbe {
             match timeout(left.min(SILENCE), exchange).await {
                 Ok(Ok(_)) | Err(_) => return passing(format!("UDP connect {}: Success", self.address)),
                 Ok(Err(error)) => {
-                    let reason = format!("read udp {address}: {}", text::io_error(&error));
+                    let reason = format!("read udp {address}: {}", error_text::io_error(&error));
                     failure.get_or_insert(error_outcome(reason, &error));
                 }
             }

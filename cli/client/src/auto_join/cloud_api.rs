@@ -1,23 +1,30 @@
 //! HTTP client for the APIs of cloud providers.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use http::{
-    HeaderName, Method,
+    HeaderMap, HeaderName, HeaderValue, Method,
     header::{AUTHORIZATION, CONTENT_TYPE},
 };
 use serde::{Deserialize, de::DeserializeOwned};
+use usher_net::{
+    dial::{
+        TimeLimit,
+        tls_client::{Alpn, ClientTlsOptions, TlsClient},
+    },
+    http::{HttpClient, UrlRequest, parse_url},
+    tls::CertificateAuthorities,
+};
+use usher_syntax::one_line;
 
 use super::ProviderArgs;
-use crate::{
-    ApiClient,
-    address::ApiAddress,
-    request_target::RequestTarget,
-    settings::{ClientSettings, EnvLookup, TlsSettings},
-};
+use crate::{ClientError, address::ApiAddress, request_target::RequestTarget, settings::EnvLookup};
 
 /// Maximum number of pages that are read from a list. An agent does not need the addresses of more hosts.
 pub(super) const PAGES_MAX: usize = 50;
+/// Bytes that are read of a page.
+const MAX_ANSWER: usize = 256 << 20;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Type of the addresses at which agents listen.
 #[derive(Clone, Copy)]
@@ -73,7 +80,7 @@ impl CloudApi {
     /// Value of the `Host` header, without the default port.
     pub(super) fn host(&self) -> String {
         let host = self.address.host_header();
-        let default_port = if self.address.to_string().starts_with("https:") { ":443" } else { ":80" };
+        let default_port = if self.has_tls() { ":443" } else { ":80" };
         host.strip_suffix(default_port).map_or(host.clone(), str::to_owned)
     }
 
@@ -111,19 +118,33 @@ impl CloudApi {
         headers: &[(HeaderName, String)],
         body: String,
     ) -> Result<String, String> {
-        let settings = ClientSettings {
-            address: self.address.clone(),
-            token: String::new(),
-            token_file: None,
-            basic_auth: None,
-            datacenter: String::new(),
-            stale: false,
-            tls: TlsSettings { ca_file: self.ca_file.clone(), ..TlsSettings::default() },
-        };
-        let client = ApiClient::new(settings).map_err(|error| error.to_string())?;
-        let response = client.send_with_headers(method, request, headers, body).await;
-        let response = response.map_err(|error| usher_syntax::one_line(&error.to_string()))?;
-        String::from_utf8(response.into()).map_err(|_| format!("{}: the answer is not text", self.address))
+        let url = format!("{}{}", self.address, request.target());
+        let mut fields = HeaderMap::new();
+        for (name, value) in headers {
+            let mut value =
+                HeaderValue::from_str(value).map_err(|_| format!("{url}: the value of {name} is invalid"))?;
+            // Most are credentials, which no redirect may take to another host.
+            value.set_sensitive(true);
+            fields.insert(name, value);
+        }
+        let request = parse_url(&url).and_then(|url| UrlRequest::new(url, method, fields, body.into()));
+        let request = request.map_err(|error| format!("{url}: {error}"))?;
+        let authorities =
+            CertificateAuthorities { file: self.ca_file.clone(), folder: None, settings: ["ca_file", ""] };
+        let tls = TlsClient::new(ClientTlsOptions { authorities, ..ClientTlsOptions::default() }, Alpn::Http1);
+        // Only metadata servers have no TLS. They answer for the host that asks, so never for a proxy.
+        let client = HttpClient { uses_proxies: self.has_tls(), ..HttpClient::new(tls) };
+        let response = client.fetch(&request, MAX_ANSWER, TimeLimit::after(ANSWER_TIMEOUT)).await;
+        let (head, body) = response.map_err(|error| one_line(&error.to_string()))?.into_parts();
+        let text = String::from_utf8(body).map_err(|_| format!("{}: the answer is not text", self.address))?;
+        match head.status {
+            status if status.is_success() => Ok(text),
+            status => Err(ClientError::Status { code: status.as_u16(), text }.to_string()),
+        }
+    }
+
+    fn has_tls(&self) -> bool {
+        matches!(self.address, ApiAddress::Tcp { tls: true, .. })
     }
 }
 

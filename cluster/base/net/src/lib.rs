@@ -1,8 +1,12 @@
 //! Connections: everything that crosses a network and is neither DNS nor gossip.
 //!
+//! - [`dial`], [`http`]: connections and requests to other programs' servers. [`error_text`] words their errors.
 //! - [`tls`]: certificates and TLS configurations.
 //! - [`transport`]: connections to the server port, for Raft and RPCs.
 
+pub mod dial;
+pub mod error_text;
+pub mod http;
 pub mod tls;
 pub mod transport;
 

@@ -121,7 +121,7 @@ impl HealthChecks {
     /// files.
     pub fn reload(&self, discard_output: bool) {
         self.shared.discard_output.store(discard_output, Ordering::Relaxed);
-        usher_probe::reload_files();
+        usher_net::dial::tls_client::reload_files();
     }
 
     /// Sets the status of the TTL check with this id, which holds until the TTL has passed. Returns once the agent

@@ -19,11 +19,8 @@ use hickory_proto::{
 };
 use usher_model::check::CheckSpec;
 
-use super::{
-    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical,
-    dial::{HostPort, HostPortError},
-    error_outcome, passing,
-};
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing};
+use usher_net::dial::{HostPort, HostPortError, TimeLimit};
 
 const PORT: u16 = 53;
 

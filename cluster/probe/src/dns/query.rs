@@ -12,7 +12,11 @@ use tokio::{
 };
 
 use super::DnsProbe;
-use crate::{TimeLimit, dial::DialError, text, udp::connected};
+use crate::udp::connected;
+use usher_net::{
+    dial::{DialError, TimeLimit},
+    error_text,
+};
 
 /// Pause before an unanswered query is sent again: a datagram may be lost.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,9 +28,9 @@ const MAX_UDP_PAYLOAD: u16 = 1232;
 pub(super) enum DnsProbeError {
     #[error(transparent)]
     Dial(#[from] DialError),
-    #[error("{} {address}: {}", .network, text::io_error(source))]
+    #[error("{} {address}: {}", .network, error_text::io_error(source))]
     Network { network: &'static str, address: SocketAddr, source: io::Error },
-    #[error("{network}: {}", text::io_error(source))]
+    #[error("{network}: {}", error_text::io_error(source))]
     Stream { network: &'static str, source: io::Error },
     #[error("i/o timeout")]
     Timeout,

@@ -4,9 +4,7 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
-use http_body_util::{BodyExt as _, Full};
-use hyper::{body::Incoming, client::conn::http1};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use tokio::{
@@ -15,12 +13,11 @@ use tokio::{
 };
 use tokio_util::either::Either;
 
-use crate::{
-    TimeLimit,
-    dial::{DialError, HostPort},
-    output_tail::{ReadThrottle, THROTTLE_PAUSE},
-    stream::drive_connection,
-    text,
+use crate::output_tail::{ReadThrottle, THROTTLE_PAUSE};
+use usher_net::{
+    dial::{DialError, HostPort, TimeLimit},
+    error_text,
+    http::{ResponseBody, exchange},
 };
 
 /// Maximum size of a JSON response.
@@ -44,9 +41,9 @@ pub(super) enum DockerEngine {
 pub(super) enum EngineError {
     #[error(transparent)]
     Dial(#[from] DialError),
-    #[error("dial unix {path}: connect: {}", text::io_error(source))]
+    #[error("dial unix {path}: connect: {}", error_text::io_error(source))]
     Connect { path: String, source: io::Error },
-    #[error("{}", text::chain(.0))]
+    #[error("{}", error_text::chain(.0))]
     Http(#[from] hyper::Error),
     #[error("the request cannot be encoded: {0}")]
     Request(String),
@@ -75,9 +72,7 @@ impl DockerEngine {
     pub(super) async fn version(&self, limit: TimeLimit) -> String {
         let prefix = async {
             let request = self.request("/_ping", None::<&()>).ok()?;
-            let io = self.connect(limit).await.ok()?;
-            let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.ok()?;
-            let response = drive_connection(connection, sender.send_request(request)).await.ok()?;
+            let response = exchange(self.connect(limit).await.ok()?, request).await.ok()?;
             negotiate_version(response.headers().get(VERSION_FIELD)?.to_str().ok()?)
         };
         prefix.await.unwrap_or_default()
@@ -92,7 +87,7 @@ impl DockerEngine {
         limit: TimeLimit,
     ) -> Result<(u16, Vec<u8>), EngineError> {
         let request = self.request(path, body)?;
-        self.exchange(request, limit, |_| None).await
+        self.send(request, limit, |_| None).await
     }
 
     /// Sends a POST with JSON, and passes a successful response piece by piece to `read`, which returns the total so
@@ -105,7 +100,7 @@ impl DockerEngine {
         mut read: impl FnMut(&[u8]) -> u64,
     ) -> Result<(u16, Vec<u8>), EngineError> {
         let request = self.request(path, Some(body))?;
-        self.exchange(request, limit, |bytes| Some(read(bytes))).await
+        self.send(request, limit, |bytes| Some(read(bytes))).await
     }
 
     fn request(&self, path: &str, body: Option<&impl Serialize>) -> Result<Request<Full<Bytes>>, EngineError> {
@@ -127,26 +122,16 @@ impl DockerEngine {
 
     /// `stream` gets the pieces of a successful response and returns the total so far, or `None` to have the response
     /// returned.
-    async fn exchange(
+    async fn send(
         &self,
         request: Request<Full<Bytes>>,
         limit: TimeLimit,
-        stream: impl FnMut(&[u8]) -> Option<u64>,
+        mut stream: impl FnMut(&[u8]) -> Option<u64>,
     ) -> Result<(u16, Vec<u8>), EngineError> {
-        let io = self.connect(limit).await?;
-        let (mut sender, connection) =
-            http1::Builder::new().max_buf_size(MAX_ANSWER_BYTES).handshake(TokioIo::new(io)).await?;
-        drive_connection(connection, async {
-            let response = sender.send_request(request).await?;
-            let status = response.status();
-            let answer = if status.is_success() {
-                read(response.into_body(), stream).await
-            } else {
-                read(response.into_body(), |_| None).await
-            };
-            Ok((status.as_u16(), answer))
-        })
-        .await
+        let response = exchange(self.connect(limit).await?, request).await?;
+        let status = response.status();
+        let answer = read(response.into_body(), |data| status.is_success().then(|| stream(data)).flatten()).await;
+        Ok((status.as_u16(), answer))
     }
 
     async fn connect(&self, limit: TimeLimit) -> Result<Either<UnixStream, TcpStream>, EngineError> {
@@ -169,10 +154,9 @@ fn negotiate_version(newest: &str) -> Option<String> {
 }
 
 /// Reads a response to its end. The engine resets some connections after a complete response, so errors just end it.
-async fn read(mut body: Incoming, mut stream: impl FnMut(&[u8]) -> Option<u64>) -> Vec<u8> {
+async fn read(mut body: ResponseBody, mut stream: impl FnMut(&[u8]) -> Option<u64>) -> Vec<u8> {
     let (mut answer, mut throttle) = (Vec::new(), ReadThrottle::default());
-    while let Some(Ok(frame)) = body.frame().await {
-        let Ok(data) = frame.into_data() else { continue };
+    while let Ok(Some(data)) = body.next().await {
         match stream(&data) {
             Some(total) if throttle.is_due(total) => sleep(THROTTLE_PAUSE).await,
             Some(_) => {}

@@ -21,10 +21,11 @@ use self::{
     frame_decoder::FrameDecoder,
 };
 use super::{
-    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical, error_outcome,
+    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome,
     output_tail::{OutputTail, THROTTLE_PAUSE},
-    passing, text, warning,
+    passing, warning,
 };
+use usher_net::dial::TimeLimit;
 
 /// Environment variable with the engine's address.
 const HOST_VARIABLE: &str = "DOCKER_HOST";
@@ -185,7 +186,7 @@ impl ProbeRunner for DockerProbe {
             Ok(Ok(_)) => critical(tail.into_text()),
             Ok(Err(error)) => error_outcome(error.to_string(), &error),
             Err(_) => {
-                let message = format!("Timed out ({}) running check", text::duration(limit.timeout));
+                let message = format!("Timed out ({}) running check", usher_syntax::duration::format(limit.timeout));
                 let printed = tail.into_text();
                 critical(if printed.is_empty() { message } else { format!("{message}\n\n{printed}") })
             }

@@ -25,12 +25,13 @@ use tonic::{Code, Status, body::Body, client::GrpcService, metadata::MetadataVal
 use tonic_prost::ProstCodec;
 use usher_model::check::CheckSpec;
 
-use super::{
-    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical,
-    dial::HostPort,
-    error_outcome, passing,
-    stream::{ProbeStream, connect},
-    text, tls,
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing, tls_client};
+use usher_net::{
+    dial::{
+        ClientStream, HostPort, TimeLimit, connect,
+        tls_client::{Alpn, TlsClient},
+    },
+    error_text,
 };
 
 const METHOD: PathAndQuery = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
@@ -68,7 +69,7 @@ pub(super) struct GrpcProbe {
     origin: Uri,
     service: Box<str>,
     address: Box<str>,
-    tls: Option<tls::TlsClient>,
+    tls: Option<TlsClient>,
 }
 
 impl GrpcProbe {
@@ -76,9 +77,9 @@ impl GrpcProbe {
         let invalid = |reason: String| ProbeError::field("GRPC", &spec.grpc, reason);
         let (address, service) = spec.grpc.split_once('/').unwrap_or((&spec.grpc, ""));
         let target = HostPort::parse(address).map_err(|error| invalid(error.to_string()))?;
-        let tls = spec.grpc_use_tls.then(|| tls::TlsClient::parse(spec, &options.tls, tls::Alpn::Http2)).transpose()?;
+        let tls = spec.grpc_use_tls.then(|| tls_client(spec, options, Alpn::Http2)).transpose()?;
         // Go, and so Consul, sends the name for TLS as `:authority`: gateways choose the server by it.
-        let authority = tls.as_ref().and_then(tls::TlsClient::server_name).unwrap_or_else(|| target.to_string());
+        let authority = tls.as_ref().and_then(TlsClient::server_name).unwrap_or_else(|| target.to_string());
         let origin = Uri::builder()
             .scheme(if tls.is_some() { "https" } else { "http" })
             .authority(authority)
@@ -88,7 +89,7 @@ impl GrpcProbe {
         Ok(Self { target, origin, service: service.into(), address: spec.grpc.as_str().into(), tls })
     }
 
-    async fn call_health(&self, stream: ProbeStream, limit: TimeLimit) -> Result<i32, Status> {
+    async fn call_health(&self, stream: ClientStream, limit: TimeLimit) -> Result<i32, Status> {
         let tasks = ConnectionTasks::default();
         let (sender, connection) = Builder::new(tasks.clone())
             .initial_stream_window_size(WINDOW)
@@ -131,13 +132,13 @@ impl ProbeRunner for GrpcProbe {
 }
 
 fn unavailable(error: &hyper::Error) -> Status {
-    Status::unavailable(text::chain(error))
+    Status::unavailable(error_text::chain(error))
 }
 
 /// The server's message, or the error on the way to it.
 fn reason(status: &Status) -> String {
     match std::error::Error::source(status) {
-        Some(source) => format!("{}: {}", status.message(), text::chain(source)),
+        Some(source) => format!("{}: {}", status.message(), error_text::chain(source)),
         None => status.message().to_owned(),
     }
 }

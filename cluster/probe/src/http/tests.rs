@@ -85,9 +85,6 @@ async fn hosts_are_written_as_go_reads_them() {
         let request = requests.recv().await.expect("asked");
         assert!(request.contains(&format!("\r\nHost: {expected}:{}\r\n", address.port())), "{request}");
     }
-    for given in ["http://[::1]:80/", "http://a/:b", "http://:/", "/x", "http://[127.0.0.1", "http://a?b=://:c"] {
-        assert_eq!(normalize_url(given), given);
-    }
 }
 
 /// Sorts the header fields, as their order does not matter.
@@ -160,34 +157,6 @@ async fn redirects_that_lead_nowhere_end() {
     assert!(outcome.output.ends_with("unsupported protocol scheme \"ftp\""), "{}", outcome.output);
     let outcome = run(CheckSpec { disable_redirects: true, ..spec(format!("http://{address}/302")) }).await;
     assert_eq!(outcome, critical(format!("HTTP GET http://{address}/302: 302 Moved Output: ")));
-}
-
-#[test]
-fn credentials_stay_with_the_host() {
-    let from = |url: &str| {
-        let given = BTreeMap::from([
-            ("Authorization".to_owned(), vec!["secret".to_owned()]),
-            ("Cookie".to_owned(), vec!["secret".to_owned()]),
-        ]);
-        let headers = hop::headers(&given).expect("valid");
-        Hop::new(Url::parse(url).expect("a URL"), Method::GET, headers, Bytes::new()).expect("a request")
-    };
-    let cases = [
-        ("/b", true),
-        ("http://web.example:81/b", true),
-        ("http://a.web.example/b", true),
-        ("http://notweb.example/b", false),
-        ("http://example/b", false),
-    ];
-    for (location, kept) in cases {
-        let location = Some(HeaderValue::from_static(location));
-        let next = from("http://web.example/a").redirected(StatusCode::FOUND, location, None).expect("leads somewhere");
-        assert_eq!(next.headers.contains_key("authorization"), kept, "{}", next.url);
-        assert_eq!(next.headers.contains_key("cookie"), kept, "{}", next.url);
-    }
-    let open = from("https://web.example/a");
-    let next = open.redirected(StatusCode::FOUND, Some(HeaderValue::from_static("http://web.example/")), None);
-    assert!(!next.expect("leads somewhere").headers.contains_key("referer"));
 }
 
 #[tokio::test]

@@ -32,10 +32,11 @@ use tokio::{
 use usher_model::check::CheckSpec;
 
 use super::{
-    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, TimeLimit, critical, error_outcome,
+    CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome,
     output_tail::{OutputTail, ReadThrottle, THROTTLE_PAUSE},
-    passing, text, warning,
+    passing, warning,
 };
+use usher_net::{dial::TimeLimit, error_text};
 
 /// Time for a killed program to disappear. The kernel may hold it longer, for example while a disk does not respond.
 pub(super) const REAPED_WITHIN: Duration = Duration::from_secs(1);
@@ -99,7 +100,7 @@ impl ScriptProbe {
         if error.kind() == io::ErrorKind::NotFound && !program.contains('/') {
             return critical(format!("exec: \"{program}\": executable file not found in $PATH"));
         }
-        let outcome = error_outcome(format!("fork/exec {program}: {}", text::io_error(error)), error);
+        let outcome = error_outcome(format!("fork/exec {program}: {}", error_text::io_error(error)), error);
         // The process limit of this user or group is reached (clone(2)).
         let is_full = error.kind() == io::ErrorKind::WouldBlock;
         CheckOutcome { inconclusive: outcome.inconclusive || is_full, ..outcome }
@@ -120,7 +121,7 @@ impl ProbeRunner for ScriptProbe {
         };
         match timeout_at(limit.deadline, run.watch(&mut child)).await {
             Ok(Ok(status)) => run.ended(status),
-            Ok(Err(error)) => critical(format!("waiting for the program failed: {}", text::io_error(&error))),
+            Ok(Err(error)) => critical(format!("waiting for the program failed: {}", error_text::io_error(&error))),
             Err(_) => {
                 run.kill();
                 run.drain_pipe();
@@ -154,7 +155,7 @@ fn start(program: &str, args: &[String], tail: OutputTail) -> io::Result<Started
 }
 
 fn timed_out(after: Duration, printed: &str) -> CheckOutcome {
-    let message = format!("Timed out ({}) running check", text::duration(after));
+    let message = format!("Timed out ({}) running check", usher_syntax::duration::format(after));
     critical(if printed.is_empty() { message } else { format!("{message}\n\n{printed}") })
 }
 

@@ -14,7 +14,16 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, header::ACCEPT};
 use parking_lot::Mutex;
+use usher_net::{
+    dial::{
+        TimeLimit,
+        tls_client::{Alpn, ClientTlsOptions, TlsClient},
+    },
+    http::{HttpClient, UrlRequest, parse_url, status_line},
+};
 
 use crate::jwt::{Claims, JwtConfig, JwtError, KeyServer, KeySet};
 
@@ -137,9 +146,25 @@ impl Issuer {
     }
 }
 
+/// The error names the URL and the reason.
+async fn fetch_document(url: &str, authorities: &str) -> Result<Vec<u8>, String> {
+    let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
+    let request = parse_url(url).and_then(|url| UrlRequest::new(url, Method::GET, headers, Bytes::new()));
+    let request = request.map_err(|error| format!("{url}: {error}"))?;
+    let client = HttpClient::new(TlsClient::new(ClientTlsOptions::default(), Alpn::Http1).trusting(authorities));
+    let response = client.fetch(&request, MAX_BYTES + 1, TimeLimit::after(TIMEOUT)).await;
+    match response.map_err(|error| error.to_string())? {
+        response if !response.status().is_success() => Err(format!("{url}: {}", status_line(&response))),
+        response if response.body().len() > MAX_BYTES => {
+            Err(format!("{url}: the document is larger than {MAX_BYTES} bytes"))
+        }
+        response => Ok(response.into_body()),
+    }
+}
+
 async fn fetch(server: &KeyServer) -> Result<KeySet, String> {
     let get = |url: String| async move {
-        let document = usher_cluster::fetch(&url, &server.authorities, MAX_BYTES, TIMEOUT).await?;
+        let document = fetch_document(&url, &server.authorities).await?;
         Ok::<_, String>((url, document))
     };
     let url = match server.discovery_url() {

@@ -29,7 +29,7 @@ use hickory_resolver::{
 use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::Instant};
 
-use super::text;
+use crate::error_text;
 
 /// Interval at which the files are checked for changes.
 const LOOK: Duration = Duration::from_secs(5);
@@ -44,24 +44,24 @@ const MAX_INFLIGHT_QUERIES: usize = 1024;
 const MAX_ADDRESSES: usize = 16;
 
 /// The resolver with this host's files.
-pub(super) static SYSTEM_RESOLVER: LazyLock<HostResolver> =
+pub static SYSTEM_RESOLVER: LazyLock<HostResolver> =
     LazyLock::new(|| HostResolver::new("/etc/resolv.conf".into(), "/etc/hosts".into(), None));
 
 /// A name without an address.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum ResolveError {
+pub enum ResolveError {
     #[error("no such host")]
     Unknown,
     #[error("i/o timeout")]
     Timeout,
-    #[error("{}", text::io_error(.0))]
+    #[error("{}", error_text::io_error(.0))]
     Io(#[source] Arc<io::Error>),
     #[error("{0}")]
     Other(String),
 }
 
 /// The two files, read again after changes.
-pub(super) struct HostResolver {
+pub struct HostResolver {
     resolv_conf: PathBuf,
     hosts: PathBuf,
     /// Port of the resolvers, if not 53.
@@ -92,7 +92,7 @@ impl HostResolver {
     }
 
     /// The addresses of a name; at least one. Dropping the future cancels the lookup.
-    pub(super) async fn lookup(&'static self, name: &str) -> Result<Vec<IpAddr>, ResolveError> {
+    pub async fn lookup(&'static self, name: &str) -> Result<Vec<IpAddr>, ResolveError> {
         // Accepts names that RFC 952 forbids for hosts but that are in use, such as `my_db`.
         let name = Name::from_str_relaxed(name).map_err(|_| ResolveError::Unknown)?;
         let ResolverFiles { hosts, resolver } = self.current_files().await?;

@@ -1,6 +1,9 @@
 //! Tests for all types of probes.
 
-use super::{dial::DialError, resolver::ResolveError, stream::ConnectError, *};
+mod tls;
+
+use super::*;
+use usher_net::dial::{ConnectError, DialError, resolver::ResolveError};
 
 #[test]
 fn a_lack_of_resources_is_inconclusive() {

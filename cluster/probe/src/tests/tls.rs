@@ -1,6 +1,6 @@
 //! Certificates that are valid, for another name, of an unknown authority, and not verified.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::SystemTime};
 
 use tokio::io::AsyncWriteExt as _;
 
@@ -10,7 +10,10 @@ use crate::{
     testing::{Authority, SHORT, authority_file, probe, run_with, server},
 };
 use usher_model::check::HealthStatus;
-use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
+use usher_net::{
+    dial::tls_client::reload_files,
+    tls::{CertificateAuthorities, certificate::CertificateFiles},
+};
 
 /// An HTTPS server.
 async fn https(authority: &Authority, clients: bool) -> SocketAddr {
@@ -68,12 +71,12 @@ async fn folders_of_authorities_and_own_certificates_are_used() {
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::copy(authority.file("ca.pem"), folder.path().join("one.pem")).expect("copied");
     let anonymous = ProbeOptions {
-        tls: CheckTlsOptions {
+        tls: ClientTlsOptions {
             authorities: CertificateAuthorities {
                 folder: Some(folder.path().into()),
                 ..CertificateAuthorities::default()
             },
-            ..CheckTlsOptions::default()
+            ..ClientTlsOptions::default()
         },
         ..ProbeOptions::default()
     };
@@ -175,7 +178,7 @@ async fn checks_that_want_the_same_share_it() {
     let authority = Authority::new();
     let client = |skip_verify: bool| {
         let spec = CheckSpec { tls_skip_verify: skip_verify, ..CheckSpec::default() };
-        TlsClient::parse(&spec, &authority.trusted().tls, Alpn::Http1).expect("valid")
+        tls_client(&spec, &authority.trusted(), Alpn::Http1).expect("valid")
     };
     let (one, two, other) = (client(false), client(false), client(true));
     let config = one.config().await.expect("made");
@@ -195,7 +198,7 @@ async fn files_that_cannot_be_used_are_named() {
     std::fs::write(&empty, "").expect("written");
     for (file, reason) in [(folder.path().join("none.pem"), "o such file"), (empty, "it has no certificate")] {
         let options = ProbeOptions {
-            tls: CheckTlsOptions { authorities: authority_file(file.clone()), ..CheckTlsOptions::default() },
+            tls: ClientTlsOptions { authorities: authority_file(file.clone()), ..ClientTlsOptions::default() },
             ..ProbeOptions::default()
         };
         let error = options.tls.check().expect_err("refused").to_string();

@@ -10,7 +10,9 @@ use tempfile::TempDir;
 use tokio::{net::UdpSocket, time::timeout};
 
 use super::*;
-use crate::testing::{AMPLE, SHORT};
+
+const AMPLE: Duration = Duration::from_secs(60);
+const SHORT: Duration = Duration::from_millis(200);
 
 /// A resolver with one address for `web.*` and no response for `hang*`, and its count of queries.
 async fn resolver(ip: Ipv4Addr) -> (u16, Arc<AtomicUsize>) {

@@ -19,8 +19,11 @@ use tokio::{
 };
 use url::{Position, Url};
 
-use super::{Hop, HttpError, hop};
-use crate::{TimeLimit, dial::HostPort};
+use super::{
+    HttpError,
+    request::{self, UrlRequest},
+};
+use crate::dial::{HostPort, TimeLimit};
 
 /// Maximum size of a proxy's response to `CONNECT`.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
@@ -59,8 +62,8 @@ enum NoProxyRule {
 }
 
 /// The proxy for a request, if it needs one. The error says why the configured proxy is unusable.
-pub(super) fn proxy_for(hop: &Hop) -> Result<Option<&'static Proxy>, HttpError> {
-    ENVIRONMENT.find(hop.is_secure(), &hop.target).map_err(|error| HttpError::Proxy(error.to_owned()))
+pub(super) fn proxy_for(request: &UrlRequest) -> Result<Option<&'static Proxy>, HttpError> {
+    ENVIRONMENT.find(request.is_secure(), &request.target).map_err(|error| HttpError::Proxy(error.to_owned()))
 }
 
 impl ProxyEnvironment {
@@ -102,8 +105,8 @@ impl Proxy {
         if url.scheme() != "http" {
             return Err(invalid(&format!("expected an http URL, got {}", url.scheme())));
         }
-        let target = hop::target(&url).map_err(|reason| invalid(&reason))?;
-        Ok(Self { target, authorization: hop::credentials(&url).transpose().map_err(|reason| invalid(&reason))? })
+        let target = request::target(&url).map_err(|reason| invalid(&reason.to_string()))?;
+        Ok(Self { target, authorization: request::credentials(&url) })
     }
 
     /// Connects to the proxy.

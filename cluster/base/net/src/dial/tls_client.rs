@@ -1,6 +1,6 @@
-//! TLS clients of checks. Checks with equal settings share a configuration.
+//! TLS clients for other programs' servers. Those with equal settings share a configuration.
 //!
-//! Files are read by the first run that needs them, and again after a reload ([`reload_files`]). If that fails the
+//! Files are read by the first connection that needs them, and again after a reload ([`reload_files`]). If that fails the
 //! previous content stays in use.
 //!
 //! Sessions are never resumed: a resumed handshake does not verify the certificate, and a check has to notice that it
@@ -16,21 +16,23 @@ use std::{
     time::SystemTime,
 };
 
+use crate::{
+    error_text,
+    tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles},
+};
 use parking_lot::Mutex;
 use rustls::{
     ClientConfig,
-    pki_types::{IpAddr, ServerName},
+    pki_types::{InvalidDnsNameError, IpAddr, ServerName},
 };
 use tokio::{net::TcpStream, task::spawn_blocking, time::timeout_at};
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use usher_model::check::CheckSpec;
-use usher_net::tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles};
 
-use super::{ProbeError, TimeLimit, text};
+use super::TimeLimit;
 
 /// Application protocol (ALPN, RFC 7301).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Alpn {
+pub enum Alpn {
     Http1,
     Http2,
     /// Not negotiated.
@@ -47,8 +49,8 @@ impl Alpn {
     }
 }
 
-/// TLS settings of one check.
-pub(super) struct TlsClient {
+/// TLS settings for the connections to one server.
+pub struct TlsClient {
     config_key: TlsConfigKey,
     /// Name for SNI and verification instead of the host's.
     server_name: Option<ServerName<'static>>,
@@ -70,19 +72,21 @@ pub fn reload_files() {
     FILES_GENERATION.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Certificates for checks over TLS. Without configured authorities the system's are trusted.
+/// Certificates of a client. Without configured authorities the system's are trusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CheckTlsOptions {
-    /// The trusted authorities, used with `enable_agent_tls_for_checks`.
+pub struct ClientTlsOptions {
     pub authorities: CertificateAuthorities,
-    /// The agent's own certificate and key, used with `enable_agent_tls_for_checks`.
     pub identity: Option<CertificateFiles>,
-    /// Name to verify in servers' certificates where a check has none (`server_name`), used with
-    /// `enable_agent_tls_for_checks`; empty for the host in the check's address.
+    /// Name to verify in servers' certificates where a check has none; empty for the host in its address.
     pub server_name: String,
 }
 
-impl CheckTlsOptions {
+/// The certificates on this host cannot be used, which says nothing about the server.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct TlsFilesError(String);
+
+impl ClientTlsOptions {
     /// Checks that all files can be used. The error names the setting, the file and the reason. Blocks.
     pub fn check(&self) -> Result<(), TlsError> {
         if *self == Self::default() {
@@ -95,7 +99,7 @@ impl CheckTlsOptions {
 /// Settings that determine a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TlsConfigKey {
-    files: CheckTlsOptions,
+    files: ClientTlsOptions,
     /// Trusted authorities in PEM, instead of those in files.
     authorities: Box<str>,
     skip_verify: bool,
@@ -104,18 +108,18 @@ struct TlsConfigKey {
 
 impl TlsConfigKey {
     fn new(alpn: Alpn) -> Self {
-        Self { files: CheckTlsOptions::default(), authorities: Box::default(), skip_verify: false, alpn }
+        Self { files: ClientTlsOptions::default(), authorities: Box::default(), skip_verify: false, alpn }
     }
 }
 
 /// No TLS connection was made.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ProbeTlsError {
+pub enum TlsClientError {
     #[error("{0}")]
-    Config(#[from] ProbeError),
+    Config(#[from] TlsFilesError),
     #[error("tls: \"{0}\" is not a valid server name")]
     Name(String),
-    #[error("tls: {}", text::chain(.0))]
+    #[error("tls: {}", error_text::chain(.0))]
     Handshake(io::Error),
     #[error("tls: handshake timeout")]
     Timeout,
@@ -124,29 +128,34 @@ pub(super) enum ProbeTlsError {
 }
 
 impl TlsClient {
-    /// Parses the settings. The files are read later, by [`TlsClient::config`].
-    pub(super) fn parse(spec: &CheckSpec, files: &CheckTlsOptions, alpn: Alpn) -> Result<Self, ProbeError> {
-        let own = &spec.tls_server_name;
-        let given = if own.is_empty() { &files.server_name } else { own };
-        let server_name = match given.as_str() {
-            "" => None,
-            name => Some(
-                ServerName::try_from(name.to_owned())
-                    .map_err(|error| ProbeError::field("TLSServerName", given, error))?,
-            ),
-        };
-        let key = TlsConfigKey { files: files.clone(), skip_verify: spec.tls_skip_verify, ..TlsConfigKey::new(alpn) };
-        Ok(Self { config_key: key, server_name, cached: Mutex::default() })
+    /// The files are read later, by [`TlsClient::config`].
+    pub fn new(files: ClientTlsOptions, alpn: Alpn) -> Self {
+        Self {
+            config_key: TlsConfigKey { files, ..TlsConfigKey::new(alpn) },
+            server_name: None,
+            cached: Mutex::default(),
+        }
     }
 
-    /// Settings that trust these authorities, certificates in PEM; empty for the system's.
-    pub(super) fn trusting(authorities: &str, alpn: Alpn) -> Self {
-        let config_key = TlsConfigKey { authorities: authorities.into(), ..TlsConfigKey::new(alpn) };
-        Self { config_key, server_name: None, cached: Mutex::default() }
+    pub fn skip_verify(mut self, skip_verify: bool) -> Self {
+        self.config_key.skip_verify = skip_verify;
+        self
+    }
+
+    /// Sends and verifies this name instead of the host's, unless it is empty.
+    pub fn named(mut self, name: &str) -> Result<Self, InvalidDnsNameError> {
+        self.server_name = (!name.is_empty()).then(|| ServerName::try_from(name.to_owned())).transpose()?;
+        Ok(self)
+    }
+
+    /// Trusts these authorities, certificates in PEM; empty for the system's.
+    pub fn trusting(mut self, authorities: &str) -> Self {
+        self.config_key.authorities = authorities.into();
+        self
     }
 
     /// The configured name, as the authority of a URI.
-    pub(super) fn server_name(&self) -> Option<String> {
+    pub fn server_name(&self) -> Option<String> {
         self.server_name.as_ref().map(|name| match name {
             ServerName::IpAddress(IpAddr::V6(_)) => format!("[{}]", name.to_str()),
             name => name.to_str().into_owned(),
@@ -154,14 +163,14 @@ impl TlsClient {
     }
 
     /// The configuration, made at first use and after each reload.
-    async fn config(&self) -> Result<Arc<ClientConfig>, ProbeError> {
+    pub async fn config(&self) -> Result<Arc<ClientConfig>, TlsFilesError> {
         let generation = FILES_GENERATION.load(Ordering::Relaxed);
         let previous = self.cached.lock().clone();
         if let Some(cached) = previous.as_ref().filter(|cached| cached.generation == generation) {
             return Ok(cached.config.clone());
         }
         let key = self.config_key.clone();
-        let cached = spawn_blocking(move || shared(&key)).await.map_err(|error| ProbeError(error.to_string()))?;
+        let cached = spawn_blocking(move || shared(&key)).await.map_err(|error| TlsFilesError(error.to_string()))?;
         let config = match (cached, previous) {
             (Ok(config), _) => config,
             (Err(error), Some(previous)) => {
@@ -178,25 +187,25 @@ impl TlsClient {
     }
 
     /// Performs the handshake with `host` over a connection.
-    pub(super) async fn connect(
+    pub async fn connect(
         &self,
         host: &str,
         stream: TcpStream,
         limit: TimeLimit,
-    ) -> Result<TlsStream<TcpStream>, ProbeTlsError> {
+    ) -> Result<TlsStream<TcpStream>, TlsClientError> {
         let config = self.config().await?;
         let name = match &self.server_name {
             Some(name) => name.clone(),
-            None => ServerName::try_from(host.to_owned()).map_err(|_| ProbeTlsError::Name(host.to_owned()))?,
+            None => ServerName::try_from(host.to_owned()).map_err(|_| TlsClientError::Name(host.to_owned()))?,
         };
         let handshake = TlsConnector::from(config).connect(name, stream);
         let stream = timeout_at(limit.deadline, handshake)
             .await
-            .map_err(|_| ProbeTlsError::Timeout)?
-            .map_err(ProbeTlsError::Handshake)?;
+            .map_err(|_| TlsClientError::Timeout)?
+            .map_err(TlsClientError::Handshake)?;
         // Servers without ALPN speak HTTP/1.1; HTTP/2 over TLS requires it (RFC 9113 section 3.2).
         if self.config_key.alpn == Alpn::Http2 && stream.get_ref().1.alpn_protocol() != Some(Alpn::Http2.id()) {
-            return Err(ProbeTlsError::Protocol(Alpn::Http2));
+            return Err(TlsClientError::Protocol(Alpn::Http2));
         }
         Ok(stream)
     }
@@ -215,7 +224,7 @@ type CertificateTimes = Vec<(PathBuf, Option<SystemTime>)>;
 /// Configurations in use: one for each combination of settings, so a handful.
 static CONFIGS: Mutex<Vec<SharedConfig>> = Mutex::new(Vec::new());
 
-fn shared(key: &TlsConfigKey) -> Result<Arc<ClientConfig>, ProbeError> {
+fn shared(key: &TlsConfigKey) -> Result<Arc<ClientConfig>, TlsFilesError> {
     let modified = modification_times(&key.files);
     let mut configs = CONFIGS.lock();
     configs.retain(|it| it.config.strong_count() > 0);
@@ -223,12 +232,12 @@ fn shared(key: &TlsConfigKey) -> Result<Arc<ClientConfig>, ProbeError> {
     if let Some(config) = known.and_then(|it| it.config.upgrade()) {
         return Ok(config);
     }
-    let config = Arc::new(make(key).map_err(|error| ProbeError(format!("TLS: {error}")))?);
+    let config = Arc::new(make(key).map_err(|error| TlsFilesError(format!("TLS: {error}")))?);
     configs.push(SharedConfig { key: key.clone(), modified, config: Arc::downgrade(&config) });
     Ok(config)
 }
 
-fn modification_times(files: &CheckTlsOptions) -> CertificateTimes {
+fn modification_times(files: &ClientTlsOptions) -> CertificateTimes {
     let identity = files.identity.iter().flat_map(|files| [files.certificate.clone(), files.key.clone()]);
     let named = files.authorities.files().into_iter().chain(identity);
     let modified = |path: PathBuf| {
@@ -244,10 +253,7 @@ fn make(key: &TlsConfigKey) -> Result<ClientConfig, TlsError> {
         (false, "") => ServerVerifier::new(key.files.authorities.read_or_system()?, true)?,
         (false, text) => ServerVerifier::new(Arc::new(TrustedRoots::parse(text)?.roots), true)?,
     };
-    let mut config = usher_net::tls::client_config(verifier, key.files.identity.as_ref())?;
+    let mut config = crate::tls::client_config(verifier, key.files.identity.as_ref())?;
     config.alpn_protocols = Some(key.alpn.id().to_vec()).filter(|id| !id.is_empty()).into_iter().collect();
     Ok(config)
 }
-
-#[cfg(test)]
-mod tests;

@@ -3,21 +3,29 @@
 //! As in Go every address of a name is tried: first those of the first one's family in turn, and 300 ms later, or when
 //! they failed, those of the other family at the same time (RFC 8305). If all fail, the first error is reported.
 
+pub mod resolver;
+pub mod tls_client;
+
 use std::{
-    fmt, io,
+    fmt,
+    future::poll_fn,
+    io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     pin::pin,
+    task::Poll,
     time::Duration,
 };
 
 use futures_util::future::{self, Either};
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either as EitherStream;
 
-use super::{
-    TimeLimit,
-    resolver::{self, ResolveError},
-    text,
+use self::{
+    resolver::ResolveError,
+    tls_client::{TlsClient, TlsClientError},
 };
+use crate::error_text;
 use tokio::net::TcpStream;
 
 /// Head start of the first address family.
@@ -25,16 +33,29 @@ const HEAD_START: Duration = Duration::from_millis(300);
 /// Minimum time for one address while others are still to be tried, if the timeout allows.
 const MIN_ADDRESS_TIME: Duration = Duration::from_secs(2);
 
+/// The end of an exchange, and its whole time for messages.
+#[derive(Clone, Copy, Debug)]
+pub struct TimeLimit {
+    pub deadline: Instant,
+    pub timeout: Duration,
+}
+
+impl TimeLimit {
+    pub fn after(timeout: Duration) -> Self {
+        Self { deadline: Instant::now() + timeout, timeout }
+    }
+}
+
 /// A host (name or IP address) and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HostPort {
+pub struct HostPort {
     host: Box<str>,
     port: u16,
 }
 
 /// Invalid `host:port`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum HostPortError {
+pub enum HostPortError {
     #[error("missing port in address")]
     NoPort,
     #[error("too many colons in address; an IPv6 address is written in brackets")]
@@ -49,22 +70,22 @@ pub(super) enum HostPortError {
 
 /// Connecting failed. The texts are Go's.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum DialError {
+pub enum DialError {
     #[error("dial {network}: lookup {host}: {source}")]
     Lookup { network: &'static str, host: String, source: ResolveError },
-    #[error("dial {network} {address}: connect: {}", text::io_error(source))]
+    #[error("dial {network} {address}: connect: {}", error_text::io_error(source))]
     Connect { network: &'static str, address: SocketAddr, source: io::Error },
     #[error("dial {network} {address}: i/o timeout")]
     Timeout { network: &'static str, address: SocketAddr },
 }
 
 impl HostPort {
-    pub(super) fn new(host: &str, port: u16) -> Self {
+    pub fn new(host: &str, port: u16) -> Self {
         Self { host: host.into(), port }
     }
 
     /// Parses `host:port`; an IPv6 address is in brackets. An empty host is this one.
-    pub(super) fn parse(address: &str) -> Result<Self, HostPortError> {
+    pub fn parse(address: &str) -> Result<Self, HostPortError> {
         let (host, port) = match address.strip_prefix('[') {
             Some(rest) => {
                 let (host, rest) = rest.split_once(']').ok_or(HostPortError::NoBracket)?;
@@ -87,16 +108,16 @@ impl HostPort {
     }
 
     /// The name, or the address without brackets.
-    pub(super) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         &self.host
     }
 
-    pub(super) fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         self.port
     }
 
     /// Connects to the first address that accepts.
-    pub(super) async fn connect(&self, limit: TimeLimit) -> Result<TcpStream, DialError> {
+    pub async fn connect(&self, limit: TimeLimit) -> Result<TcpStream, DialError> {
         let addresses = self.addresses("tcp", limit).await?;
         let no_address =
             || DialError::Lookup { network: "tcp", host: self.host.to_string(), source: ResolveError::Unknown };
@@ -104,11 +125,7 @@ impl HostPort {
     }
 
     /// All its addresses; at least one.
-    pub(super) async fn addresses(
-        &self,
-        network: &'static str,
-        limit: TimeLimit,
-    ) -> Result<Vec<SocketAddr>, DialError> {
+    pub async fn addresses(&self, network: &'static str, limit: TimeLimit) -> Result<Vec<SocketAddr>, DialError> {
         if let Ok(ip) = self.host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip, self.port)]);
         }
@@ -168,6 +185,50 @@ async fn connect_in_turn(addresses: &[SocketAddr], deadline: Instant) -> Result<
         first_error.get_or_insert(error);
     }
     Err(first_error)
+}
+
+/// Bytes to and from a server.
+pub type ClientStream = EitherStream<TcpStream, TlsStream<TcpStream>>;
+
+/// Connecting failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(transparent)]
+    Tls(#[from] TlsClientError),
+}
+
+/// Connects, and performs the TLS handshake if `tls` is given.
+pub async fn connect(
+    target: &HostPort,
+    tls: Option<&TlsClient>,
+    limit: TimeLimit,
+) -> Result<ClientStream, ConnectError> {
+    let stream = target.connect(limit).await?;
+    Ok(match tls {
+        None => EitherStream::Left(stream),
+        Some(tls) => EitherStream::Right(tls.connect(target.host(), stream, limit).await?),
+    })
+}
+
+/// Polls `connection` and the `work` that uses it in one task: a task for each connection would cost as much as the
+/// request. When the work is done the connection gets one more poll to close cleanly, but is not awaited.
+pub async fn drive_connection<W: Future>(connection: impl Future, work: W) -> W::Output {
+    let mut connection = pin!(connection);
+    let mut work = pin!(work);
+    let mut open = true;
+    poll_fn(|context| {
+        let done = work.as_mut().poll(context);
+        if open {
+            open = connection.as_mut().poll(context).is_pending();
+        }
+        match done {
+            Poll::Pending if !open => work.as_mut().poll(context),
+            done => done,
+        }
+    })
+    .await
 }
 
 #[cfg(test)]
