@@ -20,11 +20,15 @@
 pub mod acl_rules;
 pub mod agent;
 pub mod archive;
+mod context;
 pub mod datacenter;
 pub mod history;
 mod leader;
+mod options;
 mod outage;
 #[cfg(feature = "simulation")]
 mod reintroduced_bugs;
+mod role;
 pub mod rpc;
+mod server_member;
 pub mod subscription;

@@ -11,7 +11,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig};
-use usher_dns::serve::{DnsListeners, DnsServer, EncryptedListeners, InheritedSockets, TlsIdentity};
+use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
 use usher_platform::tasks;
 
@@ -81,7 +81,7 @@ impl RunningAgent {
         metrics.install().map_err(AgentError::Metrics)?;
 
         let options = Options { tls: certificates.internal_rpc.clone(), ..config.agent.clone() };
-        let agent = Agent::start(options).await?;
+        let (agent, server_port) = Agent::start(options).await?;
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.
         let pid_file = match &config.process.pid_file {
             None => None,
@@ -113,7 +113,7 @@ impl RunningAgent {
             debug_config: config.debug_config(agent.node_id()),
             stopping: stop_http.clone(),
         });
-        let http = tasks::spawn(http::serve(http_sockets.listeners, api.clone(), stop_http.clone()));
+        let http = tasks::spawn(http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone()));
         certificates.watch_files(stop_http.clone());
         if config.process.auto_reload {
             tasks::spawn(auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone()));
@@ -402,13 +402,16 @@ async fn start_dns(
     if config.dns.addrs.is_empty() && encrypted.is_none() {
         return Ok(None);
     }
-    let catalog = agent.catalog().clone();
+    let sources = DnsSources {
+        catalog: agent.catalog().clone(),
+        acl_resolver: agent.acl_resolver().clone(),
+        subscriptions: agent.subscription_source(),
+        datacenters: Some(agent.remote_datacenters()),
+        updates: Some(dns_updates::route(agent, log)),
+    };
     let policy = config.dns.policy.clone();
     let listeners = DnsListeners { plain: &config.dns.addrs, encrypted: encrypted.as_ref(), inherited };
-    let server =
-        DnsServer::start_with(config.dns.backend, listeners, policy, catalog, agent.acl_resolver().clone()).await?;
-    server.accept_updates(dns_updates::route(agent, log));
-    Ok(Some(server))
+    Ok(Some(DnsServer::start_with(config.dns.backend, listeners, policy, sources).await?))
 }
 
 /// Sends a reply. The receiver may be gone.

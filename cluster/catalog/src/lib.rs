@@ -8,7 +8,8 @@
 //!
 //! [`CatalogState`] is an immutable value that shares structure with earlier versions: a clone is cheap and stays the same
 //! for as long as a reader holds it. A single writer (Raft's state machine) builds the next version and publishes it once
-//! per batch of log entries. Pure: no I/O, no clock, no randomness, no dependency on Raft, DNS or HTTP.
+//! per batch of log entries. Applying a command needs no I/O, no clock and no randomness. Only readers look at the
+//! clock, for tokens and rules that expire.
 //!
 //! Modules depend downwards, in this order:
 //!
@@ -83,7 +84,7 @@ pub use change_feed::{ChangedServices, ServiceChangeFeed};
 pub use entry::{HostAddress, InstanceSubset, NodeEntry, ReaderCache, ServiceEntry, ServiceInstance, SortedList};
 pub use node_coordinates::{CoordinateEntry, MAX_COORDINATES_PER_COMMAND, Origin};
 pub use query::{AclVersion, Indexed, NodeDistances};
-pub use remote_datacenters::{PinnedState, RemoteDatacenters};
+pub use remote_datacenters::{PinnedState, RemoteCatalog, RemoteDatacenters};
 pub use revision_feed::{Revision, RevisionFeed};
 pub use snapshot::{RestoreError, SnapshotRecord};
 pub use state::CatalogState;
@@ -94,7 +95,7 @@ pub use table_indexes::TableIndexes;
 pub use watch::{ChangeSet, Topic, TopicWatch};
 
 use std::{
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -113,12 +114,12 @@ pub struct Catalog {
     withheld: Mutex<Option<CatalogState>>,
     watchers: WatchRegistry,
     applied_index: Sender<u64>,
-    subscription_source: OnceLock<Weak<dyn SubscriptionSource>>,
+    /// Whether it holds only what a [`SubscriptionSource`] has fetched.
+    is_partial: bool,
     service_changes: OnceLock<Arc<ServiceChangeFeed>>,
     revisions: OnceLock<Arc<RevisionFeed>>,
     /// See [`Catalog::last_revision`].
     last_revision: Sender<Option<u64>>,
-    remote_datacenters: OnceLock<Arc<dyn RemoteDatacenters>>,
     doubt: knowledge::DoubtSlot,
 }
 
@@ -138,6 +139,11 @@ pub trait SubscriptionSource: Send + Sync + 'static {
 pub struct NoServers;
 
 impl Catalog {
+    /// An empty catalog that subscriptions fill.
+    pub fn partial() -> Self {
+        Self { state: ArcSwap::from_pointee(CatalogState::new_subscribed()), is_partial: true, ..Self::default() }
+    }
+
     /// The newest state, for short reads such as a DNS response.
     pub fn load(&self) -> Guard<Arc<CatalogState>> {
         self.state.load()
@@ -179,7 +185,7 @@ impl Catalog {
 
     /// Whether readers have a state to read. It may be empty.
     pub fn is_ready(&self) -> bool {
-        self.load().is_complete() || self.subscription_source.get().is_some()
+        self.load().is_complete() || self.is_partial
     }
 
     fn replace_state(&self, next: CatalogState, changes: ChangeSet) {
@@ -197,29 +203,6 @@ impl Catalog {
         let mut applied_index = self.applied_index.subscribe();
         // The sender lives in `self`: the wait cannot fail.
         let _reached = applied_index.wait_for(|applied_index| *applied_index >= index && self.is_ready()).await;
-    }
-
-    /// Makes this a partial catalog, which fetches missing data from `source` while that lives.
-    pub fn set_subscription_source(&self, source: Weak<dyn SubscriptionSource>) {
-        self.state.store(Arc::new(CatalogState::new_subscribed()));
-        // A second source would be a bug in this program; the first stays.
-        let _first = self.subscription_source.set(source);
-    }
-
-    /// The source of missing data of a partial catalog; `None` for a complete one.
-    pub fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
-        self.subscription_source.get()?.upgrade()
-    }
-
-    /// Sets the registry of other datacenters. The catalog of another datacenter has none.
-    pub fn set_remote_datacenters(&self, datacenters: Arc<dyn RemoteDatacenters>) {
-        // A second one would be a bug in this program; the first stays.
-        let _first = self.remote_datacenters.set(datacenters);
-    }
-
-    /// The registry of other datacenters.
-    pub fn remote_datacenters(&self) -> Option<&Arc<dyn RemoteDatacenters>> {
-        self.remote_datacenters.get()
     }
 
     /// The feed of services that change from now on. There is one feed, for one follower.

@@ -1,10 +1,10 @@
 //! Catalogs of other datacenters. Each is partial and separate: its data never enters the local catalog.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
-use super::{Catalog, NoServers, SubscriptionKey, SubscriptionPin, state::CatalogState};
+use super::{Catalog, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSource, state::CatalogState};
 
 /// Maximum age of data that counts as current.
 const MAX_CURRENT_AGE: Duration = Duration::from_secs(2);
@@ -15,7 +15,7 @@ pub trait RemoteDatacenters: Send + Sync + 'static {
     fn may_exist(&self) -> bool;
 
     /// The catalog of the datacenter with that name (lower case), if it is known.
-    fn catalog(&self, name: &str) -> Option<Arc<Catalog>>;
+    fn catalog(&self, name: &str) -> Option<RemoteCatalog>;
 
     /// Names of the datacenters, the nearest first.
     fn names_by_distance(&self) -> Vec<String>;
@@ -35,16 +35,30 @@ pub struct PinnedState {
     _pin: SubscriptionPin,
 }
 
-impl Catalog {
+/// The partial catalog of another datacenter, and the source of what it lacks.
+#[derive(Clone)]
+pub struct RemoteCatalog {
+    pub catalog: Arc<Catalog>,
+    pub source: Arc<dyn SubscriptionSource>,
+}
+
+impl Deref for RemoteCatalog {
+    type Target = Catalog;
+
+    fn deref(&self) -> &Catalog {
+        &self.catalog
+    }
+}
+
+impl RemoteCatalog {
     /// Whether the data of a subscription equals that of the servers, or did within the last two seconds.
     pub fn is_current(&self, key: &SubscriptionKey) -> bool {
-        self.subscription_source().is_none_or(|source| source.age(key).is_some_and(|age| age < MAX_CURRENT_AGE))
+        self.source.age(key).is_some_and(|age| age < MAX_CURRENT_AGE)
     }
 
     /// Subscribes a partial catalog to `key`, and returns its state once the data is current.
     pub async fn fetch_current(&self, key: SubscriptionKey) -> Result<PinnedState, NoServers> {
-        let source = self.subscription_source().ok_or(NoServers)?;
-        let pin = source.subscribe(key.clone()).await?;
+        let pin = self.source.subscribe(key.clone()).await?;
         if !self.is_current(&key) {
             return Err(NoServers);
         }

@@ -60,7 +60,7 @@ impl LocalRegistry {
             Err(NeedsSubscription(key)) => key,
         };
         // Keeps what was fetched until it is read.
-        let _pin = match self.catalog.subscription_source() {
+        let _pin = match &self.source {
             Some(source) => source.subscribe(needed).await.ok(),
             None => None,
         };

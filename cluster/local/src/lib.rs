@@ -55,7 +55,7 @@ pub use self::{
     registrations::{CheckSpecs, RegistrationTable},
 };
 use usher_catalog::{
-    Catalog, NodeEntry, Topic, TopicWatch,
+    Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
     authz::AclResolver,
     command::Command,
     proposal::{AppliedCommand, ProposeError},
@@ -185,6 +185,8 @@ pub struct Options {
     pub update_interval: Duration,
     /// Has the agent's own tokens.
     pub acl_resolver: Arc<AclResolver>,
+    /// Fetches what the catalog of a client agent lacks.
+    pub source: Option<Arc<dyn SubscriptionSource>>,
 }
 
 /// Registry of the services and checks of this agent.
@@ -194,6 +196,7 @@ pub struct LocalRegistry {
     /// Whether registrations of the API survive a reload, as they do if they are saved on disk.
     keep_api: bool,
     catalog: Arc<Catalog>,
+    source: Option<Arc<dyn SubscriptionSource>>,
     acl_resolver: Arc<AclResolver>,
     registrations: RegistrationEditor,
     states: watch::Sender<Arc<LocalState>>,
@@ -259,6 +262,7 @@ impl LocalRegistry {
             server: options.server,
             scripts: options.scripts,
             keep_api,
+            source: options.source,
             catalog,
             acl_resolver: options.acl_resolver,
             registrations,

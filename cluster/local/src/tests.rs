@@ -95,6 +95,7 @@ impl Host {
             data_dir: data_dir.map(Path::to_owned),
             update_interval: Duration::ZERO,
             acl_resolver: Arc::default(),
+            source: None,
         };
         let local =
             LocalRegistry::start(options, consensus.catalog.clone(), consensus.clone(), &tasks, stop.clone()).await?;

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
-    Catalog, CatalogState, SubscriptionKey,
+    CatalogState, RemoteCatalog, SubscriptionKey,
     authz::EntryPoint,
     command::{Command, Registration},
     proposal::ProposeError,
@@ -169,9 +169,9 @@ fn access_control() -> acl::Options {
 
 /// Process of a host.
 async fn run_agent(setup: DatacenterSetup, position: HostPosition, options: Options) -> turmoil::Result {
-    let agent = Agent::start(options).await?;
+    let (agent, server_port) = Agent::start(options).await?;
     board(|board| board.agents.insert(position, agent.clone()));
-    agent.set_api_handler(Arc::new(FakeApi { position }));
+    server_port.serve(Arc::new(FakeApi { position }));
     let (datacenter, host) = position;
     if host == 0 {
         tokio::task::spawn_local(count(datacenter, agent.clone()));
@@ -183,7 +183,7 @@ async fn run_agent(setup: DatacenterSetup, position: HostPosition, options: Opti
     if setup.is_closed {
         tokio::task::spawn_local(check_credentials(position, setup.pause, agent.clone()));
     }
-    let datacenters = agent.catalog().remote_datacenters().cloned().ok_or("nobody knows of others")?;
+    let datacenters = agent.remote_datacenters();
     loop {
         tokio::time::sleep(setup.pause).await;
         if let Some((of, _)) = number(&agent.catalog().load()).filter(|(of, _)| *of != name(datacenter)) {
@@ -282,9 +282,8 @@ fn number(state: &CatalogState) -> Option<(String, u32)> {
 }
 
 /// Reads another datacenter's number and checks it.
-async fn follow(position: HostPosition, other: usize, catalog: &Catalog) {
-    let Some(source) = catalog.subscription_source() else { return };
-    let Ok(_lease) = source.subscribe(SubscriptionKey::service(SERVICE)).await else { return };
+async fn follow(position: HostPosition, other: usize, catalog: &RemoteCatalog) {
+    let Ok(_lease) = catalog.source.subscribe(SubscriptionKey::service(SERVICE)).await else { return };
     let Some((of, number)) = number(&catalog.load()) else { return };
     if of != name(other) {
         violate(format!("{position:?} takes a number of {of} for one of {}", name(other)));

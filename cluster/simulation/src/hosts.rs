@@ -76,7 +76,7 @@ pub(super) async fn run_agent_at(
 
 async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup: ClusterSetup) -> turmoil::Result {
     let is_closed = setup.is_closed;
-    let agent = match Agent::start(options).await {
+    let agent = match workload::start_agent(host, options).await {
         Ok(agent) => agent,
         Err(error) => {
             shared.agent_ended(host, error.to_string());

@@ -8,9 +8,11 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use tempfile::TempDir;
 use usher_net::tls::TlsConfigurator;
 
@@ -22,7 +24,10 @@ use super::{
     faults::{Host, RestartFlags},
     invariants::convergence,
 };
-use usher_cluster::agent::{Agent, Options};
+use usher_cluster::{
+    agent::{Agent, ApiHandler, Options},
+    rpc::message::{ApiRequest, ApiResponse},
+};
 use usher_raft::simulated::SimulatedDisk;
 
 /// Node name of a server of another cluster.
@@ -247,12 +252,22 @@ pub(super) fn stranger(options: Options) -> Options {
     Options { node_name: STRANGER.to_owned(), server: true, bootstrap_expect: 1, retry_join: Vec::new(), ..options }
 }
 
+/// The API of a server that nobody asks.
+struct NoApi;
+
+impl ApiHandler for NoApi {
+    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, ApiResponse> {
+        Box::pin(std::future::ready(ApiResponse { status: 501, ..ApiResponse::default() }))
+    }
+}
+
 /// Runs that server once the other cluster exists, and soon joins it to that cluster's gossip pool.
 pub(super) async fn run_stranger(shared: SimulationBoard, options: Options) -> turmoil::Result {
     while shared.is_quiet() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let agent = Agent::start(options).await?;
+    let (agent, server_port) = Agent::start(options).await?;
+    server_port.serve(Arc::new(NoApi));
     tokio::time::sleep(Duration::from_millis(rand::random_range(0..5_000))).await;
     while agent.join(&both_addresses(0), false).await.is_err() {
         tokio::time::sleep(Duration::from_millis(500)).await;

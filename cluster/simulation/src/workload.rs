@@ -19,7 +19,7 @@ use usher_catalog::{
     session::{Session, SessionChange},
 };
 use usher_cluster::{
-    agent::{Agent, ApiHandler, Destination},
+    agent::{Agent, AgentStartError, ApiHandler, Destination, Options},
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_model::Service;
@@ -33,12 +33,18 @@ const LOCK: RegisterKey = KEYS;
 /// Concurrent callers for each agent.
 const ASKERS: usize = 2;
 
+/// Starts the agent of a host, with the API that its callers use.
+pub(super) async fn start_agent(host: Host, options: Options) -> Result<Agent, AgentStartError> {
+    let (agent, server_port) = Agent::start(options).await?;
+    server_port.serve(Arc::new(RegisterApi { host }));
+    Ok(agent)
+}
+
 /// Starts the callers and watchers of a host. They run as long as the host, and callers pause while the board is quiet.
 pub(super) fn begin(shared: &SimulationBoard, host: Host, agent: &Agent) {
     for _ in 0..ASKERS {
         tokio::task::spawn_local(run_caller(shared.clone(), host, agent.clone()));
     }
-    agent.set_api_handler(Arc::new(RegisterApi { host }));
     tokio::task::spawn_local(shared_names::run(shared.clone(), agent.clone()));
     // A client agent can subscribe to services, but not to keys.
     for key in 0..if agent.is_server() { KEYS } else { SERVICES } {
@@ -235,7 +241,7 @@ impl ApiHandler for RegisterApi {
 
 /// Subscribes to a service, with retries. A client agent receives updates as long as it holds the result.
 async fn subscribe(agent: &Agent, service: &str) -> Option<impl Sized + use<>> {
-    let source = agent.catalog().subscription_source()?;
+    let source = agent.subscription_source()?;
     loop {
         match source.subscribe(SubscriptionKey::service(service)).await {
             Ok(lease) => return Some(lease),

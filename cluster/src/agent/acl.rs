@@ -12,15 +12,17 @@ use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-pub use crate::leader::AclOptions as Options;
+pub use crate::options::AclOptions as Options;
 
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
+use crate::context::NodeContext;
 use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
     proposal::{AppliedCommand, ProposeError},
 };
+use usher_local::Proposer as _;
 use usher_platform::datadir::{DataDirError, data_dir_error, write_atomically};
 
 /// File that keeps the tokens set by the API. Consul's name.
@@ -140,7 +142,7 @@ pub struct TokenNotPersisted {
 impl Agent {
     /// Decides what each token permits on this agent.
     pub fn acl_resolver(&self) -> &Arc<AclResolver> {
-        &self.inner.acl_resolver
+        &self.inner.node.acl_resolver
     }
 
     /// Resolves a token to its permissions; an empty one means that the request has none. A client agent may have to
@@ -148,7 +150,7 @@ impl Agent {
     pub async fn resolve_token(&self, token: &str, entry_point: EntryPoint) -> Authorizer {
         let (histogram, start) = (&*RESOLVING, Instant::now());
         let authorizer = self.inner.resolve_token(token, entry_point).await;
-        if self.inner.acl_resolver.settings().enabled {
+        if self.inner.node.acl_resolver.settings().enabled {
             histogram.record(start.elapsed().as_secs_f64() * 1e3);
         }
         authorizer
@@ -161,7 +163,7 @@ impl Agent {
         secret: Secret,
     ) -> BoxFuture<'_, Result<(), TokenNotPersisted>> {
         Box::pin(async move {
-            let Inner { acl_resolver, options, .. } = &*self.inner;
+            let NodeContext { acl_resolver, options, .. } = &*self.inner.node;
             acl_resolver.update_agent_tokens(|tokens| kind.of(tokens).clone_from(&secret));
             self.inner.local.request_full_sync();
             let Some(path) = options.acl.tokens_dir.as_ref().filter(|_| options.acl.token_persistence) else {
@@ -181,16 +183,16 @@ impl Agent {
 
 impl Inner {
     async fn resolve_token(&self, token: &str, entry_point: EntryPoint) -> Authorizer {
-        let (acl_resolver, catalog) = (&self.acl_resolver, &self.catalog);
+        let (acl_resolver, catalog) = (&self.node.acl_resolver, &self.node.catalog);
         // Twice: the subscription may expire before its state is read.
         for _ in 0..2 {
             let Err(NeedsSubscription(key)) = acl_resolver.resolve_token(&catalog.load(), token, entry_point) else {
                 break;
             };
-            let is_subscribed = match catalog.subscription_source() {
+            let is_subscribed = match self.role.subscription_source() {
                 Some(source) => source.subscribe(key).await.is_ok(),
                 // A server whose catalog is not ready yet.
-                None => tokio::time::timeout(self.options.rpc_hold, catalog.wait_for_index(0)).await.is_ok(),
+                None => tokio::time::timeout(self.node.options.rpc_hold, catalog.wait_for_index(0)).await.is_ok(),
             };
             if !is_subscribed {
                 break;
@@ -209,7 +211,7 @@ impl Inner {
     /// Whether the permissions were current within [`MAX_ACL_AGE`].
     fn is_fresh(&self, authorizer: &Authorizer) -> bool {
         let age_of = |source: Arc<dyn usher_catalog::SubscriptionSource>| source.age(&authorizer.subscription_key());
-        self.catalog.subscription_source().is_none_or(|source| age_of(source).is_none_or(|age| age < MAX_ACL_AGE))
+        self.role.subscription_source().is_none_or(|source| age_of(source).is_none_or(|age| age < MAX_ACL_AGE))
     }
 }
 
@@ -217,9 +219,9 @@ impl Datacenter {
     /// Status of ACL replication from the primary datacenter; `None` in the primary itself and without a replication
     /// token.
     pub fn acl_replication(&self) -> Option<AclReplicationStatus> {
-        let primary = &self.inner.options.acl.primary_datacenter;
+        let primary = &self.inner.node.options.acl.primary_datacenter;
         let is_other = !primary.is_empty() && !self.matches_name(primary);
-        let has_token = !self.inner.acl_resolver.agent_tokens().replication.is_empty();
+        let has_token = !self.inner.node.acl_resolver.agent_tokens().replication.is_empty();
         (is_other && has_token).then(|| self.inner.acl_replication.get())
     }
 
@@ -230,12 +232,12 @@ impl Datacenter {
 
     /// Commits an ACL change without a permission check: for logins, and for callers that are authorized already.
     pub fn change_acl(&self, change: AclChange) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
-        self.inner.forwarder.propose_within(Command::Access(change), self.inner.options.rpc_hold).boxed()
+        async move { self.inner.role.forwarder().propose(Command::Access(change)).await }.boxed()
     }
 
     /// The primary datacenter, where policies, roles and tokens are written; `None` if it is this one.
     pub fn remote_primary(&self) -> Option<&str> {
-        let primary = self.inner.options.acl.primary_datacenter.as_str();
+        let primary = self.inner.node.options.acl.primary_datacenter.as_str();
         Some(primary).filter(|primary| !primary.is_empty() && !self.matches_name(primary))
     }
 
@@ -243,7 +245,7 @@ impl Datacenter {
     /// `acl-bootstrap-reset`.
     pub fn bootstrap_acl(&self, token: AclToken) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
         Box::pin(async move {
-            let path = self.inner.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
+            let path = self.inner.node.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
             let reset = path.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
             let reset = reset.and_then(|text| text.trim().parse().ok());
             let change = AclChange::Bootstrap { token: Box::new(token), reset };

@@ -23,11 +23,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::auto_join::JoinTargets;
 use crate::{
-    leader::server_member::ServerMember,
     rpc::{
         ServerConnections,
         message::{Identity, RpcRequest, RpcResponse},
     },
+    server_member::ServerMember,
 };
 use usher_gossip::{
     Gossip,

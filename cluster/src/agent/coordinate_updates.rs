@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{AgentRole, Inner};
+use super::Inner;
+use crate::role::AgentRole;
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, MAX_COORDINATES_PER_COMMAND,
     command::{Command, split_into_batches},
@@ -148,12 +149,12 @@ impl Inner {
                 tokio::time::sleep(pause + SPREAD.mul_f64(rand::random::<f64>())).await;
                 let coordinates = self.lan.coordinates().await;
                 let entry = CoordinateEntry {
-                    node: self.options.node_name.clone(),
+                    node: self.node.options.node_name.clone(),
                     segment: String::new(),
                     coordinate: coordinates.own,
                 };
                 let min_change = reports.min_change(Instant::now(), &coordinates);
-                let token = self.acl_resolver.agent_tokens().agent_token().clone();
+                let token = self.node.acl_resolver.agent_tokens().agent_token().clone();
                 if let Err(error) = self.update_coordinate(entry, min_change, token.reveal()).await {
                     tracing::debug!(target: "agent", %error, "cannot send this agent's coordinate to the servers");
                 }

@@ -5,7 +5,7 @@ use std::{fs::File, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use usher_catalog::{
-    Catalog, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey,
+    Catalog, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey, SubscriptionSource,
     authz::Authorizer,
     command::{Command, Registration},
     proposal::{AppliedCommand, ProposeError},
@@ -14,15 +14,13 @@ use usher_catalog::{
 use usher_model::Check;
 use uuid::Uuid;
 
-use super::{
-    Agent, AgentRole, ClusterHealth, Inner, Options, PeerName, SnapshotError, SnapshotRestoreError,
-    leader_forwarder::LeaderForwarder, snapshot_service,
-};
+use super::{Agent, ClusterHealth, Inner, Options, PeerName, SnapshotError, SnapshotRestoreError, snapshot_service};
 use crate::{
     archive::{SkippedRecords, SnapshotStream},
     datacenter::RouteError,
     history::History,
     outage::tags,
+    role::{AgentRole, LeaderForwarder},
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_gossip::{
@@ -44,7 +42,7 @@ impl Agent {
     /// The datacenter `name` for this caller; empty means the agent's own. Only that one has its catalog here; others
     /// are an error.
     pub fn datacenter(&self, name: &str, authorizer: &Authorizer) -> Result<Datacenter, RouteError> {
-        if !self.inner.router.is_local(name) {
+        if !self.inner.node.router.is_local(name) {
             return Err(RouteError::Unknown);
         }
         Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone(), client: None })
@@ -52,23 +50,23 @@ impl Agent {
 
     /// Name of the agent's own datacenter.
     pub fn own_datacenter(&self) -> &str {
-        self.inner.router.local()
+        self.inner.node.router.local()
     }
 
     /// Whether `name` is another datacenter that this agent knows. A client agent accepts any other name, as its
     /// servers know better.
     pub fn is_remote_datacenter(&self, name: &str) -> bool {
-        let router = &self.inner.router;
+        let router = &self.inner.node.router;
         !router.is_local(name) && (!self.is_server() || router.names_by_distance().iter().any(|other| other == name))
     }
 
     /// Names of all known datacenters: the agent's own first, then by distance.
     pub fn datacenters(&self) -> BoxFuture<'_, Vec<String>> {
         Box::pin(async move {
-            if !self.inner.router.are_discovered() {
-                self.inner.router.discover().await;
+            if !self.inner.node.router.are_discovered() {
+                self.inner.node.router.discover().await;
             }
-            self.inner.router.datacenters()
+            self.inner.node.router.datacenters()
         })
     }
 }
@@ -82,7 +80,7 @@ impl Datacenter {
 
     /// Whether `name` is this datacenter, or empty.
     pub fn matches_name(&self, name: &str) -> bool {
-        self.inner.router.is_local(name)
+        self.inner.node.router.is_local(name)
     }
 
     /// Forwards a request of the HTTP API to another datacenter.
@@ -101,7 +99,7 @@ impl Datacenter {
         service: &'a str,
     ) -> BoxFuture<'a, Result<PinnedState, RouteError>> {
         Box::pin(async move {
-            let catalog = self.inner.router.catalog(datacenter).ok_or(RouteError::Unknown)?;
+            let catalog = self.inner.node.router.catalog(datacenter).ok_or(RouteError::Unknown)?;
             let state = catalog.fetch_current(SubscriptionKey::service(service)).await;
             let text = || format!("datacenter {datacenter:?} does not return the service");
             state.map_err(|_| RouteError::Unreachable(text()))
@@ -110,27 +108,32 @@ impl Datacenter {
 
     /// Its name.
     pub fn name(&self) -> &str {
-        self.inner.router.local()
+        self.inner.node.router.local()
     }
 
     /// Names of the other datacenters, nearest first.
     pub fn other_datacenters(&self) -> Vec<String> {
-        self.inner.router.names_by_distance()
+        self.inner.node.router.names_by_distance()
     }
 
     /// Its catalog: complete on a server, only the subscribed parts on a client agent.
     pub fn catalog(&self) -> &Arc<Catalog> {
-        &self.inner.catalog
+        &self.inner.node.catalog
+    }
+
+    /// Fetches what [`Datacenter::catalog`] lacks; `None` on a server.
+    pub fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
+        self.inner.role.subscription_source()
     }
 
     /// Whether [`Datacenter::catalog`] is complete.
     pub fn has_full_catalog(&self) -> bool {
-        self.inner.options.server
+        self.inner.node.options.server
     }
 
     /// Start options of the agent.
     pub fn options(&self) -> &Options {
-        &self.inner.options
+        &self.inner.node.options
     }
 
     fn agent(&self) -> Agent {
@@ -155,7 +158,7 @@ impl Datacenter {
     /// Commits a command with the caller's permissions. Waits up to `rpc_hold` for a leader.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
         let forwarder = self.forwarder().for_client(self.client.clone());
-        async move { forwarder.propose_within(command, self.inner.options.rpc_hold).await }.boxed()
+        async move { forwarder.propose_within(command, self.inner.node.options.rpc_hold).await }.boxed()
     }
 
     /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. The server
@@ -181,7 +184,7 @@ impl Datacenter {
 
     /// Forwards commands with the caller's token.
     fn forwarder(&self) -> LeaderForwarder {
-        self.inner.forwarder.on_behalf(self.authorizer.secret())
+        self.inner.role.forwarder().on_behalf(self.authorizer.secret())
     }
 
     /// Members of its gossip pool, ordered by name.
@@ -213,7 +216,7 @@ impl Datacenter {
     pub fn save_snapshot(&self, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, SnapshotError>> {
         async move {
             match &self.inner.role {
-                AgentRole::Server(server) => server.snapshots.save(stale).await,
+                AgentRole::Server(server) => self.inner.snapshots.save(server, stale).await,
                 AgentRole::Client(servers) => Ok(servers.fetch_snapshot(self.authorizer.secret(), stale).await?),
             }
         }
@@ -227,11 +230,11 @@ impl Datacenter {
         async move {
             // On a server the request is authorized already, and the restore replaces the tokens, perhaps the caller's,
             // too.
-            let forwarder = if self.has_full_catalog() { self.inner.forwarder.clone() } else { self.forwarder() };
-            let stop = self.inner.stop.clone();
+            let forwarder = if self.has_full_catalog() { self.inner.role.forwarder() } else { self.forwarder() };
+            let stop = self.inner.node.stop.clone();
             let members = self.agent().members_lan();
             let restoring = async move { snapshot_service::restore(&forwarder, &members, file).await };
-            match self.inner.tasks.spawn_until(&stop, restoring).await {
+            match self.inner.node.tasks.spawn_until(&stop, restoring).await {
                 Ok(Some(restored)) => restored,
                 Ok(None) => {
                     Err(SnapshotRestoreError::Propose(ProposeError::Stopped("the agent is stopping".to_owned())))
@@ -287,14 +290,14 @@ impl Datacenter {
     /// the node is merely its container.
     pub fn ensure_node<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), ProposeError>> {
         async move {
-            if self.inner.catalog.load().node_entry(&name.to_ascii_lowercase()).is_some() {
+            if self.inner.node.catalog.load().node_entry(&name.to_ascii_lowercase()).is_some() {
                 return Ok(());
             }
             let (node, address) = (name.to_owned(), address.to_owned());
             let datacenter = self.name().to_owned();
             let registration = Registration { node, address, datacenter, ..Registration::default() };
             let command = Command::Register(registration);
-            self.inner.forwarder.propose_within(command, self.inner.options.rpc_hold).await.map(drop)
+            self.inner.role.forwarder().propose_within(command, self.inner.node.options.rpc_hold).await.map(drop)
         }
         .boxed()
     }
@@ -302,12 +305,12 @@ impl Datacenter {
     /// Renews the lease of an instance without an agent, and returns its lease check; `None` if there is none. Only the
     /// leader can.
     pub async fn renew_lease(&self, node: &str, service_id: &str) -> Result<Option<Arc<Check>>, ProposeError> {
-        let renewed = self.inner.renewals.renew_lease(node, service_id, &self.inner.catalog).await;
+        let renewed = self.inner.renewals.renew_lease(node, service_id, &self.inner.node.catalog).await;
         renewed.map_err(|_| ProposeError::NoLeader)
     }
 
     /// Restarts a session's TTL; `None` if there is no such session. Only the leader can.
     pub async fn renew_session(&self, id: &Uuid) -> Result<Option<Arc<Session>>, ProposeError> {
-        self.inner.renewals.renew_session(id, &self.inner.catalog).await.map_err(|_| ProposeError::NoLeader)
+        self.inner.renewals.renew_session(id, &self.inner.node.catalog).await.map_err(|_| ProposeError::NoLeader)
     }
 }

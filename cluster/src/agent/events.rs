@@ -20,14 +20,13 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::leader_forwarder::ClientForwarder;
-use crate::{datacenter::Router, leader::server_member::ServerMember, rpc::message::RpcRequest};
-use usher_catalog::{
-    Catalog,
-    acl::Secret,
-    authz::{AclResolver, EntryPoint},
-    proposal::ProposeError,
+use crate::{
+    context::NodeContext,
+    role::{AgentRole, ClientRole},
+    rpc::message::RpcRequest,
+    server_member::ServerMember,
 };
+use usher_catalog::{acl::Secret, authz::EntryPoint, proposal::ProposeError};
 use usher_gossip::{
     Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner,
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
@@ -45,14 +44,11 @@ const KEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Fires and delivers this agent's user events, and judges key operations of others.
 pub(super) struct EventService {
-    node_name: String,
-    catalog: Arc<Catalog>,
-    acl_resolver: Arc<AclResolver>,
+    node: Arc<NodeContext>,
     /// The servers of a client agent, which judge what it does; `None` on a server.
     servers: Option<SigningServers>,
     /// On a server, whether its Raft state has access control. Known before the catalog is ready.
     is_closed: Option<watch::Receiver<bool>>,
-    members: watch::Receiver<Arc<MemberList>>,
     /// Set when gossip has started.
     gossip: OnceLock<Gossip>,
     delivered: broadcast::Sender<Arc<UserEvent>>,
@@ -60,7 +56,7 @@ pub(super) struct EventService {
 
 /// The servers of a client agent.
 struct SigningServers {
-    forwarder: Arc<ClientForwarder>,
+    forwarder: Arc<ClientRole>,
     /// Their signatures, and when they were last asked for.
     signatures: Mutex<(ServerSignatures, Option<Instant>)>,
 }
@@ -77,22 +73,11 @@ enum ServerSignatures {
 }
 
 impl EventService {
-    /// The service of a server, with its `consensus`, or of a client agent, with its `servers`.
-    pub(super) fn new(
-        node_name: &str,
-        catalog: Arc<Catalog>,
-        acl_resolver: Arc<AclResolver>,
-        consensus: Option<&Consensus>,
-        servers: Option<Arc<ClientForwarder>>,
-        members: watch::Receiver<Arc<MemberList>>,
-    ) -> Self {
+    pub(super) fn new(role: &AgentRole) -> Self {
         Self {
-            node_name: node_name.to_owned(),
-            catalog,
-            acl_resolver,
-            servers: servers.map(|forwarder| SigningServers { forwarder, signatures: Mutex::default() }),
-            is_closed: consensus.map(Consensus::watch_access_control),
-            members,
+            node: role.node().clone(),
+            servers: role.client().cloned().map(|forwarder| SigningServers { forwarder, signatures: Mutex::default() }),
+            is_closed: role.consensus().map(Consensus::watch_access_control),
             gossip: OnceLock::new(),
             delivered: broadcast::Sender::new(MAX_QUEUED_EVENTS),
         }
@@ -105,8 +90,9 @@ impl EventService {
             let service = service.upgrade();
             async move {
                 let Some(service) = service else { return false };
-                let has_signed =
-                    |key: &ServerKey| key.has_signed_key_operation(&service.node_name, &operation, signature.as_ref());
+                let has_signed = |key: &ServerKey| {
+                    key.has_signed_key_operation(&service.node.options.node_name, &operation, signature.as_ref())
+                };
                 service.is_allowed(has_signed).await
             }
             .boxed()
@@ -114,16 +100,17 @@ impl EventService {
     }
 
     /// The guard of this server's gossip keys between datacenters: the servers of any of them may have signed.
-    pub(super) fn wan_keyring_guard(self: &Arc<Self>, member: String, router: Router) -> KeyringGuard {
+    pub(super) fn wan_keyring_guard(self: &Arc<Self>, member: String) -> KeyringGuard {
         let service = Arc::downgrade(self);
         KeyringGuard::new(move |operation, signature| {
-            let (service, router, member) = (service.upgrade(), router.clone(), member.clone());
+            let (service, member) = (service.upgrade(), member.clone());
             async move {
                 let Some(service) = service else { return false };
-                let Some(own) = service.key() else { return !service.acl_resolver.settings().enabled };
+                let Some(own) = service.key() else { return !service.node.acl_resolver.settings().enabled };
                 let has_signed =
                     |key: &ServerKey| key.has_signed_key_operation(&member, &operation, signature.as_ref());
-                has_signed(&own) || signature.is_some() && router.server_keys().await.iter().any(has_signed)
+                has_signed(&own)
+                    || signature.is_some() && service.node.router.server_keys().await.iter().any(has_signed)
             }
             .boxed()
         })
@@ -146,13 +133,13 @@ impl EventService {
     /// the start time of its process in gossip.
     pub(super) async fn leave_signature(&self, node_id: &str, started: u64) -> Option<ServerSignature> {
         let Some(servers) = &self.servers else {
-            return self.signer()?.sign_leave(&self.node_name, node_id, started);
+            return self.signer()?.sign_leave(&self.node.options.node_name, node_id, started);
         };
         if !self.has_access_control() {
             return None;
         }
-        let token = self.acl_resolver.agent_tokens().agent_token().clone();
-        let (node, node_id) = (self.node_name.clone(), node_id.to_owned());
+        let token = self.node.acl_resolver.agent_tokens().agent_token().clone();
+        let (node, node_id) = (self.node.options.node_name.clone(), node_id.to_owned());
         let request = RpcRequest::ConfirmLeave { node, node_id, started, token };
         match timeout(KEY_DEADLINE, servers.forwarder.confirm_leave(&request)).await {
             Ok(Ok(signature)) => signature,
@@ -222,7 +209,8 @@ impl EventService {
     pub(super) async fn fire_for(&self, event: NewEvent, token: &Secret) -> Result<UserEvent, EventError> {
         let not_allowed = |reason: String| EventError::NotAllowed(reason);
         let (resource, name) = event.written_resource().map_err(|error| not_allowed(error.to_string()))?;
-        let authorizer = self.acl_resolver.resolve_token(&self.catalog.load(), token.reveal(), EntryPoint::Rpc);
+        let authorizer =
+            self.node.acl_resolver.resolve_token(&self.node.catalog.load(), token.reveal(), EntryPoint::Rpc);
         let authorizer = authorizer.map_err(|_| not_allowed(ProposeError::NoLeader.to_string()))?;
         authorizer.require(&Permission::write(resource, &name))?;
         self.fire(event, token.reveal()).await
@@ -235,13 +223,13 @@ impl EventService {
 
     /// Signs what this server allows; `None` if it signs nothing.
     pub(super) fn signer(&self) -> Option<ServerSigner> {
-        let signs = self.servers.is_none() && self.acl_resolver.settings().enabled;
-        if signs { ServerSigner::from_secret(self.catalog.load().server_secret().reveal()) } else { None }
+        let signs = self.servers.is_none() && self.node.acl_resolver.settings().enabled;
+        if signs { ServerSigner::from_secret(self.node.catalog.load().server_secret().reveal()) } else { None }
     }
 
     /// Whether this agent or one of its servers has access control.
     pub(super) fn has_access_control(&self) -> bool {
-        self.acl_resolver.settings().enabled || has_closed_server(&self.members.borrow())
+        self.node.acl_resolver.settings().enabled || has_closed_server(&self.node.members.borrow())
     }
 
     /// Whether a server has allowed something, which is signed if `has_signed` says so. A client agent asks a server
@@ -256,7 +244,7 @@ impl EventService {
                     || self.has_access_control()
                     || self.gossip.get().is_some_and(|it| has_closed_server(&it.members()))
             };
-            let is_known = self.catalog.is_ready() || !may_be_closed();
+            let is_known = self.node.catalog.is_ready() || !may_be_closed();
             return is_known && self.key().is_none_or(|key| has_signed(&key));
         };
         if !self.has_access_control() {

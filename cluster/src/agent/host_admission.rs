@@ -12,27 +12,22 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::{
-    leader_forwarder::{CommandCaller, ServerForwarder},
-    ticket::to_pem,
-};
+use super::ticket::to_pem;
 use crate::{
-    leader::server_member::ServerMember,
+    role::{CommandCaller, ServerRole},
     rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
+    server_member::ServerMember,
 };
 use usher_catalog::{
-    Catalog, CatalogState, Topic,
+    CatalogState, Topic,
     acl::{AclChange, AclToken},
-    authz::{AclResolver, EntryPoint},
+    authz::EntryPoint,
     command::{Command, CommandRefusal},
 };
-use usher_gossip::{
-    Keyring,
-    membership::{Member, MemberList},
-};
+use usher_gossip::{Keyring, membership::Member};
 use usher_model::permission::{Permission, Resource};
 use usher_platform::clock;
 
@@ -43,14 +38,8 @@ const MAX_NAME_BYTES: usize = 512;
 
 /// Admits client agents.
 pub(super) struct ServerAdmission {
-    pub(super) datacenter: String,
-    /// Whether another datacenter is the primary one, where tokens for all are written.
-    pub(super) is_secondary: bool,
-    pub(super) catalog: Arc<Catalog>,
-    pub(super) acl_resolver: Arc<AclResolver>,
-    pub(super) forwarder: Arc<ServerForwarder>,
+    pub(super) server: Arc<ServerRole>,
     pub(super) keyring: Arc<Keyring>,
-    pub(super) members: watch::Receiver<Arc<MemberList>>,
     /// One host at a time, so that two new ones cannot get the same name.
     pub(super) admitting: Mutex<()>,
 }
@@ -58,10 +47,14 @@ pub(super) struct ServerAdmission {
 impl HostAdmission for ServerAdmission {
     fn identify(&self, AgentIdentity { node, token }: AgentIdentity) -> BoxFuture<'_, Result<Option<Uuid>, String>> {
         async move {
-            if !self.acl_resolver.settings().enabled {
+            if !self.server.node.acl_resolver.settings().enabled {
                 return Ok(None);
             }
-            let authorizer = self.acl_resolver.resolve_token(&self.catalog.load(), token.reveal(), EntryPoint::Rpc);
+            let authorizer = self.server.node.acl_resolver.resolve_token(
+                &self.server.node.catalog.load(),
+                token.reveal(),
+                EntryPoint::Rpc,
+            );
             let authorizer = authorizer.map_err(|_| "this server does not know the tokens yet".to_owned())?;
             authorizer.require(&Permission::write(Resource::Node, &node)).map_err(|denied| denied.to_string())?;
             Ok(authorizer.accessor())
@@ -73,23 +66,26 @@ impl HostAdmission for ServerAdmission {
         async move {
             let _one_at_a_time = self.admitting.lock().await;
             // A ticket may have been used or deleted a moment ago.
-            self.forwarder.linearize().await.map_err(|error| error.to_string())?;
+            self.server.linearize().await.map_err(|error| error.to_string())?;
             let now = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-            let admission = exchange_ticket(&self.catalog.load(), &request, &self.datacenter, now)?;
+            let options = &self.server.node.options;
+            let admission = exchange_ticket(&self.server.node.catalog.load(), &request, &options.datacenter, now)?;
             if let Admission::New { token, used } = admission {
                 let node = request.node.clone();
-                let token = AclToken { local: self.is_secondary, ..*token };
+                // Tokens for all datacenters are written in the primary one.
+                let local = !["", options.datacenter.as_str()].contains(&options.acl.primary_datacenter.as_str());
+                let token = AclToken { local, ..*token };
                 self.change_acl(AclChange::CreateToken(Box::new(token))).await?;
                 if !used.is_empty() {
                     self.change_acl(AclChange::DeleteTokens(used)).await?;
                 }
                 tracing::info!(target: "agent.server", node, "A host has a new token of its own");
             }
-            let members = self.members.borrow().clone();
+            let members = self.server.node.members.borrow().clone();
             let is_server = |member: &&Member| ServerMember::of(member).is_some_and(|server| server.is_alive());
             let servers = members.iter().filter(is_server);
-            let tls = self.forwarder.connections.transport().current();
+            let tls = self.server.node.transport.current();
             Ok(JoinReply {
                 gossip_key: self.keyring.primary_key().unwrap_or_default(),
                 join: servers.map(|server| SocketAddr::new(server.address, server.port).to_string()).collect(),
@@ -101,12 +97,12 @@ impl HostAdmission for ServerAdmission {
 
     fn check_certificate(&self, accessor: Uuid) -> BoxFuture<'_, Result<(), String>> {
         async move {
-            let is_known = || self.catalog.load().token(&accessor).value.is_some();
+            let is_known = || self.server.node.catalog.load().token(&accessor).value.is_some();
             if is_known() {
                 return Ok(());
             }
             // This server may be behind: the token may be a moment old.
-            self.forwarder.linearize().await.map_err(|error| format!("the certificate cannot be checked: {error}"))?;
+            self.server.linearize().await.map_err(|error| format!("the certificate cannot be checked: {error}"))?;
             let revoked = "the certificate is revoked: its host needs a ticket to join again (usher secure ticket)";
             if is_known() { Ok(()) } else { Err(revoked.to_owned()) }
         }
@@ -114,7 +110,7 @@ impl HostAdmission for ServerAdmission {
     }
 
     fn revocation(&self, accessor: Uuid) -> BoxFuture<'static, ()> {
-        let catalog = self.catalog.clone();
+        let catalog = self.server.node.catalog.clone();
         async move {
             while let Some(token) = catalog.load().token(&accessor).value {
                 let mut changes = catalog.watch(Topic::AclToken(token.secret.digest()));
@@ -130,7 +126,7 @@ impl HostAdmission for ServerAdmission {
 
 impl ServerAdmission {
     async fn change_acl(&self, change: AclChange) -> Result<(), String> {
-        let applied = self.forwarder.propose(&CommandCaller::Agent, Command::Access(change), CHANGE_TIME).await;
+        let applied = self.server.propose(&CommandCaller::Agent, Command::Access(change), CHANGE_TIME).await;
         match applied.map_err(|error| error.to_string())?.outcome {
             Ok(_) => Ok(()),
             // The token's id follows from that of the ticket.

@@ -29,15 +29,15 @@ pub(super) async fn leave(inner: &Inner) {
         };
         let lan = async {
             let started = inner.lan.started().await;
-            inner.lan.leave(inner.events.leave_signature(&inner.node_id, started).await).await;
+            inner.lan.leave(inner.events.leave_signature(&inner.node.node_id, started).await).await;
         };
         tokio::join!(wan, lan);
     };
     if let Some(consensus) = inner.role.consensus() {
         tracing::info!(target: "agent.server", "server starting leave");
         consensus.begin_leaving();
-        let token = inner.catalog.load().server_secret().clone();
-        tokio::join!(leave_consensus(consensus, &inner.connections, &token), leave_gossip);
+        let token = inner.node.catalog.load().server_secret().clone();
+        tokio::join!(leave_consensus(consensus, &inner.node.connections, &token), leave_gossip);
     } else {
         tracing::info!(target: "agent.client", "client starting leave");
         leave_gossip.await;

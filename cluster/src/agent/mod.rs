@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   server: gossip ─► leader's duties ─► Raft ─► catalog ◄── DNS, HTTP
-//!   client: gossip ─► servers ◄─► leader_forwarder, subscription ─► catalog (partial) ◄── DNS, HTTP
-//!   both:   local registrations ─► leader_forwarder ─► the leader
+//!   client: gossip ─► servers ◄─► subscription ─► catalog (partial) ◄── DNS, HTTP
+//!   both:   local registrations ─► role ─► the leader
 //! ```
 //!
-//! Only wiring; the parts are documented in their modules. `start` puts them together, `rpc_handler` serves other
-//! agents.
+//! `start` puts the parts together, `rpc_handler` serves other agents. The other modules are the agent's own work: joining,
+//! leaving, events, snapshots, tickets, and the age of its data.
 //!
 //! Methods for other crates return boxed futures. An `async fn` is compiled again in every crate that awaits it,
 //! together with everything it awaits itself: here that is all of Raft.
@@ -27,10 +27,8 @@ mod host_admission;
 mod identity;
 mod join;
 mod join_strings;
-mod leader_forwarder;
 mod leave;
 mod listen;
-mod options;
 pub mod renewal;
 mod retry_join;
 mod revisions;
@@ -44,34 +42,35 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
-use self::{
-    coordinate_updates::CoordinateBatch,
-    events::EventService,
-    leader_forwarder::{ClientForwarder, LeaderForwarder, ServerForwarder},
-    rpc_handler::ApiHandlerSlot,
-    snapshot_service::SnapshotService,
-};
+use self::{coordinate_updates::CoordinateBatch, events::EventService, snapshot_service::SnapshotService};
 pub use self::{
     datacenter::Datacenter,
-    options::Options,
+    rpc_handler::ServerPort,
     snapshot_service::{SnapshotError, SnapshotRestoreError},
 };
-pub use crate::leader::{AclReplicationStatus, ClusterHealth, DnssecAlgorithm, DnssecOptions, ServerHealth};
 pub use crate::outage::hold_back::HoldBackOptions;
 use crate::{
-    datacenter::{RouteError, Router},
+    context::NodeContext,
+    datacenter::RouteError,
     history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService, server_member::ServerMember},
+    leader::{AclReplicationReport, HealthReport, RenewalService},
+    role::AgentRole,
     rpc::{
-        self, ServerConnections, SubscriberRegistry,
+        self, SubscriberRegistry,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
+    server_member::ServerMember,
+};
+pub use crate::{
+    leader::{AclReplicationStatus, ClusterHealth, ServerHealth},
+    options::{DnssecAlgorithm, DnssecOptions, Options},
 };
 use usher_catalog::{
-    Catalog, CoordinateEntry, SubscriptionKey, SubscriptionSnapshot, authz::AclResolver, proposal::ProposeError,
+    Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
+    proposal::ProposeError,
 };
 use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
 use usher_local::{
@@ -81,10 +80,7 @@ use usher_local::{
     lease_check_id,
 };
 use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec, coordinate::Coordinate};
-use usher_platform::{
-    datadir::{DataDir, DataDirError},
-    tasks::Tasks,
-};
+use usher_platform::datadir::{DataDir, DataDirError};
 use usher_raft::{Consensus, Leadership, RaftStatus};
 
 /// How long a reload waits until the catalog has its changes.
@@ -173,14 +169,11 @@ pub struct Agent {
 }
 
 struct Inner {
-    options: Options,
-    node_id: String,
-    catalog: Arc<Catalog>,
+    node: Arc<NodeContext>,
     local: Arc<LocalRegistry>,
     health: HealthChecks,
     role: AgentRole,
-    forwarder: LeaderForwarder,
-    connections: ServerConnections,
+    snapshots: SnapshotService,
     lan: Gossip,
     wan: Option<Gossip>,
     events: Arc<EventService>,
@@ -193,71 +186,43 @@ struct Inner {
     subscribers: SubscriberRegistry,
     /// Changes of services, on a server that records them.
     history: Option<History>,
-    api: Arc<ApiHandlerSlot>,
-    router: Router,
-    acl_resolver: Arc<AclResolver>,
-    /// The first fatal error outside of Raft.
-    failure: watch::Sender<Option<String>>,
     /// Held until the agent has stopped: its lock keeps other agents out.
     data_dir: Mutex<Option<DataDir>>,
-    tasks: Tasks,
-    stop: CancellationToken,
     /// Ends anti-entropy; a child of `stop`.
     leaving: CancellationToken,
-}
-
-/// Role of an agent in its cluster, with the parts that only this role has.
-#[expect(clippy::large_enum_variant, reason = "an agent has one")]
-enum AgentRole {
-    Server(ServerRole),
-    Client(Arc<ClientForwarder>),
-}
-
-struct ServerRole {
-    consensus: Consensus,
-    forwarder: Arc<ServerForwarder>,
-    snapshots: SnapshotService,
-}
-
-impl AgentRole {
-    /// The Raft node of a server.
-    fn consensus(&self) -> Option<&Consensus> {
-        match self {
-            Self::Server(server) => Some(&server.consensus),
-            Self::Client(_) => None,
-        }
-    }
-
-    /// Waits until a read of the local catalog is linearizable, which only a server's is.
-    async fn linearize(&self) -> Result<(), ProposeError> {
-        match self {
-            Self::Server(server) => server.forwarder.linearize().await,
-            Self::Client(_) => Err(ProposeError::NoLeader),
-        }
-    }
 }
 
 impl Agent {
     /// Starts an agent: opens the data directory, binds its ports, joins gossip and Raft, registers itself and the
     /// services and checks of `options`. Returns once local reads are served; a leader may still be elected.
-    /// [`Agent::options`] then has the ports that the system chose where they were 0.
-    pub fn start(options: Options) -> BoxFuture<'static, Result<Self, AgentStartError>> {
+    /// [`Agent::options`] then has the ports that the system chose where they were 0. Other agents wait at the server port
+    /// until it is served.
+    pub fn start(options: Options) -> BoxFuture<'static, Result<(Self, ServerPort), AgentStartError>> {
         start::start(options).boxed()
     }
 
     /// Its start options.
     pub fn options(&self) -> &Options {
-        &self.inner.options
+        &self.inner.node.options
     }
 
     /// The node's UUID.
     pub fn node_id(&self) -> &str {
-        &self.inner.node_id
+        &self.inner.node.node_id
     }
 
     /// The local copy of the catalog: complete on a server, only the subscribed parts on a client agent.
     pub fn catalog(&self) -> &Arc<Catalog> {
-        &self.inner.catalog
+        &self.inner.node.catalog
+    }
+
+    /// Fetches what [`Agent::catalog`] lacks; `None` on a server.
+    pub fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
+        self.inner.role.subscription_source()
+    }
+
+    pub fn remote_datacenters(&self) -> Arc<dyn RemoteDatacenters> {
+        Arc::new(self.inner.node.router.clone())
     }
 
     /// This agent's own registrations.
@@ -272,7 +237,7 @@ impl Agent {
 
     /// Whether this agent is a server.
     pub fn is_server(&self) -> bool {
-        self.inner.options.server
+        self.inner.node.options.server
     }
 
     /// Raft status of this server; empty on a client agent.
@@ -282,19 +247,20 @@ impl Agent {
 
     /// Leader contact, as far as reads need it; empty on a client agent.
     pub fn leadership(&self) -> Leadership {
-        let leadership = |consensus: &Consensus| freshness::with_true_age(consensus.leadership(), &self.inner.catalog);
+        let leadership =
+            |consensus: &Consensus| freshness::with_true_age(consensus.leadership(), &self.inner.node.catalog);
         self.inner.role.consensus().map(leadership).unwrap_or_default()
     }
 
     /// The reason why this client agent reaches no server; `None` if it does, and on a server.
     pub fn server_outage(&self) -> Option<String> {
         let AgentRole::Client(client) = &self.inner.role else { return None };
-        self.inner.catalog.doubt().filter(|doubt| doubt.knowledge.is_cut_off).map(|_| client.describe_outage())
+        self.inner.node.catalog.doubt().filter(|doubt| doubt.knowledge.is_cut_off).map(|_| client.describe_outage())
     }
 
     /// The error of this agent's last call to a server, with the server's address, if that call got no response.
     pub fn last_call_error(&self) -> Option<String> {
-        self.inner.connections.outage().map(|outage| outage.error)
+        self.inner.node.connections.outage().map(|outage| outage.error)
     }
 
     /// Waits until a read of the local catalog is linearizable: it then shows every write acknowledged before the call.
@@ -305,7 +271,7 @@ impl Agent {
 
     /// Forwards a read-only request of the HTTP API to a server. Waits up to `rpc_hold` for one, or for a leader.
     pub fn forward(&self, request: ApiRequest, to: Destination) -> BoxFuture<'_, Result<ApiResponse, ProposeError>> {
-        self.inner.forwarder.forward_api(request, to == Destination::Leader).boxed()
+        self.inner.role.forward_api(request, to == Destination::Leader).boxed()
     }
 
     /// Sends a read-only request to each living server of the datacenter. Returns the responses by server name; `None`
@@ -323,10 +289,10 @@ impl Agent {
         async move {
             let members = self.members_lan();
             let servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
-            let datacenter = &self.inner.options.datacenter;
+            let datacenter = &self.inner.node.options.datacenter;
             let call = RpcRequest::Api { request, leader_only: false };
             let responses = servers.filter(|server| server.datacenter == *datacenter).map(async |server| {
-                let result = self.inner.connections.call(server.address, &call, deadline).await;
+                let result = self.inner.node.connections.call(server.address, &call, deadline).await;
                 let response = match result {
                     Ok(RpcResponse::Api(response)) => Some(response),
                     _ => None,
@@ -346,9 +312,9 @@ impl Agent {
     ) -> BoxFuture<'a, Result<ApiResponse, RouteError>> {
         async move {
             match &self.inner.role {
-                AgentRole::Server(_) => self.inner.router.forward(datacenter, request).await,
+                AgentRole::Server(_) => self.inner.node.router.forward(datacenter, request).await,
                 AgentRole::Client(_) => {
-                    let response = self.inner.forwarder.forward_api(request, false).await;
+                    let response = self.inner.role.forward_api(request, false).await;
                     response.map_err(|error| match error {
                         ProposeError::OutcomeUnknown => RouteError::OutcomeUnknown(error.to_string()),
                         ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Stopped(_) => {
@@ -369,7 +335,7 @@ impl Agent {
     pub fn subscribers(&self, service: &str) -> Vec<(String, bool)> {
         let key = SubscriptionKey::service(service);
         let SubscriptionSnapshot::Service { index, checks_index, .. } =
-            self.inner.catalog.load().subscription_snapshot(&key)
+            self.inner.node.catalog.load().subscription_snapshot(&key)
         else {
             return Vec::new();
         };
@@ -383,11 +349,6 @@ impl Agent {
             .into_iter()
             .filter_map(|(caller, is_current)| Some((member_of(caller)?.name.clone(), is_current)))
             .collect()
-    }
-
-    /// Sets the handler of requests that other agents forward to this server.
-    pub fn set_api_handler(&self, api: Arc<dyn ApiHandler>) {
-        self.inner.api.set(api);
     }
 
     /// Has a server respond to a signed DNS update (RFC 2136). `None` on a server, and if the servers' version does not
@@ -419,7 +380,7 @@ impl Agent {
 
     /// This agent's network coordinate; `None` where coordinates are disabled.
     pub async fn coordinate(&self) -> Option<Coordinate> {
-        if self.inner.options.disable_coordinates {
+        if self.inner.node.options.disable_coordinates {
             return None;
         }
         Some(self.inner.lan.coordinates().await.own)
@@ -431,7 +392,7 @@ impl Agent {
             let Some(wan) = &self.inner.wan else { return BTreeMap::new() };
             let coordinates = wan.coordinates().await;
             let mut datacenters: BTreeMap<String, Vec<CoordinateEntry>> = BTreeMap::new();
-            let own = format!("{}.{}", self.inner.options.node_name, self.inner.options.datacenter);
+            let own = format!("{}.{}", self.inner.node.options.node_name, self.inner.node.options.datacenter);
             for (name, coordinate) in std::iter::once((own, coordinates.own)).chain(coordinates.others) {
                 let Some((node, datacenter)) = name.rsplit_once('.') else { continue };
                 let entry = CoordinateEntry { node: node.to_owned(), segment: String::new(), coordinate };
@@ -445,7 +406,8 @@ impl Agent {
     /// Joins the agents at `addresses` (`host` or `host:port`). Returns how many were reached, or why none was.
     pub fn join<'a>(&'a self, addresses: &'a [String], wan: bool) -> BoxFuture<'a, Result<usize, String>> {
         async move {
-            let Inner { options, lan, wan: wan_gossip, .. } = &*self.inner;
+            let Inner { node, lan, wan: wan_gossip, .. } = &*self.inner;
+            let options = &node.options;
             match (wan, wan_gossip, options.serf_wan_port) {
                 (false, ..) => join::join(lan, options.serf_lan_port, addresses).await,
                 (true, Some(wan_gossip), Some(port)) => join::join(wan_gossip, port, addresses).await,
@@ -471,7 +433,7 @@ impl Agent {
             if let Some(wan) = &self.inner.wan {
                 // In the WAN pool names end in the datacenter. For another datacenter's server `name` is the full one
                 // already.
-                let wan_name = format!("{name}.{}", self.inner.options.datacenter);
+                let wan_name = format!("{name}.{}", self.inner.node.options.datacenter);
                 let local = wan.force_leave(&wan_name, prune, None).await;
                 let remote = wan.force_leave(name, prune, None).await;
                 return result.or(local).or(remote).map_err(|_| no_such_node(name));
@@ -575,9 +537,9 @@ impl Agent {
             if let Some(consensus) = inner.role.consensus() {
                 leave::transfer_leadership(consensus).await;
             }
-            inner.stop.cancel();
-            inner.tasks.close();
-            inner.tasks.wait().await;
+            inner.node.stop.cancel();
+            inner.node.tasks.close();
+            inner.node.tasks.wait().await;
             if let Some(consensus) = inner.role.consensus() {
                 consensus.shutdown().await;
             }
@@ -588,7 +550,7 @@ impl Agent {
 
     /// Resolves with the reason when the agent has failed and the process must end.
     pub async fn wait_for_failure(&self) -> String {
-        let mut failure = self.inner.failure.subscribe();
+        let mut failure = self.inner.node.failure.subscribe();
         let own = async {
             match failure.wait_for(Option::is_some).await {
                 Ok(reason) => reason.clone().unwrap_or_default(),

@@ -7,8 +7,9 @@ use tokio::time::sleep;
 use usher_catalog::acl::Secret;
 use uuid::Uuid;
 
-use super::{Agent, AgentRole, auto_encrypt};
+use super::{Agent, auto_encrypt};
 use crate::{
+    role::AgentRole,
     rpc::{
         admission::{AgentIdentity, JoinRequest},
         certificate_rpc,
@@ -37,14 +38,14 @@ impl Agent {
             let AgentRole::Client(servers) = &self.inner.role else {
                 return Err("servers do not renew their secrets in this way".to_owned());
             };
-            let node = self.inner.options.node_name.clone();
-            let former = self.inner.acl_resolver.agent_tokens().agent_token().clone();
+            let node = self.inner.node.options.node_name.clone();
+            let former = self.inner.node.acl_resolver.agent_tokens().agent_token().clone();
             let token = Secret::new(Uuid::new_v4().to_string());
             let request = JoinRequest { node: node.clone(), ticket: former, token: token.clone() };
-            let transport = self.inner.connections.transport();
+            let transport = self.inner.node.connections.transport();
             let mut reason = "no server is known".to_owned();
             for _ in 0..ATTEMPTS {
-                if let Some(server) = servers.servers.pick() {
+                if let Some(server) = servers.node.servers.pick() {
                     let identity = AgentIdentity { node: node.clone(), token: token.clone() };
                     match certificate_rpc::join(transport, server, &request).await {
                         Ok(Err(refusal)) => return Err(refusal),

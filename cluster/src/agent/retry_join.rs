@@ -6,7 +6,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::auto_join::JoinTargets;
-use crate::leader::server_member::ServerMember;
+use crate::server_member::ServerMember;
 use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},

@@ -2,89 +2,84 @@
 
 use std::{sync::Arc, time::Duration};
 
-use arc_swap::ArcSwapOption;
 use futures_util::{
     FutureExt, StreamExt,
     future::BoxFuture,
     stream::{self, BoxStream},
 };
 
-use super::{
-    ApiHandler,
-    coordinate_updates::CoordinateBatch,
-    events::EventService,
-    freshness,
-    host_admission::ServerAdmission,
-    leader_forwarder::{CommandCaller, ServerForwarder},
-    snapshot_service::{SnapshotError, SnapshotService},
-};
+use super::{ApiHandler, Inner, freshness, host_admission::ServerAdmission, identity, snapshot_service::SnapshotError};
 use crate::{
     archive::SnapshotStream,
-    datacenter::{RouteError, Router},
+    context::NodeContext,
+    datacenter::RouteError,
+    role::{AgentRole, CommandCaller, ServerRole},
     rpc::{
-        RpcHandler,
+        self, RpcHandler,
         admission::HostAdmission,
         message::{ApiRequest, Identity, RpcFailure, RpcRequest, RpcResponse},
     },
     subscription::{self, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 use usher_catalog::{
-    Catalog, RemoteDatacenters as _,
+    RemoteDatacenters as _,
     acl::Secret,
-    authz::{AclResolver, Authorizer, EntryPoint},
+    authz::{Authorizer, EntryPoint},
     command::Command,
     proposal::ProposeError,
 };
+use usher_gossip::Keyring;
 use usher_model::permission::{Permission, Resource};
-use usher_raft::{Consensus, ServerIdentity};
+use usher_platform::net::TcpListener;
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.
 const MIN_LEADER_SILENCE: Duration = Duration::from_millis(1);
 /// Longest time a caller may have this server wait for a leader.
 const MAX_HOLD: Duration = Duration::from_secs(30);
 
-/// Handles RPCs on a server.
-pub(super) struct ServerRpcHandler {
-    pub(super) own: ServerIdentity,
-    pub(super) datacenter: String,
-    pub(super) consensus: Consensus,
-    pub(super) catalog: Arc<Catalog>,
-    pub(super) feed: UpdateFeed,
-    pub(super) forwarder: Arc<ServerForwarder>,
-    pub(super) snapshots: SnapshotService,
-    pub(super) acl_resolver: Arc<AclResolver>,
-    pub(super) api: Arc<ApiHandlerSlot>,
-    pub(super) coordinates: Arc<CoordinateBatch>,
-    pub(super) events: Arc<EventService>,
-    /// Routes to other datacenters, for agents that have none.
-    pub(super) router: Router,
-    pub(super) admission: ServerAdmission,
+/// The port at which a server gets the calls of other agents. It is open, and they wait until it is served.
+#[must_use = "other agents cannot reach this server until its port is served"]
+pub struct ServerPort {
+    pub(super) agent: Arc<Inner>,
+    /// `None` on a client agent.
+    pub(super) listener: Option<TcpListener>,
+    pub(super) keyring: Arc<Keyring>,
 }
 
-/// Slot for the HTTP API's handler, which is set after the start.
-#[derive(Default)]
-pub(super) struct ApiHandlerSlot(ArcSwapOption<Arc<dyn ApiHandler>>);
-
-impl ApiHandlerSlot {
-    pub(super) fn set(&self, api: Arc<dyn ApiHandler>) {
-        self.0.store(Some(Arc::new(api)));
+impl ServerPort {
+    /// Serves other agents until the agent stops. `api` gets the requests that they forward for their clients.
+    pub fn serve(self, api: Arc<dyn ApiHandler>) {
+        let Self { agent, listener, keyring } = self;
+        let (AgentRole::Server(server), Some(listener)) = (agent.role.clone(), listener) else { return };
+        let (node, consensus, subscribers) = (server.node.clone(), server.consensus.clone(), agent.subscribers.clone());
+        let leader = consensus.clone();
+        let feed = UpdateFeed::start(node.catalog.clone(), move || leader.leadership(), &node.tasks, &node.stop);
+        let admission = ServerAdmission { server: server.clone(), keyring, admitting: tokio::sync::Mutex::default() };
+        let handler = Arc::new(ServerRpcHandler { agent, server, feed, api, admission });
+        rpc::serve(listener, node.transport.clone(), handler, consensus, subscribers, &node.tasks, node.stop.clone());
     }
+}
 
-    fn get(&self) -> Option<Arc<dyn ApiHandler>> {
-        self.0.load().as_deref().cloned()
-    }
+/// Handles RPCs on a server.
+struct ServerRpcHandler {
+    agent: Arc<Inner>,
+    server: Arc<ServerRole>,
+    feed: UpdateFeed,
+    api: Arc<dyn ApiHandler>,
+    admission: ServerAdmission,
 }
 
 impl RpcHandler for ServerRpcHandler {
     fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, RpcFailure>> {
         match request {
             // The leader sends this before it adds a server.
-            RpcRequest::Identify if self.consensus.is_leaving() => {
+            RpcRequest::Identify if self.server.consensus.is_leaving() => {
                 std::future::ready(Err(RpcFailure::Refused("this server is leaving".to_owned()))).boxed()
             }
             RpcRequest::Identify => async { Ok(RpcResponse::Identity(self.identity())) }.boxed(),
             RpcRequest::VoteForBootstrap { initial_servers } => async move {
-                self.consensus
+                self.server
+                    .consensus
                     .vote_for_bootstrap(&initial_servers)
                     .await
                     .map_err(|error| RpcFailure::Refused(error.to_string()))?;
@@ -99,7 +94,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             .boxed(),
             RpcRequest::ReadIndex => async {
-                let index = self.consensus.read_index().await.map_err(|_| RpcFailure::NotLeader)?;
+                let index = self.server.consensus.read_index().await.map_err(|_| RpcFailure::NotLeader)?;
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
@@ -107,7 +102,7 @@ impl RpcHandler for ServerRpcHandler {
                 self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
             RpcRequest::FetchRemote { datacenter, interest: key, tokens } => async move {
-                let catalog = self.router.catalog(&datacenter).ok_or_else(no_path)?;
+                let catalog = self.server.node.router.catalog(&datacenter).ok_or_else(no_path)?;
                 let found = subscription::relay_once(&catalog, key, self.subscriber_acl(&tokens)).await;
                 found.map(RpcResponse::View).map_err(|error| RpcFailure::Refused(error.to_string()))
             }
@@ -115,33 +110,37 @@ impl RpcHandler for ServerRpcHandler {
             RpcRequest::Api { request, leader_only: leader } => self.api(request, leader).boxed(),
             RpcRequest::Locate { located: entry, min_change, token } => async move {
                 self.require(&token, &Permission::write(Resource::Node, &entry.node))?;
-                if self.coordinates.add(entry, min_change) { Ok(RpcResponse::Done) } else { Err(RpcFailure::Busy) }
+                if self.agent.coordinates.add(entry, min_change) {
+                    Ok(RpcResponse::Done)
+                } else {
+                    Err(RpcFailure::Busy)
+                }
             }
             .boxed(),
             RpcRequest::FireEvent { event, token } => async move {
-                let fired = self.events.fire_for(event, &token).await;
+                let fired = self.agent.events.fire_for(event, &token).await;
                 let fired = fired.map_err(|error| RpcFailure::Refused(error.to_string()))?;
                 Ok(RpcResponse::Event { id: fired.id, time: fired.time })
             }
             .boxed(),
             RpcRequest::ServerKey => async {
-                match self.events.key() {
+                match self.agent.events.key() {
                     Some(key) => Ok(RpcResponse::ServerKey(key.as_bytes().to_vec())),
                     // Without its catalog this server does not know whether the others sign.
-                    None if !self.catalog.is_ready() => Err(RpcFailure::Busy),
+                    None if !self.server.node.catalog.is_ready() => Err(RpcFailure::Busy),
                     None => Ok(RpcResponse::ServerKey(Vec::new())),
                 }
             }
             .boxed(),
             RpcRequest::ConfirmLeave { node, node_id, started, token } => async move {
                 self.require(token.reveal(), &Permission::write(Resource::Node, &node))?;
-                let signature = self.events.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
+                let signature =
+                    self.agent.events.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
                 Ok(RpcResponse::Signature(signature.map(Vec::from).unwrap_or_default()))
             }
             .boxed(),
             RpcRequest::DnsUpdate(message) => async move {
-                let api = self.api.get().ok_or(RpcFailure::Busy)?;
-                let response = api.answer_dns_update(message).await;
+                let response = self.api.answer_dns_update(message).await;
                 let refusal = || RpcFailure::Refused("this server does not answer DNS".to_owned());
                 response.map(RpcResponse::DnsUpdated).ok_or_else(refusal)
             }
@@ -153,7 +152,7 @@ impl RpcHandler for ServerRpcHandler {
     fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, RpcFailure>> {
         async move {
             self.require(&token, &Permission::write(Resource::Acl, ""))?;
-            self.snapshots.save(stale).await.map_err(|error| match error {
+            self.agent.snapshots.save(&self.server, stale).await.map_err(|error| match error {
                 SnapshotError::NoLeader(error) => failure(error),
                 error => RpcFailure::Refused(error.to_string()),
             })
@@ -179,10 +178,13 @@ impl RpcHandler for ServerRpcHandler {
         if usher_platform::simulation::Bug::OwnForOthers.is_reintroduced() {
             return self.feed.subscribe(key, self.subscriber_acl(&tokens));
         }
-        match self.router.catalog(datacenter) {
-            Some(catalog) => {
-                subscription::relay_updates(catalog, key, self.subscriber_acl(&tokens), self.catalog.clone())
-            }
+        match self.server.node.router.catalog(datacenter) {
+            Some(catalog) => subscription::relay_updates(
+                catalog,
+                key,
+                self.subscriber_acl(&tokens),
+                self.server.node.catalog.clone(),
+            ),
             None => stream::empty().boxed(),
         }
     }
@@ -190,25 +192,28 @@ impl RpcHandler for ServerRpcHandler {
 
 impl ServerRpcHandler {
     fn subscriber_acl(&self, tokens: &[Secret]) -> SubscriberAcl {
-        SubscriberAcl::for_tokens(&self.acl_resolver, &self.catalog, tokens)
+        SubscriberAcl::for_tokens(&self.server.node.acl_resolver, &self.server.node.catalog, tokens)
     }
 
     /// Fails unless the token has the permission.
     fn require(&self, token: &str, permission: &Permission<'_>) -> Result<(), RpcFailure> {
         let authorizer: Authorizer = self
+            .server
+            .node
             .acl_resolver
-            .resolve_token(&self.catalog.load(), token, EntryPoint::Rpc)
+            .resolve_token(&self.server.node.catalog.load(), token, EntryPoint::Rpc)
             .map_err(|_| RpcFailure::NoLeader)?;
         authorizer.require(permission).map_err(|denied| RpcFailure::Refused(denied.to_string()))
     }
 
     fn identity(&self) -> Identity {
+        let NodeContext { options, node_id, .. } = &*self.server.node;
         Identity {
-            server: self.own.clone(),
-            datacenter: self.datacenter.clone(),
-            pristine: self.consensus.is_pristine(),
-            peers: self.consensus.status().peers.iter().map(|peer| peer.raft_id).collect(),
-            lacks_room: self.consensus.is_disk_full(),
+            server: identity::own_server(options, node_id, self.server.consensus.raft_id()),
+            datacenter: options.datacenter.clone(),
+            pristine: self.server.consensus.is_pristine(),
+            peers: self.server.consensus.status().peers.iter().map(|peer| peer.raft_id).collect(),
+            lacks_room: self.server.consensus.is_disk_full(),
         }
     }
 
@@ -216,7 +221,7 @@ impl ServerRpcHandler {
     /// program, but write keys only for one.
     fn admit(&self, command: &Command, client: Option<&str>) -> Result<(), RpcFailure> {
         let is_counted = client.is_some() || matches!(command, Command::Key(_));
-        if !is_counted || self.api.get().is_none_or(|api| api.admit_write(client.unwrap_or_default())) {
+        if !is_counted || self.api.admit_write(client.unwrap_or_default()) {
             return Ok(());
         }
         Err(client
@@ -232,10 +237,10 @@ impl ServerRpcHandler {
     ) -> Result<RpcResponse, RpcFailure> {
         let caller = CommandCaller::Token(token.into());
         let applied = if forwarded {
-            self.forwarder.propose_as_leader(&caller, command).await?
+            self.server.propose_as_leader(&caller, command).await?
         } else {
             let hold = Duration::from_millis(hold_ms).min(MAX_HOLD);
-            self.forwarder.propose(&caller, command, hold).await.map_err(failure)?
+            self.server.propose(&caller, command, hold).await.map_err(failure)?
         };
         Ok(RpcResponse::Applied { index: applied.index, outcome: applied.outcome })
     }
@@ -252,27 +257,27 @@ impl ServerRpcHandler {
             self.feed.wait_for_progress(index).await;
         }
         if consistent {
-            self.forwarder.linearize().await.map_err(failure)?;
+            self.server.linearize().await.map_err(failure)?;
         }
-        let applied = tokio::time::timeout(MAX_HOLD, self.catalog.wait_for_index(at_least)).await;
+        let applied = tokio::time::timeout(MAX_HOLD, self.server.node.catalog.wait_for_index(at_least)).await;
         applied.map_err(|_| RpcFailure::NoLeader)?;
-        let leadership = freshness::with_true_age(self.consensus.leadership(), &self.catalog);
+        let leadership = freshness::with_true_age(self.server.consensus.leadership(), &self.server.node.catalog);
         let silence = if leadership.is_known {
             Duration::ZERO
         } else {
             leadership.last_contact.unwrap_or_default().max(MIN_LEADER_SILENCE)
         };
-        let update = self.subscriber_acl(&tokens).filter(subscription::current_update(&self.catalog, key));
+        let update = self.subscriber_acl(&tokens).filter(subscription::current_update(&self.server.node.catalog, key));
         Ok(RpcResponse::View(SubscriptionUpdate { since_leader_contact: Some(silence), ..update }))
     }
 
     async fn remove_server(&self, raft_id: u64, token: Secret) -> Result<RpcResponse, RpcFailure> {
         self.require(token.reveal(), &Permission::write(Resource::Operator, ""))?;
-        if !self.consensus.status().is_leader {
+        if !self.server.consensus.status().is_leader {
             return Err(RpcFailure::NotLeader);
         }
-        let removed = self.consensus.remove_server(raft_id).await;
-        let is_member = || self.consensus.status().peers.iter().any(|peer| peer.raft_id == raft_id);
+        let removed = self.server.consensus.remove_server(raft_id).await;
+        let is_member = || self.server.consensus.status().peers.iter().any(|peer| peer.raft_id == raft_id);
         match removed {
             Err(error) if is_member() => Err(RpcFailure::Refused(error.to_string())),
             _ => Ok(RpcResponse::Done),
@@ -280,12 +285,10 @@ impl ServerRpcHandler {
     }
 
     async fn api(&self, request: ApiRequest, leader: bool) -> Result<RpcResponse, RpcFailure> {
-        if leader && !self.consensus.status().is_leader {
+        if leader && !self.server.consensus.status().is_leader {
             return Err(RpcFailure::NotLeader);
         }
-        // Without a handler this server is still starting.
-        let api = self.api.get().ok_or(RpcFailure::Busy)?;
-        Ok(RpcResponse::Api(api.handle(request).await))
+        Ok(RpcResponse::Api(self.api.handle(request).await))
     }
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::{Agent, Options};
-use crate::leader::server_member::ServerMember;
+use crate::server_member::ServerMember;
 use usher_catalog::authz::AclSettings;
 use usher_gossip::{Keyring, SecurityReporter, membership::MemberStatus};
 use usher_net::transport::AgentTransport;

@@ -21,10 +21,12 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use uuid::Uuid;
 
-use super::leader_forwarder::{LeaderForwarder, ServerForwarder};
-use crate::archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream};
+use crate::{
+    archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream},
+    role::{LeaderForwarder, ServerRole},
+};
 use usher_catalog::{
-    Catalog, SnapshotRecord,
+    SnapshotRecord,
     command::{Command, CommandRefusal},
     proposal::ProposeError,
     restore::{RestoreStep, SnapshotPiece},
@@ -33,9 +35,8 @@ use usher_gossip::membership::{Member, MemberStatus};
 use usher_local::Proposer;
 use usher_platform::{
     backoff::{Backoff, Retries},
-    tasks::{self, Tasks},
+    tasks::{self},
 };
-use usher_raft::Consensus;
 
 /// Snapshots a server writes at the same time; more are refused.
 const AT_ONCE: usize = 4;
@@ -78,39 +79,31 @@ pub enum SnapshotRestoreError {
 /// Takes snapshots of a server's catalog. Clones share the limit.
 #[derive(Clone)]
 pub(super) struct SnapshotService {
-    catalog: Arc<Catalog>,
-    consensus: Consensus,
-    forwarder: Arc<ServerForwarder>,
-    tasks: Tasks,
     permits: Arc<Semaphore>,
 }
 
 impl SnapshotService {
-    pub(super) fn new(
-        catalog: Arc<Catalog>,
-        consensus: Consensus,
-        forwarder: Arc<ServerForwarder>,
-        tasks: Tasks,
-    ) -> Self {
-        Self { catalog, consensus, forwarder, tasks, permits: Arc::new(Semaphore::new(AT_ONCE)) }
+    pub(super) fn new() -> Self {
+        Self { permits: Arc::new(Semaphore::new(AT_ONCE)) }
     }
 
-    pub(super) async fn save(&self, stale: bool) -> Result<SnapshotStream, SnapshotError> {
+    pub(super) async fn save(&self, server: &ServerRole, stale: bool) -> Result<SnapshotStream, SnapshotError> {
         let permit = self.permits.clone().try_acquire_owned().map_err(|_| SnapshotError::Busy)?;
         if !stale {
-            self.forwarder.linearize().await?;
-        } else if !self.catalog.is_ready() {
+            server.linearize().await?;
+        } else if !server.node.catalog.is_ready() {
             return Err(SnapshotError::NoLeader(ProposeError::NoLeader));
         }
-        let status = self.consensus.status();
-        let archive = Archive::new(&self.catalog.state(), status.peers, status.term, usher_platform::clock::now());
+        let status = server.consensus.status();
+        let archive =
+            Archive::new(&server.node.catalog.state(), status.peers, status.term, usher_platform::clock::now());
         let freshness = SnapshotFreshness {
             index: archive.index().max(1),
             known_leader: status.leader.is_some(),
             last_contact: if stale { status.last_contact.unwrap_or_default() } else { Duration::ZERO },
         };
         let (sender, content) = mpsc::channel(WAITING);
-        self.tasks.spawn(write(archive, sender, permit));
+        server.node.tasks.spawn(write(archive, sender, permit));
         Ok(SnapshotStream { freshness, content })
     }
 }

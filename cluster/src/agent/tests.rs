@@ -38,8 +38,18 @@ pub(crate) fn options(name: &str) -> Options {
     }
 }
 
+struct NoApi;
+
+impl ApiHandler for NoApi {
+    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, ApiResponse> {
+        Box::pin(std::future::ready(ApiResponse { status: 501, ..ApiResponse::default() }))
+    }
+}
+
 async fn start(options: Options) -> Agent {
-    Agent::start(options).await.unwrap()
+    let (agent, server_port) = Agent::start(options).await.unwrap();
+    server_port.serve(Arc::new(NoApi));
+    agent
 }
 
 async fn refusal(options: Options) -> String {

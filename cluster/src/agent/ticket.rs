@@ -17,8 +17,8 @@ use usher_net::{
 
 use super::Agent;
 use crate::{
-    leader::server_member::ServerMember,
     rpc::{admission::JoinRequest, certificate_rpc},
+    server_member::ServerMember,
 };
 
 pub use crate::rpc::admission::JoinReply;
@@ -109,7 +109,7 @@ pub(super) fn to_pem(certificate: &[u8]) -> String {
 impl Agent {
     /// The ticket with that secret, for hosts of this datacenter. The error says what this server lacks.
     pub fn join_ticket(&self, ticket: Secret) -> Result<JoinTicket, String> {
-        let tls = self.inner.connections.transport().current();
+        let tls = self.inner.node.connections.transport().current();
         if tls.signing_authority().is_none() {
             return Err("tickets need encrypted connections between agents, with certificates that servers sign \
                         (auto_encrypt.allow_tls, auto_encrypt.ca_key_file): see docs/security.md"

@@ -29,14 +29,14 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::known_servers::KnownServers;
 use self::remote_datacenter::{RemoteCatalogContext, RemoteDatacenter};
 use crate::{
-    leader::server_member::ServerMember,
     rpc::{
         ServerConnections,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
+    server_member::ServerMember,
     subscription::server_selector::ServerSelector as _,
 };
-use usher_catalog::{Catalog, RemoteDatacenters, authz::AclResolver};
+use usher_catalog::{RemoteCatalog, RemoteDatacenters, authz::AclResolver};
 use usher_gossip::{
     Gossip, PoolCoordinates, ServerKey,
     membership::{Member, MemberList, MemberStatus},
@@ -293,7 +293,7 @@ impl RemoteDatacenters for Router {
         !self.are_discovered() || !self.0.others.load().is_empty()
     }
 
-    fn catalog(&self, name: &str) -> Option<Arc<Catalog>> {
+    fn catalog(&self, name: &str) -> Option<RemoteCatalog> {
         let remote = self.0.remote(name)?;
         let Inner { acl_resolver, runtime, tasks, stop, .. } = &*self.0;
         Some(remote.catalog(&RemoteCatalogContext {

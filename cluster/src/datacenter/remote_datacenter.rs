@@ -17,7 +17,7 @@ use crate::{
     },
     subscription::{RemoteCacheOptions, SubscriptionCache, server_selector::ServerSelector as _},
 };
-use usher_catalog::{Catalog, authz::AclResolver};
+use usher_catalog::{Catalog, RemoteCatalog, authz::AclResolver};
 use usher_gossip::ServerKey;
 use usher_platform::{
     backoff::{Backoff, Retries},
@@ -43,7 +43,7 @@ pub(super) struct RemoteDatacenter {
     servers: KnownServers,
     /// Whether `servers` are those of the own datacenter, which relay subscriptions and requests.
     relayed: bool,
-    catalog: OnceLock<(Arc<Catalog>, Arc<SubscriptionCache>)>,
+    catalog: OnceLock<RemoteCatalog>,
     /// When the current outage began.
     unreachable_since: Mutex<Option<Instant>>,
 }
@@ -63,10 +63,10 @@ impl RemoteDatacenter {
     }
 
     /// The partial copy of its catalog, filled by subscriptions on demand.
-    pub(super) fn catalog(&self, context: &RemoteCatalogContext<'_>) -> Arc<Catalog> {
-        let (catalog, _) = self.catalog.get_or_init(|| {
+    pub(super) fn catalog(&self, context: &RemoteCatalogContext<'_>) -> RemoteCatalog {
+        let catalog = self.catalog.get_or_init(|| {
             let _runtime = context.runtime.enter();
-            let catalog = Arc::new(Catalog::default());
+            let catalog = Arc::new(Catalog::partial());
             let options = RemoteCacheOptions {
                 catalog: catalog.clone(),
                 connections: context.connections.clone(),
@@ -74,7 +74,7 @@ impl RemoteDatacenter {
                 through: self.relayed.then(|| self.name.clone()),
                 acl_resolver: context.acl_resolver.clone(),
             };
-            (catalog, SubscriptionCache::for_remote(options, context.tasks, context.stop))
+            RemoteCatalog { catalog, source: SubscriptionCache::for_remote(options, context.tasks, context.stop) }
         });
         catalog.clone()
     }

@@ -1,18 +1,18 @@
 //! The leader's duties for ACLs: creates the default records, removes expired tokens, and replicates from the primary
 //! datacenter.
 
-use std::{collections::HashSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::{LeaderContext, RETRY_PAUSES, server_member::ServerMember};
+use super::{LeaderContext, RETRY_PAUSES};
+use crate::{options::AclOptions, server_member::ServerMember};
 use usher_catalog::{
-    CatalogState, SubscriptionKey, Topic, TopicWatch,
+    CatalogState, RemoteDatacenters as _, SubscriptionKey, Topic, TopicWatch,
     acl::{AclChange, AclDefaults, AclPolicy, AclRecord, AclTemplatedPolicy, AclToken, Secret},
-    authz::{AclSettings, AgentTokens},
     command::{Command, split_into_batches},
 };
 use usher_platform::clock;
@@ -21,24 +21,6 @@ use usher_platform::clock;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Records replicated in one command.
 const RECORDS_PER_COMMAND: usize = 1024;
-
-/// ACL settings of the configuration.
-#[derive(Clone, Debug, Default)]
-pub struct AclOptions {
-    /// Settings of the resolver. Datacenter and node are the agent's.
-    pub settings: AclSettings,
-    pub agent_tokens: AgentTokens,
-    /// Secret of a token with all permissions, created by the first leader.
-    pub initial_management: Option<Secret>,
-    /// Secret of a token for agents, created by the first leader.
-    pub agents: Option<Secret>,
-    /// Folder of the tokens set by the API: the data directory, if there is one.
-    pub tokens_dir: Option<PathBuf>,
-    /// Whether tokens set by the API survive a restart.
-    pub token_persistence: bool,
-    /// Datacenter in which policies, roles and tokens are written; empty for this one.
-    pub primary_datacenter: String,
-}
 
 /// Shared status of the replication. Clones share it.
 #[derive(Clone, Default)]
@@ -66,7 +48,7 @@ impl AclReplicationReport {
 
 /// Runs all ACL duties until it is dropped.
 pub(super) async fn maintain_acl(context: &LeaderContext) {
-    if context.acl_resolver.settings().enabled {
+    if context.node.acl_resolver.settings().enabled {
         tokio::join!(initialize_acl(context), reap_expired_tokens(context), replicate_acl(context));
     }
 }
@@ -79,8 +61,8 @@ fn now() -> u64 {
 
 /// Writes the default records once every server knows ACL commands, and again after a snapshot was restored.
 async fn initialize_acl(context: &LeaderContext) {
-    let (mut members, mut changed) = (context.members.clone(), context.catalog.watch(Topic::Acl));
-    let mut restored = context.catalog.watch(Topic::Restored);
+    let (mut members, mut changed) = (context.node.members.clone(), context.node.catalog.watch(Topic::Acl));
+    let mut restored = context.node.catalog.watch(Topic::Restored);
     let (mut known, mut is_restored, mut has_warned) = (Vec::new(), false, false);
     let mut pauses = RETRY_PAUSES;
     loop {
@@ -88,12 +70,13 @@ async fn initialize_acl(context: &LeaderContext) {
             .borrow_and_update()
             .iter()
             .all(|member| ServerMember::of(member).is_none_or(|server| server.has_acl || !server.is_alive()));
-        let state = context.catalog.state();
-        let missing = missing_tokens(&context.acl, &state, if is_restored { known.as_slice() } else { &[] });
+        let state = context.node.catalog.state();
+        let missing =
+            missing_tokens(&context.node.options.acl, &state, if is_restored { known.as_slice() } else { &[] });
         if !all_know {
             tracing::warn!(target: "agent.server", "Access control starts as soon as every server has it enabled");
         } else if !missing.is_empty() || !is_initialized(&state) {
-            let change = AclChange::EnsureDefaults(Box::new(acl_defaults(&context.acl, &missing)));
+            let change = AclChange::EnsureDefaults(Box::new(acl_defaults(&context.node.options.acl, &missing)));
             if let Err(error) = context.proposer.propose(Command::Access(change)).await {
                 tracing::warn!(target: "agent.server", %error, "cannot bootstrap access control yet, retrying");
                 pauses.wait().await;
@@ -102,11 +85,17 @@ async fn initialize_acl(context: &LeaderContext) {
         }
         pauses.reset();
         if all_know {
-            let state = context.catalog.state();
-            known = initial_tokens(&context.acl).filter(|it| state.token_by_secret(it).is_some()).cloned().collect();
+            let state = context.node.catalog.state();
+            known = initial_tokens(&context.node.options.acl)
+                .filter(|it| state.token_by_secret(it).is_some())
+                .cloned()
+                .collect();
             is_restored = false;
         }
-        if all_know && known.len() < initial_tokens(&context.acl).count() && !std::mem::replace(&mut has_warned, true) {
+        if all_know
+            && known.len() < initial_tokens(&context.node.options.acl).count()
+            && !std::mem::replace(&mut has_warned, true)
+        {
             tracing::warn!(
                 target: "agent.server",
                 "A token of acl.tokens (initial_management, initial_agents) does not exist in this cluster: it was \
@@ -167,9 +156,9 @@ fn acl_defaults(options: &AclOptions, missing: &[Secret]) -> AclDefaults {
 async fn reap_expired_tokens(context: &LeaderContext) {
     let mut pauses = RETRY_PAUSES;
     loop {
-        let mut changed = context.catalog.watch(Topic::Acl);
+        let mut changed = context.node.catalog.watch(Topic::Acl);
         let now = now();
-        let tokens = context.catalog.state().tokens().value;
+        let tokens = context.node.catalog.state().tokens().value;
         let ended: Vec<Uuid> =
             tokens.iter().filter(|token| token.until.is_some_and(|it| it <= now)).map(|token| token.accessor).collect();
         let next = tokens.iter().filter_map(|token| token.until).filter(|until| *until > now).min();
@@ -193,16 +182,16 @@ async fn reap_expired_tokens(context: &LeaderContext) {
 /// Replicates policies, roles and tokens from the primary datacenter whenever they change there. While it is
 /// unreachable, the replicated ones stay valid.
 async fn replicate_acl(context: &LeaderContext) {
-    let primary = &context.acl.primary_datacenter;
+    let primary = &context.node.options.acl.primary_datacenter;
     if primary.is_empty()
-        || context.acl_resolver.settings().datacenter.eq_ignore_ascii_case(primary)
-        || context.acl_resolver.agent_tokens().replication.is_empty()
+        || context.node.acl_resolver.settings().datacenter.eq_ignore_ascii_case(primary)
+        || context.node.acl_resolver.agent_tokens().replication.is_empty()
     {
         return std::future::pending().await;
     }
     let report = &context.acl_replication;
     // A restored snapshot may have tokens that were deleted in the primary datacenter.
-    let mut restored = context.catalog.watch(Topic::Restored);
+    let mut restored = context.node.catalog.watch(Topic::Restored);
     report.0.lock().running = true;
     let _stops = ReplicationGuard(report);
     let mut pauses = RETRY_PAUSES;
@@ -236,8 +225,7 @@ fn follows_restores() -> bool {
 
 /// Takes over the current records of the primary datacenter. Returns their index, and a watch for later ones.
 async fn replicate_once(context: &LeaderContext, primary: &str) -> Result<(u64, TopicWatch), String> {
-    let known = context.catalog.remote_datacenters().and_then(|others| others.catalog(primary));
-    let catalog = known.ok_or_else(|| format!("datacenter {primary:?} is not known"))?;
+    let catalog = context.node.router.catalog(primary).ok_or_else(|| format!("datacenter {primary:?} is not known"))?;
     let changed = catalog.watch(Topic::Acl);
     let current = catalog.fetch_current(SubscriptionKey::Access).await.ok();
     let (index, records) = current.and_then(|current| current.state.subscribed_acl()).ok_or_else(|| {
@@ -276,7 +264,7 @@ fn note(report: &AclReplicationReport, outcome: Result<u64, String>) {
 }
 
 async fn take_over(context: &LeaderContext, records: &[AclRecord]) -> Result<(), String> {
-    let (put, gone) = difference(&context.catalog.state(), records);
+    let (put, gone) = difference(&context.node.catalog.state(), records);
     let mut changes: Vec<AclChange> = split_into_batches(put, RECORDS_PER_COMMAND)
         .into_iter()
         .map(|put| AclChange::Mirror { put, gone: Vec::new() })

@@ -24,10 +24,8 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{
-    health_report::{ClusterHealth, ServerHealth},
-    server_member::ServerMember,
-};
+use super::health_report::{ClusterHealth, ServerHealth};
+use crate::server_member::ServerMember;
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::membership::MemberStatus;
 use usher_raft::{PeerProgress, RaftPeer};

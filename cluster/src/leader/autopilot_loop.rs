@@ -9,9 +9,11 @@ use super::{
     LeaderContext,
     autopilot::{AutopilotInput, AutopilotStep, HealthTracker},
     health_report::ClusterHealth,
+};
+use crate::{
+    rpc::message::{Identity, RpcRequest, RpcResponse},
     server_member::ServerMember,
 };
-use crate::rpc::message::{Identity, RpcRequest, RpcResponse};
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_raft::{RaftPeer, ServerIdentity};
 
@@ -26,7 +28,7 @@ const IDENTIFY_AGAIN: Duration = Duration::from_secs(10);
 pub(super) async fn run_autopilot(context: &LeaderContext) {
     let mut health = HealthTracker::default();
     let mut attempts = IdentifyAttempts::default();
-    let mut members = context.members.clone();
+    let mut members = context.node.members.clone();
     loop {
         if let Err(error) = context.consensus.finish_change().await {
             tracing::debug!(
@@ -60,7 +62,7 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
     for contact in progress.iter().filter_map(|peer| peer.last_contact) {
         metrics::histogram!("raft.leader.lastContact").record(contact.as_secs_f64() * 1e3);
     }
-    let mut config = context.catalog.state().autopilot().config.clone();
+    let mut config = context.node.catalog.state().autopilot().config.clone();
     // A server at rest has no contact between two heartbeats, which are far apart with a high multiplier.
     config.last_contact_threshold = config.last_contact_threshold.max(2 * context.consensus.heartbeat_interval());
     let input = AutopilotInput {
@@ -102,14 +104,14 @@ fn log_health_changes(before: Option<&ClusterHealth>, now: &ClusterHealth) {
 
 /// The servers of this datacenter.
 fn servers_of(context: &LeaderContext) -> Vec<ServerMember> {
-    let members = context.members.borrow();
+    let members = context.node.members.borrow();
     let servers = members.servers().iter().filter_map(ServerMember::of);
     servers.filter(|server| server.datacenter == context.local_server.datacenter).collect()
 }
 
 /// Node ids of the client agents that are alive.
 fn clients_of(context: &LeaderContext) -> Vec<String> {
-    let members = context.members.borrow();
+    let members = context.node.members.borrow();
     let is_client = |member: &&Member| member.status == MemberStatus::Alive && ServerMember::of(member).is_none();
     members.iter().filter(is_client).map(|member| member.id().to_owned()).filter(|id| !id.is_empty()).collect()
 }
@@ -141,7 +143,7 @@ async fn apply_step(context: &LeaderContext, step: AutopilotStep, attempts: &mut
 
 /// Identifies a server, and adds it or updates its entry in the configuration.
 async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<(), String> {
-    let answer = context.connections.call(server.address, &RpcRequest::Identify, IDENTIFY_DEADLINE).await;
+    let answer = context.node.connections.call(server.address, &RpcRequest::Identify, IDENTIFY_DEADLINE).await;
     let RpcResponse::Identity(identity) = answer.map_err(|error| error.to_string())? else {
         return Err(format!("server {} at {} does not report its identity", server.name, server.address));
     };
@@ -175,14 +177,15 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
         // It does not know the promises of its original, so a quorum of the other servers must remove it first.
         context.consensus.remove_server(known.raft_id).await.map_err(|error| error.to_string())?;
     }
-    let is_closed = context.acl_resolver.settings().enabled && !context.catalog.state().server_secret().is_empty();
+    let is_closed =
+        context.node.acl_resolver.settings().enabled && !context.node.catalog.state().server_secret().is_empty();
     if is_closed && !server.has_acl {
         return Err(format!(
             "server {} at {} has no access control, but this cluster has: it is added once acl.enabled is set there",
             found.name, found.address
         ));
     }
-    if is_closed && server.acl_allows && context.acl_resolver.settings().denies_by_default() {
+    if is_closed && server.acl_allows && context.node.acl_resolver.settings().denies_by_default() {
         return Err(format!(
             "server {} at {} allows requests without a token, but this cluster does not: it is added once \
              acl.default_policy is \"deny\" there, and acl.enforce is not false",

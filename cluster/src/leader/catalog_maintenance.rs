@@ -9,9 +9,8 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use tokio::{sync::watch, time::Instant};
 
-use super::{
-    LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile, server_member::ServerMember,
-};
+use super::{LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile};
+use crate::server_member::ServerMember;
 use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
@@ -37,12 +36,12 @@ const MAX_WRITES: usize = 32;
 /// Runs until it is dropped. Sets `holds_back` while silent hosts are left unmarked.
 pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch::Sender<bool>) {
     initialize_autopilot(context).await;
-    let mut members = context.members.clone();
-    let mut restored = context.catalog.watch(Topic::Restored);
+    let mut members = context.node.members.clone();
+    let mut restored = context.node.catalog.watch(Topic::Restored);
     let mut before: Arc<MemberList> = Arc::default();
-    let mut nodes = context.catalog.watch(Topic::Nodes);
+    let mut nodes = context.node.catalog.watch(Topic::Nodes);
     let (mut absent, mut census) = (FirstSeen::default(), HostCensus::new(context, holds_back));
-    let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.catalog.state());
+    let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.node.catalog.state());
     if let Some(command) = takeover
         && let Err(reason) = MemberWrite::new(context.local_server.name.clone(), command).propose(context).await
     {
@@ -91,10 +90,10 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
 async fn initialize_autopilot(context: &LeaderContext) {
     let mut pauses = RETRY_PAUSES;
     loop {
-        if context.catalog.state().autopilot().modify_index > 0 {
+        if context.node.catalog.state().autopilot().modify_index > 0 {
             return;
         }
-        let change = AutopilotChange { config: context.autopilot.clone(), cas: None, initial: true };
+        let change = AutopilotChange { config: context.node.options.autopilot.clone(), cas: None, initial: true };
         match context.proposer.propose(Command::Autopilot(change)).await {
             Ok(_) => return,
             Err(error) => {
@@ -127,9 +126,9 @@ async fn reconcile(
     let review = census.review(members, absent.longest(Instant::now()) >= ABSENT_AFTER).await?;
     let mut outcome = if review.is_pending { ReconcileOutcome::Pending } else { ReconcileOutcome::Done };
     let commands: Vec<MemberWrite> = {
-        let state = context.catalog.state();
+        let state = context.node.catalog.state();
         let consul_is_taken = context.local.has_service(CONSUL_SERVICE);
-        let is_closed = context.acl_resolver.settings().enabled && !state.server_secret().is_empty();
+        let is_closed = context.node.acl_resolver.settings().enabled && !state.server_secret().is_empty();
         let peers = context.consensus.status().peers;
         // With access control gossip's word is enough only for servers, which have proved that they are of this
         // cluster.
@@ -160,7 +159,8 @@ async fn reconcile(
         };
         let now = Instant::now();
         absent.observe(plan.missing.iter().map(|entry| entry.node.name.as_str()), now);
-        let removed_after = if is_closed { context.reconnect_timeout.max(REMOVED_AFTER) } else { REMOVED_AFTER };
+        let removed_after =
+            if is_closed { context.node.options.reconnect_timeout.max(REMOVED_AFTER) } else { REMOVED_AFTER };
         for entry in plan.missing.iter().filter(|_| !review.is_holding) {
             let name = &entry.node.name;
             let command = match absent.elapsed(name, now) {
@@ -232,7 +232,7 @@ impl MemberWrite {
         match applied.outcome {
             Ok(_) => tracing::info!(target: "agent.server", "{message}: member={member}"),
             Err(refusal) if refusal.is_stale() => {
-                context.catalog.wait_for_index(applied.index).await;
+                context.node.catalog.wait_for_index(applied.index).await;
                 return Ok(ReconcileOutcome::Overtaken);
             }
             Err(CommandRefusal::Transaction(_)) => return Err(format!("the node of {member} is changing")),

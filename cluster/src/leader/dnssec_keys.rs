@@ -14,10 +14,10 @@ use tokio::time::{sleep, timeout};
 use super::{
     LeaderContext, RETRY_PAUSES,
     dnssec_rollover::{merge_keys, plan_rollover},
-    server_member::ServerMember,
 };
+use crate::server_member::ServerMember;
 use usher_catalog::{
-    SubscriptionKey, Topic,
+    RemoteDatacenters as _, SubscriptionKey, Topic,
     command::{Command, CommandRefusal},
     signing_keys::{SigningChange, SigningKey, SigningKeys},
 };
@@ -38,19 +38,19 @@ type RemoteKeys = BTreeMap<String, Vec<SigningKey>>;
 
 /// Creates and rolls over keys until it is dropped.
 pub(super) async fn roll_over_keys(context: &LeaderContext) {
-    if !context.dnssec.enabled {
+    if !context.node.options.dnssec.enabled {
         return;
     }
-    let mut members = context.members.clone();
+    let mut members = context.node.members.clone();
     let mut remote_keys = remote_keys(context).await;
     let mut pauses = RETRY_PAUSES;
     loop {
-        let mut changed = context.catalog.watch(Topic::Signing);
+        let mut changed = context.node.catalog.watch(Topic::Signing);
         let all_know = members.borrow_and_update().iter().all(|member| {
             let is_server = ServerMember::of(member).is_some_and(|server| server.is_alive());
             !is_server || member.tags.contains_key("dnssec")
         });
-        let known = context.catalog.state().signing_keys().cloned().unwrap_or_default();
+        let known = context.node.catalog.state().signing_keys().cloned().unwrap_or_default();
         if !all_know {
             tracing::warn!(target: "agent.server", "DNSSEC starts as soon as every server has it enabled");
         } else if let Some(change) = next_change(context, &known, &remote_keys) {
@@ -85,7 +85,7 @@ pub(super) async fn roll_over_keys(context: &LeaderContext) {
 fn next_change(context: &LeaderContext, known: &SigningKeys, remote_keys: &RemoteKeys) -> Option<SigningChange> {
     let now = clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs();
     let keys = next_keys(context, &known.keys, remote_keys, now);
-    let signs_transfers = context.dnssec.signs_transfers;
+    let signs_transfers = context.node.options.dnssec.signs_transfers;
     let is_time_old = now.abs_diff(known.transfers_signed_at) >= TRANSFER_SIGNING_INTERVAL;
     if keys.is_none() && !(signs_transfers && is_time_old) {
         return None;
@@ -104,9 +104,9 @@ fn next_keys(
 ) -> Option<Vec<SigningKey>> {
     let others: Vec<SigningKey> = remote_keys.values().flatten().cloned().collect();
     let merged = merge_keys(known, &others, now);
-    let own = context.acl_resolver.settings().datacenter.to_ascii_lowercase();
+    let own = context.node.acl_resolver.settings().datacenter.to_ascii_lowercase();
     let is_first = remote_keys.keys().all(|other| own < *other);
-    plan_rollover(&merged, &context.dnssec, is_first, now).or((merged != known).then_some(merged))
+    plan_rollover(&merged, &context.node.options.dnssec, is_first, now).or((merged != known).then_some(merged))
 }
 
 /// Waits until other datacenters have other keys than `known`, and returns these.
@@ -122,9 +122,7 @@ async fn wait_for_other_keys(context: &LeaderContext, known: &RemoteKeys) -> Rem
 
 /// The keys of the datacenters that can be reached and let this one read them.
 async fn remote_keys(context: &LeaderContext) -> RemoteKeys {
-    let Some(others) = context.catalog.remote_datacenters().filter(|others| others.may_exist()) else {
-        return RemoteKeys::new();
-    };
+    let others = &context.node.router;
     let read = |name: String| async move {
         let catalog = others.catalog(&name)?;
         let found = timeout(READ_TIME, catalog.fetch_current(SubscriptionKey::Signing)).await.ok()?.ok()?;

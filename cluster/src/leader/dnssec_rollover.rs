@@ -9,8 +9,6 @@
 //! In these 35 days validators that trust the old KSK learn the new one (RFC 5011). The first keys are active at once.
 //! So are those of another algorithm: for a day every RRset is signed with both. Pure, except that keys are random.
 
-use std::time::Duration;
-
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair},
@@ -18,6 +16,8 @@ use aws_lc_rs::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use usher_catalog::{acl::Secret, signing_keys::SigningKey};
+
+use crate::options::{DnssecAlgorithm, DnssecOptions};
 
 /// Time that a key is published before it signs and after it is retired, in seconds: no resolver caches the DNSKEY
 /// RRset for as long.
@@ -29,29 +29,6 @@ const KSK_OVERLAP: u64 = 35 * PUBLISH_TIME;
 const LATER: u64 = PUBLISH_TIME / 2;
 /// Maximum number of keys that are taken over from other datacenters: a DNSKEY response has to stay small.
 const MAX_KEYS: usize = 16;
-
-/// DNSSEC settings of the configuration.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DnssecOptions {
-    pub enabled: bool,
-    /// Whether zone transfers are signed, too.
-    pub signs_transfers: bool,
-    pub algorithm: DnssecAlgorithm,
-    /// Time that a ZSK is active; zero for ever.
-    pub zsk_lifetime: Duration,
-    /// Time that a KSK is active; zero for ever.
-    pub ksk_lifetime: Duration,
-}
-
-/// A signature algorithm, with its DNSSEC number.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DnssecAlgorithm {
-    /// ECDSA with the curve P-256 and SHA-256 (RFC 6605).
-    #[default]
-    P256 = 13,
-    /// Ed25519 (RFC 8080).
-    Ed25519 = 15,
-}
 
 /// Adds the keys of other datacenters, which answer for the same zone. So all of them come to the same keys: every KSK
 /// stays, since some resolver may trust it alone, and of the ZSKs the oldest one signs.
@@ -129,6 +106,8 @@ fn generate_key(algorithm: DnssecAlgorithm) -> Option<Secret> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const DAY: u64 = PUBLISH_TIME;

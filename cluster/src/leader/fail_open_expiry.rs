@@ -11,9 +11,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
 pub(super) async fn remove_ended_rules(context: &LeaderContext) {
-    let mut rules = context.catalog.watch(Topic::FailOpen);
+    let mut rules = context.node.catalog.watch(Topic::FailOpen);
     loop {
-        let Some(end) = context.catalog.state().fail_open_rules().filter_map(|rule| rule.until).min() else {
+        let Some(end) = context.node.catalog.state().fail_open_rules().filter_map(|rule| rule.until).min() else {
             rules.changed().await;
             continue;
         };

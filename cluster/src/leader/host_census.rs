@@ -72,9 +72,9 @@ struct HealthyHosts {
 
 impl<'c> HostCensus<'c> {
     pub(super) fn new(context: &'c LeaderContext, holds_back: watch::Sender<bool>) -> Self {
-        let members = context.members.borrow().clone();
+        let members = context.node.members.borrow().clone();
         let failed = members.iter().filter(|it| it.status == MemberStatus::Failed).map(|it| it.name.clone());
-        let rule = HoldBack::new(context.hold_back, failed.collect());
+        let rule = HoldBack::new(context.node.options.hold_back, failed.collect());
         Self { context, rule, holds_back, probed: BTreeSet::new(), cut_off: FirstSeen::default() }
     }
 
@@ -107,7 +107,7 @@ impl<'c> HostCensus<'c> {
     }
 
     fn healthy_hosts(&self, members: &MemberList) -> HealthyHosts {
-        let (state, mut hosts) = (self.context.catalog.state(), HealthyHosts::default());
+        let (state, mut hosts) = (self.context.node.catalog.state(), HealthyHosts::default());
         let is_healthy =
             |entry: &NodeEntry| entry.check(SERF_HEALTH).is_some_and(|it| it.status != HealthStatus::Critical);
         let mut names = HashSet::with_capacity(members.len());
@@ -131,7 +131,7 @@ impl<'c> HostCensus<'c> {
         let (now, cut_off) = (Instant::now(), members.iter().filter(|member| tags::has_tag(member, CUT_OFF)));
         self.cut_off.observe(cut_off.clone().map(|member| member.name.as_str()), now);
         metrics::gauge!(CUT_OFF_GAUGE).set(cut_off.clone().count() as f64);
-        let is_common = self.context.hold_back.is_nearly_all(cut_off.clone().count(), hosts);
+        let is_common = self.context.node.options.hold_back.is_nearly_all(cut_off.clone().count(), hosts);
         let is_new = |member: &Member| self.cut_off.elapsed(&member.name, now) < CUT_OFF_DELAY;
         let effective = |member: &Member| match tags::has_tag(member, CUT_OFF) && (is_common || is_new(member)) {
             true => MemberInfo { tags: member.tags.with(CUT_OFF, ""), ..MemberInfo::clone(member) }.into(),
@@ -142,7 +142,7 @@ impl<'c> HostCensus<'c> {
 
     /// Tells the log, the metrics and all agents whether this leader holds back.
     fn report(&self, change: Option<HoldChange>, silent: usize, hosts: usize) {
-        let time = duration::format(self.context.hold_back.max_time);
+        let time = duration::format(self.context.node.options.hold_back.max_time);
         match change {
             Some(HoldChange::Began) => tracing::warn!(
                 target: "agent.server",

@@ -30,12 +30,10 @@ mod leader_loop;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod serf_health;
-pub(crate) mod server_member;
 mod sessions;
 mod stale_restores;
 
-pub use self::acl::{AclOptions, AclReplicationStatus};
-pub use self::dnssec_rollover::{DnssecAlgorithm, DnssecOptions};
+pub use self::acl::AclReplicationStatus;
 pub use self::health_report::{ClusterHealth, ServerHealth};
 pub(crate) use self::{
     acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, sessions::RenewalService,
@@ -43,11 +41,8 @@ pub(crate) use self::{
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::sync::watch;
-
-use crate::{outage::hold_back::HoldBackOptions, rpc::ServerConnections};
-use usher_catalog::{Catalog, authz::AclResolver, autopilot::AutopilotConfig};
-use usher_gossip::{Gossip, membership::MemberList};
+use crate::context::NodeContext;
+use usher_gossip::Gossip;
 use usher_local::{LocalRegistry, Proposer};
 use usher_platform::backoff::Backoff;
 use usher_raft::Consensus;
@@ -55,28 +50,16 @@ use usher_raft::Consensus;
 /// Pauses of a duty between failed attempts.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 
-/// Shared state for the leader's duties.
-#[derive(Clone)]
+/// The node, and what only the leader's duties need.
 pub(crate) struct LeaderContext {
+    pub(crate) node: Arc<NodeContext>,
     pub(crate) local_server: reconcile::LocalServer,
     pub(crate) consensus: Consensus,
-    pub(crate) catalog: Arc<Catalog>,
     pub(crate) proposer: Arc<dyn Proposer>,
     pub(crate) local: Arc<LocalRegistry>,
-    pub(crate) members: watch::Receiver<Arc<MemberList>>,
-    pub(crate) connections: ServerConnections,
     pub(crate) gossip: Gossip,
-    /// When silent hosts are left unmarked.
-    pub(crate) hold_back: HoldBackOptions,
-    /// Time for which a failed member is kept.
-    pub(crate) reconnect_timeout: Duration,
-    /// Autopilot settings for a cluster without any.
-    pub(crate) autopilot: AutopilotConfig,
     pub(crate) health_report: HealthReport,
     pub(crate) renewals: RenewalService,
-    pub(crate) acl: AclOptions,
-    pub(crate) acl_resolver: Arc<AclResolver>,
-    pub(crate) dnssec: DnssecOptions,
     /// Status of the ACL replication from the primary datacenter.
     pub(crate) acl_replication: AclReplicationReport,
 }

@@ -24,9 +24,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     node_takeover::{is_other_agents_node, remove_node},
     serf_health::{alive_check, cut_off_check, serf_health_check},
-    server_member::ServerMember,
 };
-use crate::outage::tags;
+use crate::{outage::tags, server_member::ServerMember};
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, split_into_batches},

@@ -83,14 +83,15 @@ impl Drop for RenewalGuard<'_> {
 
 /// Ends expired records until it is dropped. No lease ends while the leader `holds_back`.
 pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: watch::Receiver<bool>) {
-    let (mut sessions, mut delays) = (context.catalog.watch(Topic::Sessions), context.catalog.watch(Topic::LockDelays));
-    let mut leases = context.catalog.watch(Topic::Leases);
+    let (mut sessions, mut delays) =
+        (context.node.catalog.watch(Topic::Sessions), context.node.catalog.watch(Topic::LockDelays));
+    let mut leases = context.node.catalog.watch(Topic::Leases);
     let guard = context.renewals.begin();
     loop {
         let planned = Instant::now();
         let next = {
             let mut timers = guard.timers.lock();
-            timers.observe(&context.catalog.state(), planned);
+            timers.observe(&context.node.catalog.state(), planned);
             timers.hold_leases(*holds_back.borrow_and_update(), planned);
             timers.next()
         };

@@ -17,7 +17,7 @@ pub(super) async fn abandon_stale_restores(context: &LeaderContext) {
     let mut observed = None;
     loop {
         sleep(CHECK_INTERVAL).await;
-        let progress = context.catalog.load().restore_progress();
+        let progress = context.node.catalog.load().restore_progress();
         let (previous, since) = *observed.get_or_insert((progress, Instant::now()));
         if progress != previous {
             observed = None;

@@ -58,10 +58,10 @@ const PAUSE_FOR_MIB: Duration = Duration::from_millis(30);
 /// Limits and subscribers shared by all connections.
 #[derive(Clone)]
 pub(super) struct SharedLimits {
-    calls: Arc<Semaphore>,
-    watches: Arc<Semaphore>,
-    subscriptions: Arc<Semaphore>,
-    requests: MemoryBudget,
+    pub(crate) calls: Arc<Semaphore>,
+    pub(crate) watches: Arc<Semaphore>,
+    pub(crate) subscriptions: Arc<Semaphore>,
+    pub(crate) requests: MemoryBudget,
     pub(super) subscribers: SubscriberRegistry,
 }
 

@@ -45,7 +45,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// State shared by all connections.
 #[derive(Clone)]
-struct ServerPort {
+struct PortListener {
     transport: AgentTransport,
     handler: Arc<dyn RpcHandler>,
     consensus: Consensus,
@@ -60,11 +60,18 @@ pub(crate) fn serve(
     transport: AgentTransport,
     handler: Arc<dyn RpcHandler>,
     consensus: Consensus,
+    subscribers: SubscriberRegistry,
     tasks: &Tasks,
     stop: CancellationToken,
-) -> SubscriberRegistry {
-    let port = ServerPort { transport, handler, consensus, capacity: SharedLimits::default(), counts: Arc::default() };
-    let (tracker, subscribers) = (tasks.clone(), port.capacity.subscribers.clone());
+) {
+    let port = PortListener {
+        transport,
+        handler,
+        consensus,
+        capacity: SharedLimits { subscribers, ..SharedLimits::default() },
+        counts: Arc::default(),
+    };
+    let tracker = tasks.clone();
     tasks.spawn(async move {
         loop {
             let accepted = tokio::select! {
@@ -88,7 +95,6 @@ pub(crate) fn serve(
             });
         }
     });
-    subscribers
 }
 
 /// Reason a connection is not served.
@@ -105,7 +111,7 @@ impl From<io::Error> for HandshakeError {
     }
 }
 
-impl ServerPort {
+impl PortListener {
     async fn handle_connection(self, stream: TcpStream, address: SocketAddr) {
         let counted = CountedConnection::new(&self.counts, address.ip());
         let (connection, handshake) =

@@ -13,7 +13,7 @@ use super::{
     SubscriberAcl, SubscriptionKey, SubscriptionUpdate,
     update_feed::{current_update, follow},
 };
-use usher_catalog::{Catalog, NoServers, SubscriptionSource};
+use usher_catalog::{Catalog, NoServers, RemoteCatalog, SubscriptionSource};
 
 /// Interval at which the age of the data is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -27,17 +27,16 @@ fn age(source: &dyn SubscriptionSource, key: &SubscriptionKey) -> Option<Duratio
 
 /// The current state of `key` in a remote datacenter's partial catalog.
 pub(crate) async fn relay_once(
-    catalog: &Catalog,
+    RemoteCatalog { catalog, source }: &RemoteCatalog,
     key: SubscriptionKey,
     acl: SubscriberAcl,
 ) -> Result<SubscriptionUpdate, NoServers> {
-    let source = catalog.subscription_source().ok_or(NoServers)?;
     let _pin = source.subscribe(key.clone()).await?;
     // Single requests come from the monitor, which wants the newest applied index.
     let applied_index = catalog.load().applied_index();
     Ok(acl.filter(SubscriptionUpdate {
         applied_index,
-        since_leader_contact: age(&*source, &key),
+        since_leader_contact: age(&**source, &key),
         ..current_update(catalog, key)
     }))
 }
@@ -45,13 +44,12 @@ pub(crate) async fn relay_once(
 /// [`relay_once`] as a stream, with an update whenever the data changes, becomes stale or is current again, and when the
 /// subscriber's permissions change, which the `own` catalog has. Ends at once if no server can be reached.
 pub(crate) fn relay_updates(
-    catalog: Arc<Catalog>,
+    RemoteCatalog { catalog, source }: RemoteCatalog,
     key: SubscriptionKey,
     acl: SubscriberAcl,
     own: Arc<Catalog>,
 ) -> BoxStream<'static, SubscriptionUpdate> {
     let updates = async move {
-        let source = catalog.subscription_source()?;
         let pin = source.subscribe(key.clone()).await.ok()?;
         let changes = {
             let (source, key) = (source.clone(), key.clone());

@@ -8,10 +8,7 @@
 //! Readers use the published catalog, and come here only for data that it lacks. If the server is lost its data stays:
 //! stale answers are better than none, and [`SubscriptionSource::age`] has their age.
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
@@ -65,7 +62,7 @@ pub struct SubscriptionCache {
 }
 
 impl SubscriptionCache {
-    /// Makes `catalog` a partial one that is filled by subscriptions, and maintains them until `stop`. `own_node` is
+    /// Fills the partial `catalog` by subscriptions, and maintains them until `stop`. `own_node` is
     /// the name of the agent's own node.
     pub(crate) fn new(
         own_node: &str,
@@ -104,8 +101,6 @@ impl SubscriptionCache {
             tasks: tasks.clone(),
             stop: stop.clone(),
         });
-        let source: Weak<Self> = Arc::downgrade(&cache);
-        context.catalog.published().set_subscription_source(source);
         tasks.spawn_until(stop, keep_swept(Arc::clone(&context)));
         let tracked = Arc::clone(&context);
         tasks.spawn_until(stop, async move { tracked.servers.track_alive().await });

@@ -226,7 +226,7 @@ struct Client {
 
 impl Client {
     fn of(cluster: Cluster) -> Self {
-        let (tasks, stop, catalog) = (Tasks::default(), CancellationToken::new(), Arc::new(Catalog::default()));
+        let (tasks, stop, catalog) = (Tasks::default(), CancellationToken::new(), Arc::new(Catalog::partial()));
         let cluster = Arc::new(cluster);
         let partial = PartialCatalog::new(catalog.clone(), "Own", Arc::default(), false);
         let servers = UpstreamServers::new(cluster.clone(), cluster.clone(), ServerTimeouts::LOCAL);

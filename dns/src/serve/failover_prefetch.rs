@@ -36,7 +36,7 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
         let room = PREFETCHED_MAX - subscribed.len();
         let mut subscriptions = JoinSet::new();
         for (service, datacenter) in services.into_iter().filter(|key| !subscribed.contains_key(key)).take(room) {
-            let source = datacenters.catalog(&datacenter).and_then(|catalog| catalog.subscription_source());
+            let source = datacenters.catalog(&datacenter).map(|catalog| catalog.source);
             subscriptions.spawn(async move {
                 let lease = source?.subscribe(SubscriptionKey::service(&service)).await.ok()?;
                 Some(((service, datacenter), lease))

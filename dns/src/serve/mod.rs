@@ -45,6 +45,7 @@ pub use self::{
     handle::DnsHandle,
     handover::InheritedSockets,
     instance_follower::InstanceFollower,
+    server_state::DnsSources,
     tls_identity::TlsIdentity,
     update_route::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter},
 };
@@ -64,7 +65,6 @@ use std::{
 
 use socket2::Type;
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle as TaskHandle};
-use usher_catalog::{Catalog, authz::AclResolver};
 
 use self::{
     connection_limits::{ConnectionLimiter, LIMITS},
@@ -141,15 +141,14 @@ pub struct DnsServer {
 }
 
 impl DnsServer {
-    /// Listens on every address over UDP and TCP, and answers from `catalog` with the settings of `policy`.
+    /// Listens on every address over UDP and TCP, and answers from `sources` with the settings of `policy`.
     pub async fn start(
         addresses: &[SocketAddr],
         policy: DnsPolicy,
-        catalog: Arc<Catalog>,
-        acl_resolver: Arc<AclResolver>,
+        sources: DnsSources,
     ) -> Result<Self, DnsListenError> {
         let listeners = DnsListeners { plain: addresses, ..DnsListeners::default() };
-        Self::start_with(DatagramBackend::IoUring, listeners, policy, catalog, acl_resolver).await
+        Self::start_with(DatagramBackend::IoUring, listeners, policy, sources).await
     }
 
     /// Like [`Self::start`], with a choice of the datagram backend and of further listeners.
@@ -157,12 +156,11 @@ impl DnsServer {
         backend: DatagramBackend,
         listeners: DnsListeners<'_>,
         policy: DnsPolicy,
-        catalog: Arc<Catalog>,
-        acl_resolver: Arc<AclResolver>,
+        sources: DnsSources,
     ) -> Result<Self, DnsListenError> {
         let node = policy.node_name.clone();
         let addresses = &expand_wildcard(listeners.plain);
-        let state = DnsServerState::new(policy, addresses, catalog, acl_resolver).map_err(|error| DnsListenError {
+        let state = DnsServerState::new(policy, addresses, sources).map_err(|error| DnsListenError {
             protocol: "udp",
             address: addresses.first().copied().unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0))),
             source: io::Error::new(io::ErrorKind::InvalidInput, error),
@@ -176,11 +174,6 @@ impl DnsServer {
         if let Err(error) = self.state.reconfigure(policy) {
             tracing::error!(%error, "the changed DNS settings are invalid, keeping the current ones");
         }
-    }
-
-    /// Sets the way of dynamic updates. Without one they are refused.
-    pub fn accept_updates(&self, route: UpdateRoute) {
-        self.state.set_update_route(route);
     }
 
     /// Returns the handle for the agent's API.

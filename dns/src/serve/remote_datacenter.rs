@@ -17,7 +17,7 @@
 
 use std::{sync::Arc, time::Duration, vec};
 
-use usher_catalog::{Catalog, RemoteDatacenters, SubscriptionKey, SubscriptionSource};
+use usher_catalog::{RemoteCatalog, RemoteDatacenters, SubscriptionKey, SubscriptionSource};
 
 use super::server_state::DnsServerState;
 use usher_dns_core::{
@@ -41,7 +41,7 @@ const CURRENT_AGE_MAX: Duration = Duration::from_secs(2);
 /// A remote datacenter that answers the query.
 struct AnsweringDatacenter {
     name: String,
-    catalog: Arc<Catalog>,
+    catalog: RemoteCatalog,
     config: Arc<AnswerConfig>,
 }
 
@@ -152,7 +152,7 @@ impl<'s> DatacenterSearch<'s> {
     /// The source of what the last answer lacked: the client's permissions, or parts of the current catalog.
     pub(super) fn source(&self) -> Option<Arc<dyn SubscriptionSource>> {
         match &self.remote {
-            Some(remote) if self.missing_permissions().is_none() => remote.catalog.subscription_source(),
+            Some(remote) if self.missing_permissions().is_none() => Some(remote.catalog.source.clone()),
             _ => self.state.source().filter(|_| self.state.snapshot(None).cut_off_failure().is_none()),
         }
     }
@@ -280,12 +280,10 @@ impl AnsweringDatacenter {
 
     /// For how many seconds the data of a subscription may have been stale.
     fn age_of(&self, subscription_key: &SubscriptionKey) -> Result<Option<u32>, LookupFailure> {
-        let age = self
-            .catalog
-            .subscription_source()
-            // A service that does not exist may be known from the list of all.
-            .and_then(|source| source.age(subscription_key).or_else(|| source.age(&SubscriptionKey::Services)))
-            .filter(|age| *age >= CURRENT_AGE_MAX);
+        let source = &self.catalog.source;
+        // A service that does not exist may be known from the list of all.
+        let age = source.age(subscription_key).or_else(|| source.age(&SubscriptionKey::Services));
+        let age = age.filter(|age| *age >= CURRENT_AGE_MAX);
         if age.is_some_and(|age| age > self.config.policy.stale_max) {
             return Err(LookupFailure::DATACENTER_STALE);
         }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -49,13 +49,31 @@ use usher_dns_core::{
 const LOOKUPS_MAX: u32 = 1024;
 /// Maximum number of concurrent zone transfers, as in BIND. Further ones are refused, and the client retries.
 const TRANSFERS_MAX: usize = 10;
+
+/// The sources of a DNS server's answers, and the way of its updates.
+#[derive(Default)]
+pub struct DnsSources {
+    pub catalog: Arc<Catalog>,
+    pub acl_resolver: Arc<AclResolver>,
+    /// Fetches what a partial catalog lacks.
+    pub subscriptions: Option<Arc<dyn SubscriptionSource>>,
+    pub datacenters: Option<Arc<dyn RemoteDatacenters>>,
+    /// Without it dynamic updates are refused.
+    pub updates: Option<UpdateRoute>,
+}
+
+impl From<Arc<Catalog>> for DnsSources {
+    fn from(catalog: Arc<Catalog>) -> Self {
+        Self { catalog, ..Self::default() }
+    }
+}
+
 /// State shared by the threads and tasks of a DNS server.
 pub(crate) struct DnsServerState {
-    catalog: Arc<Catalog>,
+    sources: DnsSources,
     config: ArcSwap<AnswerConfig>,
     /// The configuration for other datacenters, by name.
     remote_configs: Mutex<HashMap<String, Arc<AnswerConfig>>>,
-    acl_resolver: Arc<AclResolver>,
     /// The permissions of DNS clients, reused until they change.
     acl_snapshot: ArcSwapOption<AclSnapshot>,
     /// Signs answers, if DNSSEC is enabled.
@@ -81,7 +99,6 @@ pub(crate) struct DnsServerState {
     pub(crate) transfers: Arc<Semaphore>,
     /// Status of the secondaries that get a NOTIFY.
     pub(crate) secondaries: SecondaryTable,
-    update_route: OnceLock<UpdateRoute>,
     /// Signals new settings.
     pub(crate) reloads: watch::Sender<()>,
 }
@@ -172,14 +189,13 @@ impl DnsServerState {
     pub(crate) fn new(
         policy: DnsPolicy,
         listening: &[SocketAddr],
-        catalog: Arc<Catalog>,
-        acl_resolver: Arc<AclResolver>,
+        sources: DnsSources,
     ) -> Result<Self, AnswerConfigError> {
         let cookie_secret = rand::random();
         let config = compile_config(policy, listening, cookie_secret)?;
         let (ending, runtime) = (CancellationToken::new(), Handle::current());
         Ok(Self {
-            catalog,
+            sources,
             recursors: ArcSwap::from_pointee(Recursors::new(&config.policy, &ending, runtime.clone())),
             host_resolvers: ArcSwap::from_pointee(Recursors::new(
                 &host_resolver_policy(&config.policy),
@@ -188,7 +204,6 @@ impl DnsServerState {
             )),
             config: ArcSwap::from_pointee(config),
             remote_configs: Mutex::default(),
-            acl_resolver,
             acl_snapshot: ArcSwapOption::empty(),
             signer: ArcSwapOption::empty(),
             listening: listening.to_vec(),
@@ -204,7 +219,6 @@ impl DnsServerState {
             zone_versions: ArcSwap::default(),
             transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),
             secondaries: SecondaryTable::default(),
-            update_route: OnceLock::new(),
             reloads: watch::Sender::new(()),
         })
     }
@@ -277,14 +291,9 @@ impl DnsServerState {
         self.zone_versions.store(Arc::new(versions));
     }
 
-    /// Sets the way of dynamic updates. Only the first call has an effect.
-    pub(crate) fn set_update_route(&self, route: UpdateRoute) {
-        let _first = self.update_route.set(route);
-    }
-
-    /// The way of dynamic updates; `None` until it is set.
+    /// The way of dynamic updates.
     pub(crate) fn update_route(&self) -> Option<&UpdateRoute> {
-        self.update_route.get()
+        self.sources.updates.as_ref()
     }
 
     /// Clients that may send dynamic updates.
@@ -294,7 +303,7 @@ impl DnsServerState {
 
     /// The ACL token that applies to a client.
     pub(crate) fn token_of(&self, client: &DnsClient) -> Secret {
-        let tokens = self.acl_resolver.agent_tokens();
+        let tokens = self.sources.acl_resolver.agent_tokens();
         let client_token = tokens.dns_clients.iter().find(|(clients, _)| client.is_among(clients));
         client_token.map_or_else(|| tokens.dns_token().clone(), |(_, token)| token.clone())
     }
@@ -311,7 +320,7 @@ impl DnsServerState {
 
     /// The catalog, for watching it.
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
-        &self.catalog
+        &self.sources.catalog
     }
 
     /// The addresses that DNS listens on.
@@ -353,24 +362,24 @@ impl DnsServerState {
 
     /// The catalog's revisions, from which zone versions are made.
     pub(crate) fn revisions(&self) -> Arc<RevisionFeed> {
-        self.catalog.revisions()
+        self.sources.catalog.revisions()
     }
 
     /// Access to the catalogs of other datacenters.
     pub(crate) fn datacenters(&self) -> Option<Arc<dyn RemoteDatacenters>> {
-        self.catalog.remote_datacenters().cloned()
+        self.sources.datacenters.clone()
     }
 
     /// A snapshot of catalog, configuration and permissions. Pass the client if it is known: its permissions may
     /// differ.
     pub(crate) fn snapshot(&self, client: Option<&DnsClient>) -> AnswerSnapshot {
         let config = self.config.load();
-        self.snapshot_of(self.catalog.known(config.policy.stale_max), config, client)
+        self.snapshot_of(self.sources.catalog.known(config.policy.stale_max), config, client)
     }
 
     /// A snapshot with an earlier state of the catalog, without a client.
     pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot {
-        let age = self.catalog.doubt().and_then(|doubt| doubt.age);
+        let age = self.sources.catalog.doubt().and_then(|doubt| doubt.age);
         self.snapshot_of(KnownCatalog { state: Guard::from_inner(state), age }, self.config.load(), None)
     }
 
@@ -401,10 +410,10 @@ impl DnsServerState {
 
     /// The permissions for a state of the catalog; `None` without ACLs.
     fn acl_snapshot(&self, state: &CatalogState, unix_time: Duration) -> Option<Arc<AclSnapshot>> {
-        if !self.acl_resolver.settings().enabled {
+        if !self.sources.acl_resolver.settings().enabled {
             return None;
         }
-        let (cached, own_tokens) = (self.acl_snapshot.load_full(), self.acl_resolver.agent_tokens());
+        let (cached, own_tokens) = (self.acl_snapshot.load_full(), self.sources.acl_resolver.agent_tokens());
         let is_past = |until: u64| u128::from(until) <= unix_time.as_millis();
         let is_current = |permissions: &Arc<AclSnapshot>| {
             Arc::ptr_eq(&permissions.own_tokens, &own_tokens)
@@ -414,7 +423,7 @@ impl DnsServerState {
         if let Some(permissions) = cached.filter(is_current) {
             return Some(permissions);
         }
-        let authorizer = |token: &str| DnsAuthorizer::new(&self.acl_resolver, state, token);
+        let authorizer = |token: &str| DnsAuthorizer::new(&self.sources.acl_resolver, state, token);
         let client_authorizers = own_tokens
             .dns_clients
             .iter()
@@ -443,13 +452,13 @@ impl DnsServerState {
                 .acl_snapshot
                 .as_ref()
                 .map_or(ReadScope::All, |permissions| permissions.authorizer_of(snapshot.client_index).read_scope()),
-            acl_resolver: snapshot.acl_snapshot.is_some().then_some(&self.acl_resolver),
+            acl_resolver: snapshot.acl_snapshot.is_some().then_some(&self.sources.acl_resolver),
             external_names: external_names.unwrap_or(&self.no_external_names),
             now: snapshot.now,
             stale_seconds: snapshot.stale_seconds,
             signer: snapshot.signer.as_deref(),
             remote: RemoteContext {
-                may_redirect: self.catalog.remote_datacenters().is_some_and(|datacenters| datacenters.may_exist()),
+                may_redirect: self.sources.datacenters.as_ref().is_some_and(|datacenters| datacenters.may_exist()),
                 ..RemoteContext::default()
             },
         }
@@ -490,7 +499,7 @@ impl DnsServerState {
 
     /// The source of missing parts, if the catalog is partial.
     pub(crate) fn source(&self) -> Option<Arc<dyn SubscriptionSource>> {
-        self.catalog.subscription_source()
+        self.sources.subscriptions.clone()
     }
 
     /// The recursors for external names.

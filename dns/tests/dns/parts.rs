@@ -18,7 +18,7 @@ use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSource,
     command::Registration,
 };
-use usher_dns::serve::DnsServer;
+use usher_dns::serve::{DnsServer, DnsSources};
 use usher_dns_core::{
     answer::{AnswerContext, RemoteContext},
     client::DnsClient,
@@ -200,8 +200,12 @@ impl SubscriptionSource for WholeCatalogSource {
     }
 }
 
+fn sources(source: &Arc<WholeCatalogSource>) -> DnsSources {
+    DnsSources { subscriptions: Some(source.clone()), ..source.catalog.clone().into() }
+}
+
 fn client(fixture: &DnsFixture) -> Arc<WholeCatalogSource> {
-    let catalog = Arc::new(Catalog::default());
+    let catalog = Arc::new(Catalog::partial());
     let source = Arc::new(WholeCatalogSource {
         state: fixture.state.clone(),
         filled: Mutex::new(CatalogState::new_subscribed()),
@@ -209,8 +213,6 @@ fn client(fixture: &DnsFixture) -> Arc<WholeCatalogSource> {
         subscriptions: AtomicUsize::new(0),
         down: AtomicBool::new(false),
     });
-    let shared_source: Arc<dyn SubscriptionSource> = source.clone();
-    catalog.set_subscription_source(Arc::downgrade(&shared_source));
     source
 }
 
@@ -252,8 +254,7 @@ async fn only_the_first_query_fetches() {
     let fixture = fixture();
     for tcp in [false, true] {
         let (source, address) = (client(&fixture), free_address());
-        let catalog = source.catalog.clone();
-        let server = DnsServer::start(&[address], DnsPolicy::consul_defaults(), catalog, Arc::default()).await.unwrap();
+        let server = DnsServer::start(&[address], DnsPolicy::consul_defaults(), sources(&source)).await.unwrap();
         for query_text in
             QUESTIONS.iter().filter(|query_text| !query_text.ends_with("NS") && !query_text.ends_with("SOA"))
         {
@@ -279,9 +280,7 @@ async fn only_the_first_query_fetches() {
 async fn without_servers_only_held_parts_are_answered() {
     let fixture = fixture();
     let (source, address) = (client(&fixture), free_address());
-    let server = DnsServer::start(&[address], DnsPolicy::consul_defaults(), source.catalog.clone(), Arc::default())
-        .await
-        .unwrap();
+    let server = DnsServer::start(&[address], DnsPolicy::consul_defaults(), sources(&source)).await.unwrap();
     let known = ask_server(address, "web.service.consul A", false).await;
     source.down.store(true, Ordering::SeqCst);
     assert_eq!(ask_server(address, "web.service.consul A", false).await, known);

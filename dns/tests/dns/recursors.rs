@@ -61,7 +61,7 @@ impl RecursingAgent {
         fixture.add("h1", "10.0.0.1", service("ext", "www.example.com", 443));
         let catalog = Catalog::default();
         catalog.publish(fixture.state, ChangeSet::default());
-        let server = DnsServer::start(&[address], policy, Arc::new(catalog), Arc::default()).await.unwrap();
+        let server = DnsServer::start(&[address], policy, Arc::new(catalog).into()).await.unwrap();
         Self { address, server }
     }
 

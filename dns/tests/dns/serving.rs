@@ -38,7 +38,7 @@ async fn start(
     fixture: &DnsFixture,
 ) -> DnsServer {
     let listeners = DnsListeners { plain: addresses, ..DnsListeners::default() };
-    DnsServer::start_with(backend, listeners, policy, catalog(fixture), Arc::default()).await.unwrap()
+    DnsServer::start_with(backend, listeners, policy, catalog(fixture).into()).await.unwrap()
 }
 
 /// Stops the server, and asserts that no thread has fallen back to another backend.
@@ -140,7 +140,7 @@ async fn queries_between_two_processes_are_answered_by_the_second(backend: Datag
     assert!(inherited.has(address));
     let listeners = DnsListeners { plain: &[address], inherited, ..DnsListeners::default() };
     let policy = DnsPolicy::consul_defaults();
-    let next = DnsServer::start_with(backend, listeners, policy, catalog(&fixture()), Arc::default()).await.unwrap();
+    let next = DnsServer::start_with(backend, listeners, policy, catalog(&fixture()).into()).await.unwrap();
     let replies = tokio::task::spawn_blocking(move || {
         let (mut datagram, mut frame) = ([0; 512], [0; 512]);
         by_udp.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -215,8 +215,7 @@ async fn ipv6_and_several_addresses(backend: DatagramBackend) {
 async fn an_address_in_use_starts_nothing(backend: DatagramBackend) {
     let (taken, free) = (free_address(), free_address());
     let first = start(backend, &[taken], DnsPolicy::consul_defaults(), &fixture()).await;
-    let error =
-        DnsServer::start(&[free, taken], DnsPolicy::consul_defaults(), catalog(&fixture()), Arc::default()).await;
+    let error = DnsServer::start(&[free, taken], DnsPolicy::consul_defaults(), catalog(&fixture()).into()).await;
     let error = error.err().expect("the address is taken").to_string();
     assert!(error.starts_with(&format!("cannot listen on tcp {taken}")), "{error}");
     assert!(TcpListener::bind(free).is_ok(), "nothing is left of the other address");

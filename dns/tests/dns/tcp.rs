@@ -163,7 +163,7 @@ pub(crate) async fn serve(
     let catalog = Catalog::default();
     catalog.publish(fixture.state.clone(), ChangeSet::default());
     let listeners = DnsListeners { plain, encrypted, ..DnsListeners::default() };
-    DnsServer::start_with(DatagramBackend::IoUring, listeners, policy, Arc::new(catalog), Arc::default()).await.unwrap()
+    DnsServer::start_with(DatagramBackend::IoUring, listeners, policy, Arc::new(catalog).into()).await.unwrap()
 }
 
 /// A recursor that reports each query, and holds the reply back until the test sends it.

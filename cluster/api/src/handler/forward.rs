@@ -193,7 +193,7 @@ async fn subscribe_for_read(
     if is_current || !cx.params.value("near").is_empty() {
         return any_server;
     }
-    let Some(source) = datacenter.catalog().subscription_source() else { return any_server };
+    let Some(source) = datacenter.subscription_source() else { return any_server };
     let age = source.age(&subscription_key);
     if age.is_some_and(|age| query.max_stale.is_some_and(|max| age > max)) {
         return any_server;

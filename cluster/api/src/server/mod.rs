@@ -41,7 +41,7 @@ use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
-use usher_cluster::rpc::message::is_blocking_query;
+use usher_cluster::{agent::ServerPort, rpc::message::is_blocking_query};
 use usher_net::tls::TlsConfigurator;
 use usher_platform::tasks::Tasks;
 
@@ -102,9 +102,14 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves clients, and requests forwarded by other agents, until `shutdown`. Then ends blocking queries with their
 /// current result, finishes all other requests, and returns.
-pub fn serve(listeners: Vec<HttpListener>, api: Arc<ApiState>, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+pub fn serve(
+    listeners: Vec<HttpListener>,
+    server_port: ServerPort,
+    api: Arc<ApiState>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    server_port.serve(Arc::new(ForwardedRequestHandler::new(&api, &shutdown)));
     Box::pin(async move {
-        api.agent.set_api_handler(Arc::new(ForwardedRequestHandler::new(&api, &shutdown)));
         let server = Arc::new(HttpServer {
             api,
             cache_misses: CacheMissTracker::default(),

@@ -15,7 +15,7 @@ use tokio::{
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
-use usher_cluster::agent::Agent;
+use usher_cluster::agent::{Agent, ServerPort};
 
 use super::{ApiState, Control, EurekaDeltas, EventBuffer, ListenSocket, LivePages, Options, RequestLimiter};
 use usher_telemetry::{
@@ -37,11 +37,15 @@ pub(crate) struct TestServer {
 
 pub(crate) async fn start_server(options: Options, socket: Option<&Path>) -> TestServer {
     let agent = Agent::start(agent_options()).await.unwrap();
-    agent.linearize().await.unwrap();
+    agent.0.linearize().await.unwrap();
     serve_agent(agent, options, socket).await
 }
 
-pub(crate) async fn serve_agent(agent: Agent, options: Options, socket: Option<&Path>) -> TestServer {
+pub(crate) async fn serve_agent(
+    (agent, server_port): (Agent, ServerPort),
+    options: Options,
+    socket: Option<&Path>,
+) -> TestServer {
     let (control, commands) = mpsc::channel(1);
     let shutdown = CancellationToken::new();
     let api = Arc::new(ApiState {
@@ -64,7 +68,7 @@ pub(crate) async fn serve_agent(agent: Agent, options: Options, socket: Option<&
     let port = listener.local_addr().unwrap().port();
     let mut listeners = vec![ListenSocket::Tcp(listener).into()];
     listeners.extend(socket.map(|path| ListenSocket::Unix(UnixListener::bind(path).unwrap()).into()));
-    let serving = tokio::spawn(crate::serve(listeners, Arc::clone(&api), shutdown.clone()));
+    let serving = tokio::spawn(crate::serve(listeners, server_port, Arc::clone(&api), shutdown.clone()));
     TestServer { api, port, shutdown, serving, control: commands }
 }
 

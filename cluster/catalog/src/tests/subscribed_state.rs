@@ -14,7 +14,7 @@ use super::{
     *,
 };
 use crate::{
-    Catalog, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSnapshot, SubscriptionSource, Topic,
+    Catalog, SubscriptionKey, SubscriptionSnapshot, Topic,
     acl::Secret,
     command::CommandRefusal,
     signing_keys::{SigningChange, SigningKey},
@@ -270,26 +270,10 @@ async fn readers_can_wait_for_an_applied_index() {
 }
 
 #[test]
-fn a_whole_catalog_has_no_source_and_a_partial_one_loses_it() {
-    struct Nobody;
-    impl SubscriptionSource for Nobody {
-        fn subscribe(
-            &self,
-            _: SubscriptionKey,
-        ) -> futures_util::future::BoxFuture<'_, Result<SubscriptionPin, NoServers>> {
-            Box::pin(std::future::ready(Err(NoServers)))
-        }
-        fn age(&self, _: &SubscriptionKey) -> Option<Duration> {
-            None
-        }
-    }
-    let catalog = Catalog::default();
-    assert!(catalog.subscription_source().is_none() && catalog.load().is_service_loaded("web"));
-    let source: Arc<dyn SubscriptionSource> = Arc::new(Nobody);
-    catalog.set_subscription_source(Arc::downgrade(&source));
-    assert!(catalog.subscription_source().is_some() && !catalog.load().is_service_loaded("web"));
-    drop(source);
-    assert!(catalog.subscription_source().is_none());
+fn a_partial_catalog_is_ready_and_knows_what_it_lacks() {
+    assert!(Catalog::default().load().is_service_loaded("web"));
+    let catalog = Catalog::partial();
+    assert!(catalog.is_ready() && !catalog.load().is_service_loaded("web"));
 }
 
 #[test]

@@ -8,8 +8,8 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{HealthShared, alias};
-use crate::{CheckSpecs, fold_id};
-use usher_catalog::{Catalog, SubscriptionKey, Topic};
+use crate::{CheckSpecs, LocalRegistry, fold_id};
+use usher_catalog::{SubscriptionKey, Topic};
 use usher_model::check::{CheckKind, CheckSpec};
 use usher_platform::tasks::Tasks;
 
@@ -118,7 +118,7 @@ impl Drop for AliasRunner {
 async fn watch_remote_node(shared: Arc<HealthShared>, key: String, spec: Arc<CheckSpec>) {
     let node = fold_id(&spec.alias_node);
     let catalog = shared.local.catalog().clone();
-    let _pin = subscribe_node(&catalog, &node).await;
+    let _pin = subscribe_node(&shared.local, &node).await;
     let mut watch = catalog.watch(Topic::Node(Arc::from(node.as_str())));
     loop {
         let state = catalog.state();
@@ -130,10 +130,10 @@ async fn watch_remote_node(shared: Arc<HealthShared>, key: String, spec: Arc<Che
 }
 
 /// Subscribes a partial catalog to this node. A full catalog needs no subscription, but may not be loaded yet.
-async fn subscribe_node(catalog: &Catalog, node: &str) -> Option<usher_catalog::SubscriptionPin> {
+async fn subscribe_node(local: &LocalRegistry, node: &str) -> Option<usher_catalog::SubscriptionPin> {
     loop {
-        let Some(source) = catalog.subscription_source() else {
-            catalog.wait_for_index(1).await;
+        let Some(source) = &local.source else {
+            local.catalog().wait_for_index(1).await;
             return None;
         };
         match source.subscribe(SubscriptionKey::node(node)).await {

@@ -31,6 +31,7 @@ impl Host {
             data_dir: data_dir.clone(),
             update_interval,
             acl_resolver: Arc::default(),
+            source: None,
         };
         let catalog = consensus.catalog().clone();
         let local =

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 
 use super::LeaderContact;
 use crate::{
-    agent::{Inner, leader_forwarder::ClientForwarder},
+    agent::Inner,
     outage::tags::{self, CUT_OFF, UNREPORTED},
+    role::ClientRole,
     subscription::{CopyFile, server_selector::ServerSelector as _},
 };
 use usher_catalog::knowledge::CatalogDoubt;
@@ -32,7 +33,7 @@ const MAX_PAUSE_WHILE_LACKING: Duration = Duration::from_secs(30);
 
 /// Follows a client agent's contact with the servers.
 pub(super) struct ClientContact {
-    client: Arc<ClientForwarder>,
+    client: Arc<ClientRole>,
     /// `None` without a data directory.
     file: Option<CopyFile>,
     started: Instant,
@@ -47,12 +48,12 @@ pub(super) struct ClientContact {
 }
 
 impl ClientContact {
-    pub(super) async fn new(agent: &Inner, client: Arc<ClientForwarder>) -> Self {
+    pub(super) async fn new(agent: &Inner, client: Arc<ClientRole>) -> Self {
         let started = Instant::now();
-        let file = match &agent.options.data_dir {
+        let file = match &agent.node.options.data_dir {
             Some(path) => {
-                let (cache, resolver) = (client.cache.clone(), agent.acl_resolver.clone());
-                Some(CopyFile::open(path, &agent.options.datacenter, cache, resolver).await)
+                let (cache, resolver) = (client.cache.clone(), agent.node.acl_resolver.clone());
+                Some(CopyFile::open(path, &agent.node.options.datacenter, cache, resolver).await)
             }
             None => None,
         };
@@ -74,13 +75,13 @@ impl ClientContact {
         if let Some(file) = self.file.as_mut().filter(|_| has_started) {
             if let Some(age) = file.reserve_age() {
                 // Readers must not take the copy for current, even for a moment.
-                agent.catalog.set_doubt(Some(CatalogDoubt { age: Some(age), ..CatalogDoubt::default() }));
+                agent.node.catalog.set_doubt(Some(CatalogDoubt { age: Some(age), ..CatalogDoubt::default() }));
                 self.is_from_file = true;
             }
             file.fall_back();
         }
-        let has_server = self.client.servers.has_alive();
-        let is_failing = agent.connections.outage().is_some_and(|outage| outage.since.elapsed() >= CUT_OFF_AFTER);
+        let has_server = self.client.node.servers.has_alive();
+        let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= CUT_OFF_AFTER);
         let copy_age = self.client.cache.copy_age();
         let is_cut_off = has_started && (!has_server || is_failing && copy_age.is_none_or(|age| !age.is_zero()));
         let age = copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= MIN_AGE);
@@ -144,7 +145,7 @@ impl ClientContact {
 
 /// The tag that lists the instances which the servers may return, although they have failed or are gone.
 fn unreported_instances(agent: &Inner) -> Option<String> {
-    let (own, state) = (agent.local.node_entry(&agent.local.state()), agent.catalog.state());
+    let (own, state) = (agent.local.node_entry(&agent.local.state()), agent.node.catalog.state());
     let copied = state.node_entry(&own.node.name.to_ascii_lowercase());
     let is_critical =
         |check: &Arc<Check>| check.status == HealthStatus::Critical && !check.id.starts_with(UNREPORTED_PREFIX);

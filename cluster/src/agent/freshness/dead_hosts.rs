@@ -44,7 +44,7 @@ pub(super) async fn run(
 
 async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeSet<String>>) {
     let name = |member: &Member| member.name.to_ascii_lowercase();
-    let others = members.iter().filter(|member| !member.is_server() && member.name != agent.options.node_name);
+    let others = members.iter().filter(|member| !member.is_server() && member.name != agent.node.options.node_name);
     let with_status = |status| others.clone().filter(move |member| member.status == status);
     let mut known: BTreeSet<String> = with_status(MemberStatus::Left).map(name).collect();
     known.extend(with_status(MemberStatus::Failed).map(name).filter(|name| dead.borrow().contains(name)));
@@ -54,7 +54,7 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeS
     let mut doubted: Vec<Member> =
         with_status(MemberStatus::Failed).filter(|it| !known.contains(&name(it))).cloned().collect();
     if !doubted.is_empty() {
-        let state = agent.catalog.state();
+        let state = agent.node.catalog.state();
         let healthy: BTreeSet<_> =
             state.instance_hosts().filter(|(_, has_failed)| !has_failed).map(|(name, _)| name).collect();
         doubted.retain(|member| healthy.contains(name(member).as_str()));
@@ -64,7 +64,7 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeS
     }
     let witnesses: Vec<Member> = with_status(MemberStatus::Alive).chain(&doubted).cloned().collect();
     let roll_call = RollCall::hold(&agent.lan, &witnesses, SAMPLE_SIZE, &doubted, |_| false).await;
-    let is_cut_off = roll_call.silent * 100 >= agent.options.hold_back.percent * roll_call.asked;
+    let is_cut_off = roll_call.silent * 100 >= agent.node.options.hold_back.percent * roll_call.asked;
     let is_dead =
         |result: &ProbeResult| *result == ProbeResult::Refused || *result == ProbeResult::Silent && !is_cut_off;
     known.extend(

@@ -15,8 +15,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
 use self::{client_contact::ClientContact, server_contact::ServerContact};
-use super::{AgentRole, Inner};
-use crate::outage::tags;
+use super::Inner;
+use crate::{outage::tags, role::AgentRole};
 use usher_catalog::{
     Catalog, NodeEntry,
     knowledge::{CatalogDoubt, HostKnowledge, network_of},
@@ -95,7 +95,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Server(server) => server.look(),
             };
             let dead = dead_nodes.borrow_and_update().clone();
-            agent.catalog.set_doubt(tracker.doubt(contact, &current, &local, dead));
+            agent.node.catalog.set_doubt(tracker.doubt(contact, &current, &local, dead));
             metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.outage.is_some();
             doubts.send_if_modified(|doubts| std::mem::replace(doubts, has_outage) != has_outage);
@@ -105,18 +105,18 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             }
             let looked = Instant::now();
             let pause = if has_outage || looked < started + 2 * INTERVAL { DOUBT_INTERVAL } else { INTERVAL };
-            let next_index = agent.catalog.load().applied_index() + 1;
+            let next_index = agent.node.catalog.load().applied_index() + 1;
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 Ok(()) = members.changed() => {}
                 Ok(()) = dead_nodes.changed() => {}
                 _ = agent.local.wait_for_change(&local), if has_outage => {}
-                () = agent.catalog.wait_for_index(next_index), if contact.age.is_some() => {}
+                () = agent.node.catalog.wait_for_index(next_index), if contact.age.is_some() => {}
             }
             tokio::time::sleep_until(looked + MIN_PAUSE).await;
         }
     };
-    agent.stop.run_until_cancelled(async { tokio::join!(finding, tracking) }).await;
+    agent.node.stop.run_until_cancelled(async { tokio::join!(finding, tracking) }).await;
     match &mut source {
         ContactSource::Client(client) => client.save().await,
         ContactSource::Server(server) => server.save().await,
@@ -178,7 +178,7 @@ impl FreshnessTracker<'_> {
         outage.last_seen = now;
         // After a start the copy comes later than the outage.
         if outage.healthy_nodes.is_empty() {
-            let state = self.agent.catalog.state();
+            let state = self.agent.node.catalog.state();
             let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file);
             outage.healthy_nodes = healthy.map(|(name, _)| name.into_owned()).collect();
         }

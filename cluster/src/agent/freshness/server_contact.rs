@@ -32,7 +32,7 @@ pub(super) struct ServerContact {
 
 impl ServerContact {
     pub(super) async fn new(agent: &Inner, consensus: Consensus) -> Self {
-        let path = agent.options.data_dir.as_ref().map(|path| path.join(FILE));
+        let path = agent.node.options.data_dir.as_ref().map(|path| path.join(FILE));
         let stored = path.clone().filter(|_| !consensus.is_pristine());
         let text = blocking::run(move || std::fs::read_to_string(stored?).ok()).await.ok().flatten();
         let time = text.and_then(|text| UNIX_EPOCH.checked_add(Duration::from_secs(text.trim().parse().ok()?)));

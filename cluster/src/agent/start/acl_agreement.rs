@@ -10,19 +10,12 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-
-use crate::leader::server_member::ServerMember;
-use usher_gossip::membership::{Member, MemberList, MemberStatus};
-use usher_raft::{Consensus, RaftPeer};
+use crate::{role::ServerRole, server_member::ServerMember};
+use usher_gossip::membership::{Member, MemberStatus};
+use usher_raft::RaftPeer;
 
 /// Compares this server's access control with the cluster's.
-pub(super) struct AclAgreement {
-    is_enabled: bool,
-    node_id: String,
-    consensus: Consensus,
-    members: watch::Receiver<Arc<MemberList>>,
-}
+pub(super) struct AclAgreement(pub(super) Arc<ServerRole>);
 
 /// Whether this server may serve reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,13 +29,8 @@ pub(super) enum ServingDecision {
 }
 
 impl AclAgreement {
-    pub(super) fn new(
-        is_enabled: bool,
-        node_id: &str,
-        consensus: &Consensus,
-        members: &watch::Receiver<Arc<MemberList>>,
-    ) -> Self {
-        Self { is_enabled, node_id: node_id.to_owned(), consensus: consensus.clone(), members: members.clone() }
+    fn is_enabled(&self) -> bool {
+        self.0.node.options.acl.settings.enabled
     }
 
     /// Whether the cluster has access control and this server has not.
@@ -51,28 +39,33 @@ impl AclAgreement {
         if usher_platform::simulation::Bug::OpenServers.is_reintroduced() {
             return false;
         }
-        !self.is_enabled && *self.consensus.watch_access_control().borrow()
+        !self.is_enabled() && *self.0.consensus.watch_access_control().borrow()
     }
 
     pub(super) fn decide(&self) -> ServingDecision {
         if !self.is_in_question() {
             return ServingDecision::Serve;
         }
-        decide(self.consensus.raft_id(), &self.node_id, &self.consensus.status().peers, self.members.borrow().servers())
+        decide(
+            self.0.consensus.raft_id(),
+            &self.0.node.node_id,
+            &self.0.consensus.status().peers,
+            self.0.node.members.borrow().servers(),
+        )
     }
 
     /// Waits until the cluster has access control and this server has not.
     pub(super) async fn wait_until_in_question(&self) {
-        if self.is_enabled || self.consensus.watch_access_control().wait_for(|has_acl| *has_acl).await.is_err() {
+        if self.is_enabled() || self.0.consensus.watch_access_control().wait_for(|has_acl| *has_acl).await.is_err() {
             std::future::pending().await
         }
     }
 
     /// A living server with access control, if this one has none: its cluster does not take this one in.
     pub(super) fn closed_server(&self) -> Option<String> {
-        let members = self.members.borrow();
+        let members = self.0.node.members.borrow();
         let mut servers = members.servers().iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
-        servers.find(|server| !self.is_enabled && server.has_acl).map(|server| server.name)
+        servers.find(|server| !self.is_enabled() && server.has_acl).map(|server| server.name)
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::{
     agent::{
-        AgentRole, Inner, Options, ServerRole,
+        Inner, Options,
         auto_join::JoinTargets,
         bootstrap::{Bootstrap, JoinFirst},
         cluster_id::CLUSTER_TAG,
@@ -14,7 +14,9 @@ use crate::{
         retry_join::RetryJoinTask,
         revisions,
     },
-    leader::{self, LeaderContext, reconcile::LocalServer, server_member::ServerMember},
+    leader::{self, LeaderContext, reconcile::LocalServer},
+    role::{AgentRole, ServerRole},
+    server_member::ServerMember,
 };
 use usher_gossip::{
     Gossip,
@@ -30,103 +32,83 @@ const COMPARE_WITHIN: Duration = Duration::from_secs(3);
 const FLOOD_JOIN_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Inner {
-    /// Starts all of them. `members` are those of this agent's cluster.
-    pub(super) fn start_background_tasks(
-        self: Arc<Self>,
-        members: watch::Receiver<Arc<MemberList>>,
-        proposer: Arc<dyn Proposer>,
-    ) {
-        if !self.options.disable_coordinates {
-            self.tasks.spawn(self.clone().report_coordinate(self.leaving.clone()));
+    /// Starts all of them.
+    pub(super) fn start_background_tasks(self: Arc<Self>) {
+        let members = self.node.members.clone();
+        if !self.node.options.disable_coordinates {
+            self.node.tasks.spawn(self.clone().report_coordinate(self.leaving.clone()));
         }
         if let AgentRole::Server(server) = &self.role {
-            self.start_server_tasks(server, &members, proposer);
+            self.start_server_tasks(server);
         }
         if let Some(wan) = &self.wan {
             let joining = flood_join(self.lan.watch_members(), wan.clone());
-            self.tasks.spawn_until(&self.stop, joining);
+            self.node.spawn(joining);
         }
         let lan = self.lan.clone();
         let (size, random) = (move || lan.members().len(), || rand::random::<f64>());
-        self.tasks.spawn(local::run_anti_entropy(self.local.clone(), size, random, self.leaving.clone()));
-        self.tasks.spawn(local::run_check_sync(self.local.clone(), self.leaving.clone()));
+        self.node.tasks.spawn(local::run_anti_entropy(self.local.clone(), size, random, self.leaving.clone()));
+        self.node.tasks.spawn(local::run_check_sync(self.local.clone(), self.leaving.clone()));
         let compare = compare_on_new_servers(members.clone(), self.local.clone());
-        self.tasks.spawn_until(&self.stop, compare);
-        self.tasks.spawn(local::run_repair(self.local.clone(), self.leaving.clone()));
-        self.tasks.spawn(freshness::run(self.clone(), members.clone()));
+        self.node.spawn(compare);
+        self.node.tasks.spawn(local::run_repair(self.local.clone(), self.leaving.clone()));
+        self.node.tasks.spawn(freshness::run(self.clone(), members.clone()));
         self.retry_joins(members);
     }
 
-    fn start_server_tasks(
-        self: &Arc<Self>,
-        server: &ServerRole,
-        members: &watch::Receiver<Arc<MemberList>>,
-        proposer: Arc<dyn Proposer>,
-    ) {
-        let (options, consensus) = (&self.options, &server.consensus);
-        let (inner, coordinate_proposer, stop) = (self.clone(), proposer.clone(), self.stop.clone());
-        self.tasks.spawn(async move {
-            let period = inner.options.coordinate_period;
-            inner.coordinates.run(period, &inner.catalog, &*coordinate_proposer, stop).await;
+    fn start_server_tasks(self: &Arc<Self>, server: &ServerRole) {
+        let (members, proposer) = (&self.node.members, Arc::new(self.role.forwarder()));
+        let (options, consensus) = (&self.node.options, &server.consensus);
+        let (inner, coordinate_proposer, stop) = (self.clone(), proposer.clone(), self.node.stop.clone());
+        self.node.tasks.spawn(async move {
+            let period = inner.node.options.coordinate_period;
+            inner.coordinates.run(period, &inner.node.catalog, &*coordinate_proposer, stop).await;
         });
-        let revisions = revisions::mark_revisions(self.catalog.clone(), consensus.clone(), proposer.clone());
-        self.tasks.spawn_until(&self.stop, revisions);
-        self.tasks.spawn(leader::run(self.leader_context(consensus, members, proposer), self.stop.clone()));
+        let revisions = revisions::mark_revisions(self.node.catalog.clone(), consensus.clone(), proposer.clone());
+        self.node.spawn(revisions);
+        self.node.tasks.spawn(leader::run(self.leader_context(consensus, proposer), self.node.stop.clone()));
         let server_tracking = track_live_servers(members.clone(), consensus.clone());
-        self.tasks.spawn_until(&self.stop, server_tracking);
+        self.node.spawn(server_tracking);
         if options.bootstrap_expect > 0 && consensus.is_pristine() {
             let join_targets = self.join_targets();
             let bootstrap = Bootstrap {
                 expect: options.bootstrap_expect,
                 consensus: consensus.clone(),
-                connections: self.connections.clone(),
+                connections: self.node.connections.clone(),
                 members: self.lan.watch_members(),
                 join_first: JoinFirst { gossip: self.lan.clone(), port: options.serf_lan_port, join_targets },
-                own: identity::own_server(options, &self.node_id, consensus.raft_id()),
+                own: identity::own_server(options, &self.node.node_id, consensus.raft_id()),
                 datacenter: options.datacenter.clone(),
             };
-            self.tasks.spawn(bootstrap.run(self.stop.clone()));
+            self.node.tasks.spawn(bootstrap.run(self.node.stop.clone()));
         }
     }
 
-    fn leader_context(
-        &self,
-        consensus: &Consensus,
-        members: &watch::Receiver<Arc<MemberList>>,
-        proposer: Arc<dyn Proposer>,
-    ) -> LeaderContext {
-        let options = &self.options;
-        let OwnNode { name, datacenter, tagged_addresses, meta, .. } = identity::own_node(options, &self.node_id);
+    fn leader_context(&self, consensus: &Consensus, proposer: Arc<dyn Proposer>) -> LeaderContext {
+        let OwnNode { name, datacenter, tagged_addresses, meta, .. } =
+            identity::own_node(&self.node.options, &self.node.node_id);
         LeaderContext {
+            node: self.node.clone(),
             local_server: LocalServer { name, datacenter, tagged_addresses, meta },
             consensus: consensus.clone(),
-            catalog: self.catalog.clone(),
             proposer,
             local: self.local.clone(),
-            members: members.clone(),
-            connections: self.connections.clone(),
-            autopilot: options.autopilot.clone(),
             gossip: self.lan.clone(),
-            hold_back: options.hold_back,
-            reconnect_timeout: options.reconnect_timeout,
             health_report: self.health_report.clone(),
             renewals: self.renewals.clone(),
-            acl: options.acl.clone(),
-            dnssec: options.dnssec,
-            acl_resolver: self.acl_resolver.clone(),
             acl_replication: self.acl_replication.clone(),
         }
     }
 
     /// Agents to join in the datacenter.
     fn join_targets(&self) -> JoinTargets {
-        let Options { retry_join, retry_join_providers, advertise, .. } = &self.options;
+        let Options { retry_join, retry_join_providers, advertise, .. } = &self.node.options;
         JoinTargets { addresses: retry_join.clone(), providers: retry_join_providers.clone(), own: *advertise }
     }
 
     /// Servers to join in the pool between datacenters.
     fn join_targets_wan(&self) -> JoinTargets {
-        let Options { retry_join_wan, retry_join_wan_providers, advertise_wan, .. } = &self.options;
+        let Options { retry_join_wan, retry_join_wan_providers, advertise_wan, .. } = &self.node.options;
         JoinTargets {
             addresses: retry_join_wan.clone(),
             providers: retry_join_wan_providers.clone(),
@@ -136,7 +118,7 @@ impl Inner {
 
     /// Starts the retry-join tasks.
     fn retry_joins(self: Arc<Self>, members: watch::Receiver<Arc<MemberList>>) {
-        let options = &self.options;
+        let options = &self.node.options;
         let join_targets = self.join_targets();
         if !join_targets.is_empty() {
             let retry = RetryJoinTask {
@@ -148,9 +130,9 @@ impl Inner {
                 pool: "LAN",
             };
             let inner = self.clone();
-            self.tasks.spawn(async move {
+            self.node.tasks.spawn(async move {
                 inner.join_or_fail(&retry).await;
-                let rejoin = retry.rejoin_lost_servers(&inner.options.node_name, members);
+                let rejoin = retry.rejoin_lost_servers(&inner.node.options.node_name, members);
                 inner.leaving.run_until_cancelled(rejoin).await;
             });
         }
@@ -167,18 +149,14 @@ impl Inner {
                 pool: "WAN",
             };
             let inner = self.clone();
-            self.tasks.spawn(async move { inner.join_or_fail(&retry).await });
+            self.node.tasks.spawn(async move { inner.join_or_fail(&retry).await });
         }
     }
 
     /// Joins a pool. Ends the agent if that uses up its attempts.
     async fn join_or_fail(&self, retry: &RetryJoinTask) {
-        if let Err(reason) = retry.run(self.stop.clone()).await {
-            self.failure.send_if_modified(|first| {
-                let is_first = first.is_none();
-                first.get_or_insert(reason);
-                is_first
-            });
+        if let Err(reason) = retry.run(self.node.stop.clone()).await {
+            self.node.fail(reason);
         }
     }
 }

@@ -8,29 +8,19 @@
 //!
 //! Nor does a server without access control serve reads if its cluster has it (see `acl_agreement`).
 
-use std::{sync::Arc, time::Duration};
-
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use std::time::Duration;
 
 use super::acl_agreement::{AclAgreement, ServingDecision};
-use usher_catalog::Catalog;
-use usher_platform::tasks::Tasks;
+use crate::{context::NodeContext, role::ServerRole};
 use usher_raft::{Consensus, RaftStatus};
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Reveals the catalog when it is ready; before this function returns if it is already. Sets `failure` if this server
+/// Reveals the catalog when it is ready; before this function returns if it is already. Ends the agent if this server
 /// may not serve it.
-pub(super) fn reveal_when_ready(
-    catalog: &Arc<Catalog>,
-    consensus: &Consensus,
-    agreement: AclAgreement,
-    failure: watch::Sender<Option<String>>,
-    tasks: &Tasks,
-    stop: &CancellationToken,
-) {
+pub(super) fn reveal_when_ready(server: &ServerRole, agreement: AclAgreement) {
+    let (catalog, consensus, node) = (&server.node.catalog, &server.consensus, server.node.clone());
     let raft_id = consensus.raft_id();
     let status = consensus.status();
     let is_restart = is_member(&status, raft_id) && status.applied_index > 0;
@@ -41,13 +31,13 @@ pub(super) fn reveal_when_ready(
         tracing::info!(target: "agent.server", "the catalog is not loaded yet: requests for it wait");
     }
     let (catalog, consensus) = (catalog.clone(), consensus.clone());
-    tasks.spawn_until(stop, async move {
+    server.node.spawn(async move {
         if !is_current {
             wait_until_caught_up(&consensus, &agreement).await;
         }
         let was_in_question = agreement.is_in_question();
         if let Err(closed) = wait_until_agreed(&agreement).await {
-            return refuse(&failure, &closed);
+            return refuse(&node, &closed);
         }
         if was_in_question {
             tracing::warn!(
@@ -65,7 +55,7 @@ pub(super) fn reveal_when_ready(
         // The others may have switched access control on while this server was away.
         agreement.wait_until_in_question().await;
         if let Err(closed) = wait_until_agreed(&agreement).await {
-            refuse(&failure, &closed);
+            refuse(&node, &closed);
         }
     });
 }
@@ -95,12 +85,12 @@ async fn wait_until_agreed(agreement: &AclAgreement) -> Result<(), String> {
     }
 }
 
-fn refuse(failure: &watch::Sender<Option<String>>, closed: &str) {
+fn refuse(node: &NodeContext, closed: &str) {
     let reason = format!(
         "this server has no access control, but its cluster has, according to {closed}. Set acl.enabled as on the \
          other servers. To disable access control, stop all servers before the first one starts without it"
     );
-    failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
+    node.fail(reason);
 }
 
 /// Whether the entry is applied that added this server to the configuration.

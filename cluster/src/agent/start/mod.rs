@@ -1,18 +1,17 @@
 //! Puts an agent together, in an order in which each part can rely on those before it.
 //!
 //! ```text
-//!   data directory ─► ports ─► gossip keys ─► Raft (servers) ─► local registrations ─► RPC ─► gossip ─► joining
+//!   data directory ─► ports ─► gossip keys ─► Raft (servers) ─► local registrations ─► gossip ─► joining ─► RPC
 //! ```
 //!
 //! Everything that can refuse to start comes before the agent is visible to others.
 //!
-//! - `base`: the parts that all others need. `role`: those of a server or of a client agent. `pools`: gossip.
+//! - `role`: the parts of a server or of a client agent. `pools`: gossip.
 //! - `catalog_readiness`, `acl_agreement`: decide when a server may serve reads.
 //! - `background`: the tasks that last as long as the agent.
 
 mod acl_agreement;
 mod background;
-mod base;
 mod catalog_readiness;
 mod pools;
 mod role;
@@ -23,25 +22,27 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use self::{base::AgentBase, pools::PoolKeyrings};
+use self::pools::PoolKeyrings;
 use super::{
-    Agent, AgentRole, AgentStartError, Inner, Options, acl, auto_encrypt, listen::AgentSockets,
-    rpc_handler::ApiHandlerSlot,
+    Agent, AgentStartError, Inner, Options, ServerPort, acl, auto_encrypt, events::EventService, identity,
+    listen::AgentSockets, snapshot_service::SnapshotService,
 };
 use crate::{
     archive,
+    context::NodeContext,
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService},
+    role::AgentRole,
     rpc::SubscriberRegistry,
 };
 use usher_local::{
-    self as local, LocalRegistry, Proposer,
+    self as local, LocalRegistry,
     health::HealthChecks,
     validate::{ScriptPolicy, is_dns_label},
 };
 use usher_platform::datadir::{DataDir, DataDirError};
 
-pub(super) async fn start(mut options: Options) -> Result<Agent, AgentStartError> {
+pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), AgentStartError> {
     take_over_consul_dir(&mut options)?;
     let (data_dir, node_id) = open_data_dir(&options)?;
     let AgentSockets { server, lan, wan } = AgentSockets::bind(&mut options).await?;
@@ -51,66 +52,50 @@ pub(super) async fn start(mut options: Options) -> Result<Agent, AgentStartError
     // Gossip starts last, as it makes this agent reachable. Parts that need the members follow a channel, empty until
     // then.
     let (published_members, members) = watch::channel(Arc::default());
-    let base = AgentBase::new(options, node_id, acl_resolver, members);
-    let (role, forwarder) = AgentRole::start(&base).await?;
-    let proposer: Arc<dyn Proposer> = Arc::new(forwarder.clone());
-    let local = match load_local(&base, proposer.clone()).await {
+    let node = NodeContext::new(options, node_id, acl_resolver, members);
+    let role = role::start(node.clone()).await?;
+    let local = match load_local(&role).await {
         Ok(local) => local,
         Err(error) => {
-            base.stop.cancel();
+            node.stop.cancel();
             if let Some(consensus) = role.consensus() {
                 consensus.shutdown().await;
             }
             return Err(error);
         }
     };
-    if base.transport.uses_auto_encrypt() {
-        let renewal = auto_encrypt::maintain_certificate(base.transport.clone(), base.servers.clone(), base.identity());
-        base.tasks.spawn_until(&base.stop, renewal);
+    if node.transport.uses_auto_encrypt() {
+        node.spawn(auto_encrypt::maintain_certificate(node.transport.clone(), node.servers.clone(), node.identity()));
     }
-    let (events, coordinates, api) = (role.event_service(&base), Arc::default(), Arc::<ApiHandlerSlot>::default());
-    let subscribers = match (&role, server) {
-        (AgentRole::Server(role), Some(listener)) => {
-            role.serve_rpc(&base, listener, &keyrings.lan, (&events, &coordinates, &api))
-        }
-        _ => SubscriberRegistry::default(),
-    };
-    let (lan, wan) = pools::start(&base, &keyrings, (lan, wan), &role, &events, published_members);
-    let history = (base.options.server && base.options.history).then(History::new);
+    let events = Arc::new(EventService::new(&role));
+    let (lan, wan) = pools::start(&node, &keyrings, (lan, wan), &role, &events, published_members);
+
+    let history = (node.options.server && node.options.history).then(History::new);
     if let Some(history) = history.clone() {
-        base.tasks.spawn_until(&base.stop, history.record_changes(base.catalog.clone()));
+        node.spawn(history.record_changes(node.catalog.clone()));
     }
-    let (checks, data_path) = (base.options.health.clone(), base.options.data_dir.clone());
-    let health = HealthChecks::start(local.clone(), checks, data_path, &base.tasks, base.stop.clone()).await;
+    let (checks, data_path) = (node.options.health.clone(), node.options.data_dir.clone());
+    let health = HealthChecks::start(local.clone(), checks, data_path, &node.tasks, node.stop.clone()).await;
     let inner = Arc::new(Inner {
-        leaving: base.stop.child_token(),
-        options: base.options,
-        node_id: base.node_id,
-        catalog: base.catalog,
-        acl_resolver: base.acl_resolver,
-        connections: base.connections,
-        router: base.router,
-        failure: base.failure,
-        tasks: base.tasks,
-        stop: base.stop,
+        leaving: node.stop.child_token(),
+        node,
         data_dir: Mutex::new(data_dir),
         local,
         health,
         role,
-        forwarder,
+        snapshots: SnapshotService::new(),
         lan,
         wan,
         events,
         health_report: HealthReport::default(),
         renewals: RenewalService::default(),
         acl_replication: AclReplicationReport::default(),
-        coordinates,
-        subscribers,
+        coordinates: Arc::default(),
+        subscribers: SubscriberRegistry::default(),
         history,
-        api,
     });
-    inner.clone().start_background_tasks(base.members, proposer);
-    Ok(Agent { inner })
+    inner.clone().start_background_tasks();
+    Ok((Agent { inner: inner.clone() }, ServerPort { agent: inner, listener: server, keyring: keyrings.lan }))
 }
 
 /// Imports a data directory of Consul's, and uses the folder with the imported data instead.
@@ -150,20 +135,22 @@ fn warn_of_names(options: &Options) {
 }
 
 /// Loads the stored registrations and adds those of the configuration. They reach the catalog once there is a leader.
-async fn load_local(base: &AgentBase, proposer: Arc<dyn Proposer>) -> Result<Arc<LocalRegistry>, AgentStartError> {
-    let options = &base.options;
+async fn load_local(role: &AgentRole) -> Result<Arc<LocalRegistry>, AgentStartError> {
+    let (node, proposer) = (role.node(), Arc::new(role.forwarder()));
+    let options = &node.options;
     let scripts =
         ScriptPolicy { from_config: options.enable_local_script_checks, from_api: options.enable_remote_script_checks };
     let local_options = local::Options {
-        node: base.own_node(),
+        node: identity::own_node(options, &node.node_id),
         server: options.server,
         scripts,
         data_dir: options.data_dir.clone(),
         update_interval: options.health.update_interval,
-        acl_resolver: base.acl_resolver.clone(),
+        acl_resolver: node.acl_resolver.clone(),
+        source: role.subscription_source(),
     };
     let local =
-        LocalRegistry::start(local_options, base.catalog.clone(), proposer, &base.tasks, base.stop.clone()).await?;
+        LocalRegistry::start(local_options, node.catalog.clone(), proposer, &node.tasks, node.stop.clone()).await?;
     local.reload(options.services.clone(), options.checks.clone()).await?;
     Ok(local)
 }

@@ -9,10 +9,18 @@ use std::{
 
 use tokio::sync::watch;
 
-use super::base::AgentBase;
-use crate::agent::{
-    AgentRole, AgentStartError, Options, cluster_id::CLUSTER_TAG, cluster_id::ClusterIdTracker, events::EventService,
-    gossip_key_recovery::GossipKeyRecovery, identity, join_strings, listen::PoolSockets, security,
+use crate::{
+    agent::{
+        AgentStartError, Options,
+        cluster_id::{CLUSTER_TAG, ClusterIdTracker},
+        events::EventService,
+        gossip_key_recovery::GossipKeyRecovery,
+        identity, join_strings,
+        listen::PoolSockets,
+        security,
+    },
+    context::NodeContext,
+    role::AgentRole,
 };
 use usher_catalog::Catalog;
 use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
@@ -42,19 +50,19 @@ impl PoolKeyrings {
 /// Starts both pools, which makes the agent visible to others. The members of the datacenter's pool are published,
 /// except servers of other clusters.
 pub(super) fn start(
-    base: &AgentBase,
+    node: &NodeContext,
     keyrings: &PoolKeyrings,
     (lan, wan): (PoolSockets, Option<PoolSockets>),
     role: &AgentRole,
     events: &Arc<EventService>,
     published: watch::Sender<Arc<MemberList>>,
 ) -> (Gossip, Option<Gossip>) {
-    let AgentBase { options, node_id, tasks, stop, .. } = base;
+    let NodeContext { options, node_id, tasks, stop, .. } = node;
     let consensus = role.consensus().cloned();
     let is_new = consensus.as_ref().is_some_and(Consensus::is_pristine);
     let tags = identity::lan_tags(options, node_id);
     let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
-    let lan = start_lan(base, keyrings, cluster_id.tags(), events, lan);
+    let lan = start_lan(node, keyrings, cluster_id.tags(), events, lan);
     tasks.spawn_until(stop, events.clone().start(lan.clone()));
     if let Some(data_dir) = options.data_dir.as_deref().filter(|_| options.server) {
         tasks.spawn_until(stop, join_strings::maintain_join_strings(data_dir.into(), keyrings.lan.clone()));
@@ -62,21 +70,18 @@ pub(super) fn start(
     let recovery = GossipKeyRecovery {
         gossip: lan.clone(),
         keyring: keyrings.lan.clone(),
-        transport: base.transport.clone(),
-        identity: base.identity(),
+        transport: node.transport.clone(),
+        identity: node.identity(),
     };
     if keyrings.lan.is_encrypting() {
         tasks.spawn_until(stop, recovery.run());
     }
-    let wan = wan.map(|sockets| start_wan(base, keyrings, events, sockets));
+    let wan = wan.map(|sockets| start_wan(node, keyrings, events, sockets));
     if let Some(wan) = &wan {
-        tasks.spawn_until(stop, base.router.clone().track_wan_pool(wan.clone()));
+        tasks.spawn_until(stop, node.router.clone().track_wan_pool(wan.clone()));
     }
     published.send_replace(lan.members());
-    let servers = match role {
-        AgentRole::Server(_) => None,
-        AgentRole::Client(servers) => Some(servers.clone()),
-    };
+    let servers = role.client().cloned();
     let on_other_cluster = move || servers.iter().for_each(|servers| servers.begin_history());
     tasks.spawn_until(stop, cluster_id.run(lan.clone(), consensus, published, on_other_cluster));
     (lan, wan)
@@ -101,18 +106,18 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
 }
 
 fn start_lan(
-    base: &AgentBase,
+    node: &NodeContext,
     keyrings: &PoolKeyrings,
     tags: BTreeMap<String, String>,
     events: &Arc<EventService>,
     sockets: PoolSockets,
 ) -> Gossip {
-    let options = &base.options;
+    let options = &node.options;
     let pool = usher_gossip::Options {
         pool: usher_gossip::GossipPool::Lan,
         cluster: options.datacenter.clone(),
         name: options.node_name.clone(),
-        node_id: base.node_id.clone(),
+        node_id: node.node_id.clone(),
         advertise: SocketAddr::new(options.advertise, options.serf_lan_port),
         tags,
         // The tag of a client agent is only shown, so it may be wrong until the agent has chosen its cluster.
@@ -124,24 +129,24 @@ fn start_lan(
         snapshot: serf_file(options, "local.snapshot"),
         rejoin_after_leave: options.rejoin_after_leave,
         allowed_networks: options.serf_lan_allowed.clone(),
-        names: member_names(options, &base.catalog),
+        names: member_names(options, &node.catalog),
         leave_guard: events.leave_guard(),
         keyring_guard: events.keyring_guard(),
-        security: security::reporter(options, &base.transport, keyrings.lan.clone()),
+        security: security::reporter(options, &node.transport, keyrings.lan.clone()),
     };
-    Gossip::start(pool, sockets.udp, sockets.tcp, &base.tasks, base.stop.clone())
+    Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
 }
 
-fn start_wan(base: &AgentBase, keyrings: &PoolKeyrings, events: &Arc<EventService>, sockets: PoolSockets) -> Gossip {
-    let options = &base.options;
+fn start_wan(node: &NodeContext, keyrings: &PoolKeyrings, events: &Arc<EventService>, sockets: PoolSockets) -> Gossip {
+    let options = &node.options;
     let name = format!("{}.{}", options.node_name, options.datacenter);
     let pool = usher_gossip::Options {
         pool: usher_gossip::GossipPool::Wan,
         cluster: String::new(),
         name: name.clone(),
-        node_id: base.node_id.clone(),
+        node_id: node.node_id.clone(),
         advertise: SocketAddr::new(options.advertise_wan, options.serf_wan_port.unwrap_or_default()),
-        tags: identity::wan_tags(options, &base.node_id),
+        tags: identity::wan_tags(options, &node.node_id),
         copied_tag: None,
         reconnect_timeout: options.reconnect_timeout_wan,
         keyring: keyrings.wan.clone(),
@@ -152,8 +157,8 @@ fn start_wan(base: &AgentBase, keyrings: &PoolKeyrings, events: &Arc<EventServic
         allowed_networks: options.serf_wan_allowed.clone(),
         names: NameRegistry::default(),
         leave_guard: LeaveGuard::default(),
-        keyring_guard: events.wan_keyring_guard(name, base.router.clone()),
+        keyring_guard: events.wan_keyring_guard(name),
         security: SecurityReporter::default(),
     };
-    Gossip::start(pool, sockets.udp, sockets.tcp, &base.tasks, base.stop.clone())
+    Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
 }

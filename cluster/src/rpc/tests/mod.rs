@@ -199,7 +199,15 @@ impl Served {
         };
         let consensus = Consensus::start(options, Arc::new(Catalog::default())).await.unwrap();
         let (echo, stop, tasks) = (Echo::default(), CancellationToken::new(), Tasks::default());
-        serve(listener, transport, Arc::new(echo.clone()), consensus.clone(), &tasks, stop.clone());
+        serve(
+            listener,
+            transport,
+            Arc::new(echo.clone()),
+            consensus.clone(),
+            super::SubscriberRegistry::default(),
+            &tasks,
+            stop.clone(),
+        );
         Self { address, echo, consensus, stop, tasks }
     }
 

@@ -8,8 +8,6 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use usher_catalog::Catalog;
-
 use super::*;
 use usher_dns_core::policy::DnsPolicy;
 
@@ -56,8 +54,7 @@ fn start(backend: DatagramBackend, socket: &Arc<UdpSocket>, limits: OverloadLimi
     let address = socket.local_addr().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let entered = runtime.enter();
-    let state =
-        DnsServerState::new(DnsPolicy::default(), &[address], Arc::new(Catalog::default()), Arc::default()).unwrap();
+    let state = DnsServerState::new(DnsPolicy::default(), &[address], crate::serve::DnsSources::default()).unwrap();
     drop(entered);
     let (shutdown_reader, shutdown_pipe) = io::pipe().unwrap();
     let worker = UdpWorker {

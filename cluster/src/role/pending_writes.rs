@@ -10,7 +10,7 @@ pub(super) const STALL_TIME: Duration = Duration::from_secs(2);
 
 /// The number of waiting writes, and the time at which the first began or the last ended.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct PendingWrites(Mutex<Option<(usize, Instant)>>);
+pub(crate) struct PendingWrites(Mutex<Option<(usize, Instant)>>);
 
 /// A write that waits, until it is dropped.
 pub(super) struct PendingWrite<'p>(&'p PendingWrites);
@@ -22,7 +22,7 @@ impl PendingWrites {
     }
 
     /// Whether writes wait, and none has ended for a while.
-    pub(in crate::agent) fn are_stalled(&self) -> bool {
+    pub(crate) fn are_stalled(&self) -> bool {
         self.0.lock().is_some_and(|(_, progress)| progress.elapsed() >= STALL_TIME)
     }
 }

@@ -7,16 +7,16 @@ use super::{
     attempt::{AttemptError, COMMIT_TIME, RequestRoute, next_attempt, propose_at, retries},
 };
 use crate::{
-    datacenter::KnownServers,
-    leader::{node_takeover, server_member::check_servers_know},
+    context::NodeContext,
+    leader::node_takeover,
     rpc::{
-        CallError, ServerConnections,
+        CallError,
         message::{RpcFailure, RpcRequest, RpcResponse},
     },
+    server_member::check_servers_know,
 };
 use usher_catalog::{
-    Catalog,
-    authz::{self, AclResolver, Authorizer, CommandRejection},
+    authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
     proposal::{AppliedCommand, ProposeError},
 };
@@ -27,15 +27,10 @@ const MAX_TAKEOVERS: usize = 8;
 /// Time limit for the leader's reply with its read index.
 const READ_INDEX_TIME: Duration = Duration::from_secs(5);
 
-/// Commits commands on the leader, and makes reads linearizable.
-pub(in crate::agent) struct ServerForwarder {
-    pub(in crate::agent) consensus: Consensus,
-    pub(in crate::agent) servers: KnownServers,
-    pub(in crate::agent) catalog: Arc<Catalog>,
-    pub(in crate::agent) connections: ServerConnections,
-    pub(in crate::agent) acl_resolver: Arc<AclResolver>,
-    /// Longest wait for a leader.
-    pub(in crate::agent) hold: Duration,
+/// A server: it commits commands on the leader, and makes reads linearizable.
+pub(crate) struct ServerRole {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) consensus: Consensus,
 }
 
 /// Reason a command is not committed for its caller.
@@ -46,7 +41,7 @@ enum Unauthorized {
     Failed(ProposeError),
 }
 
-impl RequestRoute for ServerForwarder {
+impl RequestRoute for ServerRole {
     fn pick_server(&self) -> Option<SocketAddr> {
         self.consensus.leader().map(|(_, address)| address)
     }
@@ -55,18 +50,14 @@ impl RequestRoute for ServerForwarder {
         error.into()
     }
 
-    fn connections(&self) -> &ServerConnections {
-        &self.connections
-    }
-
-    fn hold(&self) -> Duration {
-        self.hold
+    fn node(&self) -> &NodeContext {
+        &self.node
     }
 }
 
-impl ServerForwarder {
+impl ServerRole {
     /// Commits and applies a command. Waits up to `hold` for a leader.
-    pub(in crate::agent) async fn propose(
+    pub(crate) async fn propose(
         &self,
         caller: &CommandCaller,
         command: Command,
@@ -88,7 +79,7 @@ impl ServerForwarder {
     }
 
     /// Commits a forwarded command as the leader, or fails if this server does not lead.
-    pub(in crate::agent) async fn propose_as_leader(
+    pub(crate) async fn propose_as_leader(
         &self,
         caller: &CommandCaller,
         command: Command,
@@ -111,15 +102,15 @@ impl ServerForwarder {
     /// Checks the permissions for a command. Returns those of a token, which filter the results.
     async fn authorize(&self, caller: &CommandCaller, command: &Command) -> Result<Option<Authorizer>, Unauthorized> {
         let no_leader = || Unauthorized::Failed(ProposeError::NoLeader);
-        let (CommandCaller::Token(token), true) = (caller, self.acl_resolver.settings().enabled) else {
+        let (CommandCaller::Token(token), true) = (caller, self.node.acl_resolver.settings().enabled) else {
             return Ok(None);
         };
-        if !self.catalog.is_ready() {
-            let known = tokio::time::timeout(self.hold, self.catalog.wait_for_index(0));
+        if !self.node.catalog.is_ready() {
+            let known = tokio::time::timeout(self.node.options.rpc_hold, self.node.catalog.wait_for_index(0));
             known.await.map_err(|_| no_leader())?;
         }
-        let state = self.catalog.state();
-        let authorizer = self.acl_resolver.resolve_token(&state, token, authz::EntryPoint::Rpc);
+        let state = self.node.catalog.state();
+        let authorizer = self.node.acl_resolver.resolve_token(&state, token, authz::EntryPoint::Rpc);
         let authorizer = authorizer.map_err(|_| no_leader())?;
         match authorizer.authorize_command(command, &state) {
             Ok(()) => Ok(Some(authorizer)),
@@ -142,7 +133,7 @@ impl ServerForwarder {
             Err(LeaderOnlyError::DiskFull(reason)) => return Err(AttemptError::Failed(ProposeError::Refused(reason))),
             Err(LeaderOnlyError::Stopped(reason)) => return Err(AttemptError::Failed(ProposeError::Stopped(reason))),
         };
-        let token = caller.secret(&self.catalog);
+        let token = caller.secret(&self.node.catalog);
         let request = RpcRequest::Propose {
             command: Box::new(command.clone()),
             hold_ms: 0,
@@ -155,15 +146,17 @@ impl ServerForwarder {
 
     /// Commits a command if this server leads.
     async fn commit(&self, mut command: Command) -> Result<AppliedCommand, LeaderOnlyError> {
-        if let Err(refusal) = check_servers_know(&command, || self.servers.all()) {
+        if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
             return Ok(refused(refusal));
         }
         let leads = || self.consensus.status().is_leader;
         let may_take_over = |registration: &Registration| {
-            self.acl_resolver.settings().enabled && self.servers.has_member(&registration.node, &registration.node_id)
+            self.node.acl_resolver.settings().enabled
+                && self.node.servers.has_member(&registration.node, &registration.node_id)
         };
         for _ in 0..MAX_TAKEOVERS {
-            let original = node_takeover::await_name_takeover(&self.catalog, &mut command, leads, may_take_over).await;
+            let original =
+                node_takeover::await_name_takeover(&self.node.catalog, &mut command, leads, may_take_over).await;
             let result = tokio::time::timeout(COMMIT_TIME, self.consensus.try_propose(command)).await;
             match (result.unwrap_or(Err(LeaderOnlyError::OutcomeUnknown)), original) {
                 // The node has changed since it was read: this agent has taken it over already, or the leader marked
@@ -178,8 +171,8 @@ impl ServerForwarder {
     }
 
     /// Waits until a read of the local catalog is linearizable.
-    pub(in crate::agent) async fn linearize(&self) -> Result<(), ProposeError> {
-        let mut attempts = retries(self.hold);
+    pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
+        let mut attempts = retries(self.node.options.rpc_hold);
         loop {
             match self.read_index().await {
                 Ok(index) => return self.wait_until_applied(index).await,
@@ -197,7 +190,7 @@ impl ServerForwarder {
                 Err(AttemptError::Again)
             }
             Err(LeaderOnlyError::NotLeader(Some(leader))) => {
-                match self.connections.call(leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
+                match self.node.connections.call(leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
                     Ok(RpcResponse::Index(index)) => Ok(index),
                     // A read changes nothing, so it may always be retried.
                     _ => Err(AttemptError::Again),
@@ -208,7 +201,9 @@ impl ServerForwarder {
 
     /// Waits until a log entry has been applied to the local catalog.
     pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ProposeError> {
-        tokio::time::timeout(self.hold, self.catalog.wait_for_index(index)).await.map_err(|_| ProposeError::NoLeader)
+        tokio::time::timeout(self.node.options.rpc_hold, self.node.catalog.wait_for_index(index))
+            .await
+            .map_err(|_| ProposeError::NoLeader)
     }
 }
 

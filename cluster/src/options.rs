@@ -10,10 +10,16 @@ use std::{
 
 use ipnet::IpNet;
 
-use usher_catalog::autopilot::AutopilotConfig;
+use usher_catalog::{
+    acl::Secret,
+    authz::{AclSettings, AgentTokens},
+    autopilot::AutopilotConfig,
+};
 use usher_gossip::{EncryptionPolicy, GossipTuning};
 use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_net::{AddressProvider, tls::TlsConfigurator};
+
+use crate::outage::hold_back::HoldBackOptions;
 
 /// Start options of an agent. The configuration builds them, already validated.
 #[derive(Clone)]
@@ -69,7 +75,7 @@ pub struct Options {
     /// The same in the pool between datacenters.
     pub serf_wan_allowed: Vec<IpNet>,
     /// When a leader leaves silent hosts unmarked.
-    pub hold_back: super::HoldBackOptions,
+    pub hold_back: HoldBackOptions,
     /// Autopilot's settings until an operator changes them.
     pub autopilot: AutopilotConfig,
     pub bind: IpAddr,
@@ -111,9 +117,9 @@ pub struct Options {
     pub coordinate_period: Duration,
     /// Whether a server records the changes of services for an hour.
     pub history: bool,
-    pub acl: super::acl::Options,
+    pub acl: AclOptions,
     /// DNSSEC: signing options. The leader manages the keys.
-    pub dnssec: super::DnssecOptions,
+    pub dnssec: DnssecOptions,
     /// The version in gossip tags, such as `0.1.0`.
     pub version: String,
     /// TLS of the server port, and of connections to other agents.
@@ -122,7 +128,7 @@ pub struct Options {
 
 impl Options {
     /// Whether there are no agents to join, and so none that could know an existing cluster.
-    pub(super) fn has_no_join_targets(&self) -> bool {
+    pub(crate) fn has_no_join_targets(&self) -> bool {
         self.retry_join.is_empty() && self.retry_join_providers.is_empty()
     }
 }
@@ -158,7 +164,7 @@ impl Default for Options {
             advertise_reconnect_timeout: None,
             serf_lan_allowed: Vec::new(),
             serf_wan_allowed: Vec::new(),
-            hold_back: super::HoldBackOptions::default(),
+            hold_back: HoldBackOptions::default(),
             autopilot: AutopilotConfig::default(),
             bind: loopback,
             serf_lan: None,
@@ -182,10 +188,51 @@ impl Default for Options {
             disable_coordinates: false,
             coordinate_period: Duration::from_secs(5),
             history: false,
-            acl: super::acl::Options::default(),
-            dnssec: super::DnssecOptions::default(),
+            acl: AclOptions::default(),
+            dnssec: DnssecOptions::default(),
             version: "0.0.0".to_owned(),
             tls: TlsConfigurator::default(),
         }
     }
+}
+
+/// ACL settings of the configuration.
+#[derive(Clone, Debug, Default)]
+pub struct AclOptions {
+    /// Settings of the resolver. Datacenter and node are the agent's.
+    pub settings: AclSettings,
+    pub agent_tokens: AgentTokens,
+    /// Secret of a token with all permissions, created by the first leader.
+    pub initial_management: Option<Secret>,
+    /// Secret of a token for agents, created by the first leader.
+    pub agents: Option<Secret>,
+    /// Folder of the tokens set by the API: the data directory, if there is one.
+    pub tokens_dir: Option<PathBuf>,
+    /// Whether tokens set by the API survive a restart.
+    pub token_persistence: bool,
+    /// Datacenter in which policies, roles and tokens are written; empty for this one.
+    pub primary_datacenter: String,
+}
+
+/// DNSSEC settings of the configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DnssecOptions {
+    pub enabled: bool,
+    /// Whether zone transfers are signed, too.
+    pub signs_transfers: bool,
+    pub algorithm: DnssecAlgorithm,
+    /// Time that a ZSK is active; zero for ever.
+    pub zsk_lifetime: Duration,
+    /// Time that a KSK is active; zero for ever.
+    pub ksk_lifetime: Duration,
+}
+
+/// A signature algorithm, with its DNSSEC number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DnssecAlgorithm {
+    /// ECDSA with the curve P-256 and SHA-256 (RFC 6605).
+    #[default]
+    P256 = 13,
+    /// Ed25519 (RFC 8080).
+    Ed25519 = 15,
 }

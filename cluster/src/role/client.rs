@@ -11,15 +11,15 @@ use super::{
 };
 use crate::{
     archive::SnapshotStream,
-    datacenter::KnownServers,
+    context::NodeContext,
     rpc::{
-        self, CallError, ServerConnections,
+        self, CallError,
         message::{RpcFailure, RpcRequest, RpcResponse},
     },
     subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
 use usher_catalog::{
-    Catalog, CoordinateEntry,
+    CoordinateEntry,
     acl::Secret,
     command::Command,
     proposal::{AppliedCommand, ProposeError},
@@ -29,20 +29,16 @@ use usher_gossip::{
     event::{NewEvent, ServerSignature, UserEvent},
 };
 
-/// Has servers do what a client agent cannot do itself.
-pub(in crate::agent) struct ClientForwarder {
-    pub(in crate::agent) servers: KnownServers,
-    pub(in crate::agent) cache: Arc<SubscriptionCache>,
-    pub(in crate::agent) catalog: Arc<Catalog>,
-    pub(in crate::agent) connections: ServerConnections,
-    /// Longest wait for a server.
-    pub(in crate::agent) hold: Duration,
-    pub(in crate::agent) pending_writes: PendingWrites,
+/// A client agent: it has servers do what it cannot do itself.
+pub(crate) struct ClientRole {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) cache: Arc<SubscriptionCache>,
+    pub(crate) pending_writes: PendingWrites,
 }
 
-impl RequestRoute for ClientForwarder {
+impl RequestRoute for ClientRole {
     fn pick_server(&self) -> Option<SocketAddr> {
-        self.servers.pick()
+        self.node.servers.pick()
     }
 
     fn judge(&self, server: SocketAddr, error: CallError) -> AttemptError {
@@ -50,26 +46,22 @@ impl RequestRoute for ClientForwarder {
             // The server has waited for a leader already.
             CallError::Failed(RpcFailure::NoLeader) => return AttemptError::Failed(ProposeError::NoLeader),
             CallError::Failed(_) => {}
-            _ => self.servers.notify_failed(server),
+            _ => self.node.servers.notify_failed(server),
         }
         error.into()
     }
 
-    fn connections(&self) -> &ServerConnections {
-        &self.connections
-    }
-
-    fn hold(&self) -> Duration {
-        self.hold
+    fn node(&self) -> &NodeContext {
+        &self.node
     }
 
     fn timeout_error(&self) -> ProposeError {
         // Without a living server the cluster has no leader, as far as this agent can tell.
-        if self.servers.has_alive() { self.connections.timeout_error() } else { ProposeError::NoLeader }
+        if self.node.servers.has_alive() { self.node.connections.timeout_error() } else { ProposeError::NoLeader }
     }
 }
 
-impl ClientForwarder {
+impl ClientRole {
     /// Has a server commit a command. Waits up to `hold` for one, or for a leader.
     pub(super) async fn propose(
         &self,
@@ -80,13 +72,13 @@ impl ClientForwarder {
     ) -> Result<AppliedCommand, ProposeError> {
         let (command, mut attempts, _pending) = (Box::new(command), retries(hold), self.pending_writes.begin());
         loop {
-            if let Some(server) = self.servers.pick() {
+            if let Some(server) = self.node.servers.pick() {
                 let (begun, left) = (self.cache.writes(), attempts.time_left());
                 let request = RpcRequest::Propose {
                     command: command.clone(),
                     hold_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
                     forwarded: false,
-                    token: caller.secret(&self.catalog),
+                    token: caller.secret(&self.node.catalog),
                     client: client.map(str::to_owned),
                 };
                 let proposed = tokio::select! {
@@ -112,14 +104,14 @@ impl ClientForwarder {
         tokio::time::sleep(STALL_TIME).await;
         let has_only_others =
             |alive: Vec<SocketAddr>| std::future::ready(!alive.is_empty() && !alive.contains(&server));
-        if !self.servers.watch_alive().any(has_only_others).await {
+        if !self.node.servers.watch_alive().any(has_only_others).await {
             std::future::pending().await
         }
     }
 
     /// The reason why no server is reached, in words.
-    pub(in crate::agent) fn describe_outage(&self) -> String {
-        match self.connections.outage().filter(|_| self.servers.has_alive()) {
+    pub(crate) fn describe_outage(&self) -> String {
+        match self.node.connections.outage().filter(|_| self.node.servers.has_alive()) {
             Some(outage) => outage.error,
             None => "gossip knows no living server".to_owned(),
         }
@@ -127,7 +119,7 @@ impl ClientForwarder {
 
     /// Forgets the log indexes known so far, as the servers of another cluster take the place of the former: a server's
     /// indexes are those of its own log.
-    pub(in crate::agent) fn begin_history(&self) {
+    pub(crate) fn begin_history(&self) {
         self.cache.begin_history();
     }
 
@@ -139,11 +131,7 @@ impl ClientForwarder {
     }
 
     /// Has a server judge a user event by the token, and fire it. `None` if the servers' version does not do that.
-    pub(in crate::agent) async fn fire_event(
-        &self,
-        event: NewEvent,
-        token: Secret,
-    ) -> Result<Option<UserEvent>, ProposeError> {
+    pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ProposeError> {
         let request = RpcRequest::FireEvent { event: event.clone(), token };
         match call_until_answered(self, &request, false).await {
             Ok((_, RpcResponse::Event { id, time })) => Ok(Some(UserEvent { id, time, event })),
@@ -154,7 +142,7 @@ impl ClientForwarder {
     }
 
     /// The key that verifies the servers' signatures; `None` if they sign nothing.
-    pub(in crate::agent) async fn server_key(&self) -> Result<Option<ServerKey>, ProposeError> {
+    pub(crate) async fn server_key(&self) -> Result<Option<ServerKey>, ProposeError> {
         match call_until_answered(self, &RpcRequest::ServerKey, true).await {
             Ok((_, RpcResponse::ServerKey(key))) => {
                 Ok(Some(key).filter(|key| !key.is_empty()).map(ServerKey::from_bytes))
@@ -166,10 +154,7 @@ impl ClientForwarder {
     }
 
     /// Has a server confirm that this agent leaves; `None` if it confirms nothing.
-    pub(in crate::agent) async fn confirm_leave(
-        &self,
-        request: &RpcRequest,
-    ) -> Result<Option<ServerSignature>, ProposeError> {
+    pub(crate) async fn confirm_leave(&self, request: &RpcRequest) -> Result<Option<ServerSignature>, ProposeError> {
         match call_until_answered(self, request, true).await {
             Ok((_, RpcResponse::Signature(signature))) => Ok(signature.try_into().ok()),
             Ok((server, _)) => Err(unexpected(server)),
@@ -179,7 +164,7 @@ impl ClientForwarder {
     }
 
     /// Has a server respond to a signed DNS update. `None` if the servers' version does not do that.
-    pub(in crate::agent) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ProposeError> {
+    pub(crate) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ProposeError> {
         match call_until_answered(self, &RpcRequest::DnsUpdate(message), false).await {
             Ok((_, RpcResponse::DnsUpdated(response))) => Ok(Some(response)),
             Ok((server, _)) => Err(unexpected(server)),
@@ -189,7 +174,7 @@ impl ClientForwarder {
     }
 
     /// Reports a node's coordinate to a server.
-    pub(in crate::agent) async fn update_coordinate(
+    pub(crate) async fn update_coordinate(
         &self,
         entry: CoordinateEntry,
         min_change: f64,
@@ -199,15 +184,11 @@ impl ClientForwarder {
     }
 
     /// Has a server take a snapshot.
-    pub(in crate::agent) async fn fetch_snapshot(
-        &self,
-        token: &str,
-        stale: bool,
-    ) -> Result<SnapshotStream, ProposeError> {
-        let mut attempts = retries(self.hold);
+    pub(crate) async fn fetch_snapshot(&self, token: &str, stale: bool) -> Result<SnapshotStream, ProposeError> {
+        let mut attempts = retries(self.node.options.rpc_hold);
         loop {
-            if let Some(server) = self.servers.pick() {
-                match rpc::snapshot_rpc::fetch(self.connections.transport(), server, token, stale).await {
+            if let Some(server) = self.node.servers.pick() {
+                match rpc::snapshot_rpc::fetch(self.node.connections.transport(), server, token, stale).await {
                     Ok(snapshot) => return Ok(snapshot),
                     Err(error) => match self.judge(server, error) {
                         // A snapshot changes nothing, so it may always be retried.

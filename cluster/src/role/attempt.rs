@@ -4,9 +4,12 @@ use std::{net::SocketAddr, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::rpc::{
-    CallError, ServerConnections,
-    message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
+use crate::{
+    context::NodeContext,
+    rpc::{
+        CallError,
+        message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
+    },
 };
 use usher_catalog::proposal::{AppliedCommand, ProposeError};
 use usher_model::permission::PermissionDenied;
@@ -52,11 +55,7 @@ pub(super) trait RequestRoute {
     /// Judges a call that failed.
     fn judge(&self, server: SocketAddr, error: CallError) -> AttemptError;
 
-    /// The connections for the calls.
-    fn connections(&self) -> &ServerConnections;
-
-    /// Longest wait for a server or a leader.
-    fn hold(&self) -> Duration;
+    fn node(&self) -> &NodeContext;
 
     /// The error when that wait is over.
     fn timeout_error(&self) -> ProposeError {
@@ -70,14 +69,14 @@ pub(super) async fn call_until_answered(
     request: &RpcRequest,
     repeatable: bool,
 ) -> Result<(SocketAddr, RpcResponse), ProposeError> {
-    let mut attempts = retries(route.hold());
+    let mut attempts = retries(route.node().options.rpc_hold);
     loop {
         if let Some(server) = route.pick_server() {
             let sent_at = Instant::now();
-            let result = route.connections().call(server, request, API_TIME).await;
-            if sent_at.elapsed() >= route.hold() {
+            let result = route.node().connections.call(server, request, API_TIME).await;
+            if sent_at.elapsed() >= route.node().options.rpc_hold {
                 // This was a blocking query: the hold time for another server starts here.
-                attempts = retries(route.hold());
+                attempts = retries(route.node().options.rpc_hold);
             }
             match result {
                 Ok(response) => return Ok((server, response)),
@@ -112,7 +111,7 @@ pub(super) async fn propose_at(
     request: &RpcRequest,
     time_left: Duration,
 ) -> Result<AppliedCommand, AttemptError> {
-    match route.connections().call(server, request, time_left + COMMIT_TIME).await {
+    match route.node().connections.call(server, request, time_left + COMMIT_TIME).await {
         Ok(RpcResponse::Applied { index, outcome }) => Ok(AppliedCommand { index, outcome }),
         Ok(_) => Err(AttemptError::Failed(unexpected(server))),
         Err(error) => Err(route.judge(server, error)),

@@ -1,0 +1,87 @@
+//! The handles that all parts of a node share.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use usher_catalog::{Catalog, authz::AclResolver};
+use usher_gossip::membership::MemberList;
+use usher_net::transport::AgentTransport;
+use usher_platform::tasks::Tasks;
+
+use crate::{
+    datacenter::{KnownServers, Router},
+    options::Options,
+    rpc::{ServerConnections, admission::AgentIdentity},
+};
+
+/// Everything that a node has before it has its role.
+pub(crate) struct NodeContext {
+    pub(crate) options: Options,
+    pub(crate) node_id: String,
+    /// Complete on a server. On a client agent it has the subscribed parts.
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) acl_resolver: Arc<AclResolver>,
+    pub(crate) transport: AgentTransport,
+    pub(crate) connections: ServerConnections,
+    /// Members of the node's cluster; empty until gossip has started.
+    pub(crate) members: watch::Receiver<Arc<MemberList>>,
+    pub(crate) servers: KnownServers,
+    pub(crate) router: Router,
+    /// The first fatal error outside of Raft.
+    pub(crate) failure: watch::Sender<Option<String>>,
+    pub(crate) tasks: Tasks,
+    pub(crate) stop: CancellationToken,
+}
+
+impl NodeContext {
+    pub(crate) fn new(
+        options: Options,
+        node_id: String,
+        acl_resolver: Arc<AclResolver>,
+        members: watch::Receiver<Arc<MemberList>>,
+    ) -> Arc<Self> {
+        let (datacenter, tasks, stop) = (&options.datacenter, Tasks::default(), CancellationToken::new());
+        let transport = AgentTransport::new(options.tls.clone(), datacenter);
+        let connections = ServerConnections::for_node(&node_id, transport.clone());
+        let servers = KnownServers::new(members.clone(), datacenter);
+        let (catalog, router) = if options.server {
+            (Catalog::default(), Router::of_server(datacenter, transport.clone(), &acl_resolver, &tasks, &stop))
+        } else {
+            let router =
+                Router::of_client(datacenter, members.clone(), connections.clone(), &acl_resolver, &tasks, &stop);
+            (Catalog::partial(), router)
+        };
+        let (catalog, failure) = (Arc::new(catalog), watch::Sender::new(None));
+        Arc::new(Self {
+            options,
+            node_id,
+            catalog,
+            acl_resolver,
+            transport,
+            connections,
+            members,
+            servers,
+            router,
+            failure,
+            tasks,
+            stop,
+        })
+    }
+
+    /// Runs a task until the node stops.
+    pub(crate) fn spawn(&self, task: impl Future<Output: Send + 'static> + Send + 'static) {
+        self.tasks.spawn_until(&self.stop, task);
+    }
+
+    /// Ends the agent for this reason, unless there is an earlier one.
+    pub(crate) fn fail(&self, reason: String) {
+        self.failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
+    }
+
+    /// Gives the agent's node with its current token.
+    pub(crate) fn identity(&self) -> impl Fn() -> AgentIdentity + Send + Sync + use<> {
+        let (node, resolver) = (self.options.node_name.clone(), self.acl_resolver.clone());
+        move || AgentIdentity { node: node.clone(), token: resolver.agent_tokens().agent_token().clone() }
+    }
+}

@@ -1,0 +1,171 @@
+//! The two roles of an agent, and the way of their writes and linearizable reads to the leader.
+//!
+//! ```text
+//!   server that leads:    its own Raft node           ┐ server
+//!   server that follows:  RPC to the leader it knows  ┘
+//!   client agent:         RPC to a server, which does one of the above
+//! ```
+//!
+//! A request that certainly had no effect is retried until the hold time ends: the leader is being elected, has moved,
+//! or cannot be reached (`attempt`). A write that may have been committed is never retried, since a second time could
+//! undo what others wrote in between: the caller gets an error that says so.
+
+mod attempt;
+mod client;
+mod pending_writes;
+mod server;
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+
+pub(crate) use self::{client::ClientRole, pending_writes::PendingWrites, server::ServerRole};
+use crate::{
+    context::NodeContext,
+    rpc::message::{ApiRequest, ApiResponse},
+};
+use usher_catalog::{
+    Catalog, SubscriptionSource,
+    command::Command,
+    proposal::{AppliedCommand, ProposeError},
+};
+use usher_local::Proposer;
+use usher_raft::Consensus;
+
+/// Role of an agent in its cluster, with the parts that only this role has.
+#[derive(Clone)]
+pub(crate) enum AgentRole {
+    Server(Arc<ServerRole>),
+    Client(Arc<ClientRole>),
+}
+
+impl AgentRole {
+    pub(crate) fn node(&self) -> &Arc<NodeContext> {
+        match self {
+            Self::Server(server) => &server.node,
+            Self::Client(client) => &client.node,
+        }
+    }
+
+    /// The Raft node of a server.
+    pub(crate) fn consensus(&self) -> Option<&Consensus> {
+        match self {
+            Self::Server(server) => Some(&server.consensus),
+            Self::Client(_) => None,
+        }
+    }
+
+    pub(crate) fn client(&self) -> Option<&Arc<ClientRole>> {
+        match self {
+            Self::Server(_) => None,
+            Self::Client(client) => Some(client),
+        }
+    }
+
+    /// Fetches what the catalog of a client agent lacks.
+    pub(crate) fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
+        self.client().map(|client| client.cache.clone() as _)
+    }
+
+    /// Waits until a read of the local catalog is linearizable, which only a server's is.
+    pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
+        match self {
+            Self::Server(server) => server.linearize().await,
+            Self::Client(_) => Err(ProposeError::NoLeader),
+        }
+    }
+
+    /// Forwards the commands of the agent itself.
+    pub(crate) fn forwarder(&self) -> LeaderForwarder {
+        LeaderForwarder { role: self.clone(), caller: CommandCaller::Agent, client: None }
+    }
+
+    /// Forwards a request of the HTTP API to the leader (`leader_only`), else to any server.
+    pub(crate) async fn forward_api(
+        &self,
+        request: ApiRequest,
+        leader_only: bool,
+    ) -> Result<ApiResponse, ProposeError> {
+        match self {
+            AgentRole::Server(server) => attempt::forward_api(&**server, request, leader_only).await,
+            AgentRole::Client(client) => attempt::forward_api(&**client, request, leader_only).await,
+        }
+    }
+}
+
+/// Identity a command is committed with.
+#[derive(Clone)]
+pub(crate) enum CommandCaller {
+    Agent,
+    Token(Arc<str>),
+}
+
+impl CommandCaller {
+    /// The secret that proves the identity to servers.
+    fn secret(&self, catalog: &Catalog) -> String {
+        match self {
+            Self::Agent => catalog.load().server_secret().reveal().to_owned(),
+            Self::Token(token) => token.to_string(),
+        }
+    }
+}
+
+/// Forwards the commands of one caller. Clones share connections.
+#[derive(Clone)]
+pub(crate) struct LeaderForwarder {
+    role: AgentRole,
+    caller: CommandCaller,
+    /// The program that the commands come from, for the servers' rate limits.
+    client: Option<Arc<str>>,
+}
+
+impl LeaderForwarder {
+    /// The same forwarder with a caller's token: a server checks its permissions.
+    pub(crate) fn on_behalf(&self, token: &str) -> Self {
+        Self { caller: CommandCaller::Token(token.into()), ..self.clone() }
+    }
+
+    /// The same forwarder for the requests of a program, which the servers' rate limits count.
+    pub(crate) fn for_client(self, client: Option<Arc<str>>) -> Self {
+        Self { client, ..self }
+    }
+
+    /// Commits and applies a command. Waits up to `hold` for a leader.
+    pub(crate) async fn propose_within(
+        &self,
+        command: Command,
+        hold: Duration,
+    ) -> Result<AppliedCommand, ProposeError> {
+        match &self.role {
+            AgentRole::Server(server) => server.propose(&self.caller, command, hold).await,
+            AgentRole::Client(client) => client.propose(&self.caller, self.client.as_deref(), command, hold).await,
+        }
+    }
+}
+
+impl Proposer for LeaderForwarder {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+        self.propose_within(command, self.role.node().options.rpc_hold).boxed()
+    }
+
+    fn propose_with_token(&self, token: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+        let forwarder = self.on_behalf(token);
+        async move { forwarder.propose(command).await }.boxed()
+    }
+
+    fn try_propose_with_token(
+        &self,
+        token: &str,
+        command: Command,
+    ) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+        let forwarder = self.on_behalf(token);
+        async move { forwarder.propose_within(command, Duration::ZERO).await }.boxed()
+    }
+
+    fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ProposeError>> {
+        match &self.role {
+            AgentRole::Server(server) => server.wait_until_applied(at_least).boxed(),
+            AgentRole::Client(client) => client.refresh_own_node(at_least).boxed(),
+        }
+    }
+}
