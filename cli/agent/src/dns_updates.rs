@@ -8,7 +8,7 @@ use usher_catalog::{
     acl::Secret,
     authz::{Authorizer, CommandRejection, EntryPoint},
     command::Command,
-    proposal::ProposeError,
+    proposal::ClusterError,
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
@@ -51,10 +51,10 @@ struct DnsUpdateWriter {
 /// Why an update was not written.
 struct UpdateError(UpdateRefusal);
 
-impl From<ProposeError> for UpdateError {
-    fn from(error: ProposeError) -> Self {
+impl From<ClusterError> for UpdateError {
+    fn from(error: ClusterError) -> Self {
         Self(match error {
-            ProposeError::Denied(denied) => UpdateRefusal::denied(denied.to_string()),
+            ClusterError::Denied(denied) => UpdateRefusal::denied(denied.to_string()),
             error => UpdateRefusal::failed(error.to_string()),
         })
     }

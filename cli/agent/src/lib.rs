@@ -77,14 +77,7 @@ impl AgentError {
     fn hint(&self, config: &Config) -> Option<String> {
         use usher_cluster::agent::AgentStartError;
         match self {
-            Self::Listen(error) => {
-                let text = error.to_string();
-                let http = config.http.addrs.iter().chain(&config.http.encrypted.addrs).map(ToString::to_string);
-                let forwards = config.forward.forwards.iter().map(|forward| forward.listen.to_string());
-                let mut addresses = http.chain(config.dns.addrs.iter().map(ToString::to_string)).chain(forwards);
-                let address = addresses.find(|address| text.contains(&format!(" {address}: ")))?;
-                startup_hints::listen_error_hint(&address, error.source()?.downcast_ref()?, config)
-            }
+            Self::Listen(error) => startup_hints::listen_error_hint(&error.place, &error.source, config),
             Self::Dns(error) => startup_hints::listen_error_hint(&error.address.to_string(), &error.source, config),
             Self::Start(AgentStartError::Listen { address, source, .. }) => {
                 startup_hints::listen_error_hint(&address.to_string(), source, config)

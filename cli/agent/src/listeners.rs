@@ -31,8 +31,8 @@ const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 #[error("cannot listen on {protocol} {place}: {source}")]
 pub struct BindError {
     protocol: &'static str,
-    place: String,
-    source: io::Error,
+    pub(crate) place: String,
+    pub(crate) source: io::Error,
 }
 
 impl BindError {

@@ -25,10 +25,9 @@ use std::collections::BTreeSet;
 use super::{
     command::Command,
     folded_name::fold_case,
-    outcome::CommandRefusal,
     registration::{Deregistration, Registration},
     state::CatalogState,
-    transaction::{CatalogVerb, MISSING_NODE, MISSING_SERVICE, STALE_INDEX, TxnOp},
+    transaction::{CatalogVerb, TxnOp},
 };
 use usher_model::{Check, Node, Service};
 
@@ -66,22 +65,6 @@ impl CatalogState {
         }
         // Conditions on items may create or remove them, so those on whole nodes and services come first.
         Command::Transaction(builder.unchanged.into_iter().chain(builder.items).chain(operations).collect())
-    }
-}
-
-impl CommandRefusal {
-    /// Whether the command rested on data that has changed since it was read. Reading again and repeating helps.
-    pub fn is_stale(&self) -> bool {
-        let is_stale = |text: &str| text.ends_with(STALE_INDEX) || [MISSING_NODE, MISSING_SERVICE].contains(&text);
-        match self {
-            Self::Stale => true,
-            Self::Unmet(text) => is_stale(text),
-            // The other operations may have failed only because of this one.
-            Self::Transaction(failed) => {
-                failed.iter().any(|it| is_stale(&it.reason) || it.reason == Self::Stale.to_string())
-            }
-            _ => false,
-        }
     }
 }
 

@@ -18,7 +18,14 @@ pub enum CommandRefusal {
     /// The compared index (`cas`) is not the current one.
     #[error("the settings were changed in the meantime")]
     Stale,
-    /// A condition of the operation is not met: the key's index, its lock holder, or whether it exists.
+    /// The operation rests on a key, node or instance that has changed since it was read.
+    #[error("{0}")]
+    Outdated(String),
+    #[error("Invalid Token: AccessorID is already in use")]
+    AccessorInUse,
+    #[error("Permission denied: ACL bootstrap no longer allowed (reset index: {reset_index})")]
+    BootstrapUsed { reset_index: u64 },
+    /// Another condition of the operation is not met: the key's lock holder, or whether it exists.
     #[error("{0}")]
     Unmet(String),
     #[error("{} of the transaction's operations failed", .0.len())]
@@ -33,6 +40,27 @@ pub struct FailedOperation {
     /// Its position in the transaction, from 0.
     pub operation: usize,
     pub reason: String,
+    /// See [`CommandRefusal::is_stale`].
+    #[serde(default)]
+    pub is_stale: bool,
+}
+
+impl FailedOperation {
+    pub fn of(operation: usize, refusal: &CommandRefusal) -> Self {
+        Self { operation, reason: refusal.to_string(), is_stale: refusal.is_stale() }
+    }
+}
+
+impl CommandRefusal {
+    /// Whether the command rested on data that has changed since it was read. Reading again and repeating helps.
+    pub fn is_stale(&self) -> bool {
+        match self {
+            Self::Stale | Self::Outdated(_) => true,
+            // The other operations may have failed only because of this one.
+            Self::Transaction(failed) => failed.iter().any(|operation| operation.is_stale),
+            _ => false,
+        }
+    }
 }
 
 /// Result of one operation on a key or in a transaction.

@@ -8,13 +8,6 @@ use super::{
 };
 use usher_model::{Check, Node, Service};
 
-/// End of the refusal of an operation whose index is not the current one. Clients of Consul match these texts.
-pub(super) const STALE_INDEX: &str = "index is stale";
-/// Refusal of an instance or a check whose node does not exist.
-pub(super) const MISSING_NODE: &str = "Missing node registration";
-/// Refusal of a check whose instance does not exist.
-pub(super) const MISSING_SERVICE: &str = "Missing service registration";
-
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOp {

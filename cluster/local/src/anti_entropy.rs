@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 use super::{LocalRegistry, catalog_sync::comparison::next_full_sync_delay};
-use usher_catalog::{TopicWatch, proposal::ProposeError};
+use usher_catalog::{TopicWatch, proposal::ClusterError};
 use usher_platform::backoff::Backoff;
 
 /// Delay of a server's first full sync.
@@ -63,7 +63,7 @@ pub async fn run(
                 retries.reset();
                 has_failed = false;
             }
-            Err(ProposeError::Stopped(_)) => return,
+            Err(ClusterError::Stopped(_)) => return,
             Err(error) => {
                 has_failed = true;
                 tracing::warn!(target: "agent", error = %error, "Cannot synchronise with the catalog yet");

@@ -58,7 +58,7 @@ use usher_catalog::{
     Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
     authz::AclResolver,
     command::Command,
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
 };
 use usher_model::{Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, permission::PermissionDenied};
 use usher_platform::datadir::{DataDirError, data_dir_error};
@@ -157,21 +157,21 @@ fn scripts_disabled(source: RegistrationSource) -> &'static str {
 /// Sends commands to the catalog by consensus, and waits for a leader for a limited time.
 pub trait Proposer: Send + Sync + 'static {
     /// Commits and applies a command. When it returns `Ok`, the catalog of the servers has the change.
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>>;
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>>;
 
     /// The same with the permissions of a token.
-    fn propose_with_token(&self, token: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>>;
+    fn propose_with_token(&self, token: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>>;
 
     /// The same, but fails at once without a leader.
     fn try_propose_with_token(
         &self,
         token: &str,
         command: Command,
-    ) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>>;
+    ) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>>;
 
     /// Waits until this agent's own copy of the catalog has its own node as of log index `at_least`. With 0, an agent
     /// with a partial catalog asks a server, and one with a full catalog has nothing to do.
-    fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ProposeError>>;
+    fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ClusterError>>;
 }
 
 /// Options of [`LocalRegistry::start`].
@@ -399,12 +399,12 @@ impl LocalRegistry {
     }
 
     /// Full sync: compares all registrations with the catalog, and sends those that differ.
-    pub async fn sync_full(&self) -> Result<(), ProposeError> {
+    pub async fn sync_full(&self) -> Result<(), ClusterError> {
         self.sync.sync_full().await
     }
 
     /// Synchronises these targets. An error concerns all of them.
-    pub async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ProposeError> {
+    pub async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ClusterError> {
         self.sync.push_targets(targets, mode).await
     }
 

@@ -41,11 +41,11 @@ impl FakeConsensus {
 }
 
 impl Proposer for FakeConsensus {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
             tokio::task::yield_now().await;
             if self.leaderless.load(Ordering::SeqCst) {
-                return Err(ProposeError::NoLeader);
+                return Err(ClusterError::NoLeader);
             }
             let _one_at_a_time = self.applying.lock();
             let index = self.index.fetch_add(1, Ordering::SeqCst) + 1;
@@ -59,15 +59,15 @@ impl Proposer for FakeConsensus {
         })
     }
 
-    fn propose_with_token(&self, _: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    fn propose_with_token(&self, _: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         self.propose(command)
     }
 
-    fn try_propose_with_token(&self, _: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    fn try_propose_with_token(&self, _: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         self.propose(command)
     }
 
-    fn refresh_own_node(&self, _: u64) -> BoxFuture<'_, Result<(), ProposeError>> {
+    fn refresh_own_node(&self, _: u64) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
@@ -174,7 +174,7 @@ async fn without_a_leader_a_registration_is_kept_and_follows_later() {
     host.consensus.leaderless.store(true, Ordering::SeqCst);
     host.register(service("a", 1)).await;
     assert_eq!(host.local.state().services.len(), 1);
-    assert!(matches!(host.local.sync_full().await, Err(ProposeError::NoLeader)));
+    assert!(matches!(host.local.sync_full().await, Err(ClusterError::NoLeader)));
     assert_eq!(host.shown(), Vec::<String>::new());
     host.consensus.leaderless.store(false, Ordering::SeqCst);
     host.local.sync_full().await.unwrap();

@@ -13,24 +13,8 @@ use tokio::time::{Instant, timeout_at};
 use super::{Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
 use usher_catalog::{
     command::{Command, CommandRefusal},
-    proposal::AppliedCommand,
+    proposal::{AppliedCommand, ClusterError},
 };
-
-/// Reason an operation of the leader was not done.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LeaderOnlyError {
-    /// This server is not the leader; the address is the leader's, if known. Nothing was done.
-    #[error("not the leader")]
-    NotLeader(Option<SocketAddr>),
-    /// Leadership was lost in the meantime: it may or may not have been done.
-    #[error("leadership lost while committing log")]
-    OutcomeUnknown,
-    /// The disk is full. Nothing was done.
-    #[error("{0}")]
-    DiskFull(String),
-    #[error("Raft has stopped: {0}")]
-    Stopped(String),
-}
 
 /// State of leadership that a read needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,13 +53,13 @@ impl Consensus {
 
     /// Commits and applies a command if this server is the leader. On `Ok` a quorum has it on disk, and this server's
     /// catalog shows it. If the future is dropped, the outcome is unknown.
-    pub async fn try_propose(&self, command: impl Into<Arc<Command>>) -> Result<AppliedCommand, LeaderOnlyError> {
+    pub async fn try_propose(&self, command: impl Into<Arc<Command>>) -> Result<AppliedCommand, ClusterError> {
         let command: Arc<Command> = command.into();
         if let Some(refused) = self.reject_oversized(&command) {
             return Ok(refused);
         }
         if let Some(reason) = self.reject_when_disk_full(&command) {
-            return Err(LeaderOnlyError::DiskFull(reason));
+            return Err(ClusterError::Refused(reason));
         }
         let (kind, began) = (telemetry::command_histogram(&command), Instant::now());
         match self.raft.client_write(Proposal::new(command)).await {
@@ -84,10 +68,10 @@ impl Consensus {
                 Ok(AppliedCommand { index: response.log_id.index, outcome: response.data.0.unwrap_or(Ok(Vec::new())) })
             }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
-                Err(LeaderOnlyError::NotLeader(self.redirect_address(to.leader_id)))
+                Err(ClusterError::NotLeader(self.redirect_address(to.leader_id)))
             }
-            Err(RaftError::APIError(_)) => Err(LeaderOnlyError::OutcomeUnknown),
-            Err(RaftError::Fatal(fatal)) => Err(LeaderOnlyError::Stopped(self.stop_reason(&fatal))),
+            Err(RaftError::APIError(_)) => Err(ClusterError::OutcomeUnknown),
+            Err(RaftError::Fatal(fatal)) => Err(ClusterError::Stopped(self.stop_reason(&fatal))),
         }
     }
 
@@ -108,16 +92,14 @@ impl Consensus {
     }
 
     /// Read index for a linearizable read that begins now. Only the leader knows it, after contact with a quorum.
-    pub async fn read_index(&self) -> Result<u64, LeaderOnlyError> {
+    pub async fn read_index(&self) -> Result<u64, ClusterError> {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                Err(LeaderOnlyError::NotLeader(self.redirect_address(to.leader_id)))
+                Err(ClusterError::NotLeader(self.redirect_address(to.leader_id)))
             }
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(LeaderOnlyError::NotLeader(None))
-            }
-            Err(RaftError::Fatal(fatal)) => Err(LeaderOnlyError::Stopped(self.stop_reason(&fatal))),
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(ClusterError::NotLeader(None)),
+            Err(RaftError::Fatal(fatal)) => Err(ClusterError::Stopped(self.stop_reason(&fatal))),
         }
     }
 

@@ -70,7 +70,7 @@ use tokio::sync::watch;
 pub use self::{
     bootstrap::BootstrapError,
     configuration_change::{ConfigurationChangeError, PeerMatch},
-    leadership::{LeaderOnlyError, Leadership, PeerProgress},
+    leadership::{Leadership, PeerProgress},
     snapshot_format::{is_portable_state, read_portable_state, write_portable_state},
     types::{RaftNode, ServerIdentity},
 };
@@ -85,7 +85,7 @@ use self::{
     state_machine::StateMachine,
     types::{TypeConfig, term_of},
 };
-use usher_catalog::{Catalog, proposal::ProposeError};
+use usher_catalog::{Catalog, proposal::ClusterError};
 use usher_net::transport::{AgentTransport, frame::MemoryBudget};
 
 /// Options of this server's Raft node.
@@ -286,11 +286,11 @@ impl Consensus {
     }
 
     /// Takes a snapshot now. [`Options::trailing_logs`] entries before it stay in the log.
-    pub fn snapshot(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+    pub fn snapshot(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async move {
             match take_snapshot(&self.raft).await {
                 Some(()) => Ok(()),
-                None => Err(ProposeError::Stopped(self.failure.reason().unwrap_or_default())),
+                None => Err(ClusterError::Stopped(self.failure.reason().unwrap_or_default())),
             }
         })
     }

@@ -34,7 +34,7 @@ use usher_catalog::{
     CatalogState, RemoteCatalog, SubscriptionKey,
     authz::EntryPoint,
     command::{Command, Registration},
-    proposal::ProposeError,
+    proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_cluster::{
@@ -254,7 +254,7 @@ async fn count(datacenter: usize, agent: Agent) {
         match agent.local_datacenter().write(write(datacenter, number)).await {
             Ok(applied) if applied.outcome.is_ok() => drop(board(|board| board.written.insert(datacenter, number))),
             // The first leader creates the token.
-            Err(ProposeError::Denied(denied)) if board(|board| board.written[&datacenter]) > 0 => {
+            Err(ClusterError::Denied(denied)) if board(|board| board.written[&datacenter]) > 0 => {
                 violate(format!("access control: {} refuses the management token: {denied}", name(datacenter)));
             }
             _ => {}

@@ -12,7 +12,7 @@ use usher_catalog::{
     command::{Command, Deregistration, Registration},
     condition::Condition,
     lease,
-    proposal::ProposeError,
+    proposal::ClusterError,
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
@@ -111,7 +111,7 @@ async fn write(agent: &Agent, (name, entry): SharedEntry, change: EntryChange) -
     let written = datacenter.write_derived(|state| {
         let command = name.command(entry, change, state);
         has_changed = command.is_some();
-        Ok::<_, ProposeError>(command)
+        Ok::<_, ClusterError>(command)
     });
     written.await.ok()?.ok()?;
     Some(has_changed)

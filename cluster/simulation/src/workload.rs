@@ -15,7 +15,7 @@ use usher_catalog::{
     CatalogState, SubscriptionKey, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
     kv::{KvOperation, KvVerb},
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
     session::{Session, SessionChange},
 };
 use usher_cluster::{
@@ -81,7 +81,7 @@ pub(super) async fn write(
     let applied = match agent.local_datacenter().write(command(key, value)).await {
         Ok(applied) => applied,
         // These errors promise that nothing was done, and the check holds them to that.
-        Err(error @ (ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Denied(_))) => {
+        Err(error @ (ClusterError::NoLeader | ClusterError::Unreachable(_) | ClusterError::Denied(_))) => {
             shared.end_call(host, call, CallResult::NotDone, &error.to_string());
             return false;
         }
@@ -154,7 +154,9 @@ async fn try_swap(
             shared.end_call(host, call, CallResult::Value(to), &format!("at {index}"));
             true
         }
-        Ok(AppliedCommand { outcome: Err(CommandRefusal::Unmet(reason)), .. }) => {
+        Ok(AppliedCommand {
+            outcome: Err(CommandRefusal::Unmet(reason) | CommandRefusal::Outdated(reason)), ..
+        }) => {
             shared.end_call(host, call, CallResult::Refused, &reason);
             false
         }
@@ -163,7 +165,7 @@ async fn try_swap(
             shared.end_call(host, call, CallResult::NotDone, &refusal.to_string());
             false
         }
-        Err(error @ (ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Denied(_))) => {
+        Err(error @ (ClusterError::NoLeader | ClusterError::Unreachable(_) | ClusterError::Denied(_))) => {
             shared.end_call(host, call, CallResult::NotDone, &error.to_string());
             false
         }

@@ -20,7 +20,7 @@ use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
 };
 use usher_local::Proposer as _;
 use usher_platform::datadir::{DataDirError, data_dir_error, write_atomically};
@@ -231,7 +231,7 @@ impl Datacenter {
     }
 
     /// Commits an ACL change without a permission check: for logins, and for callers that are authorized already.
-    pub fn change_acl(&self, change: AclChange) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    pub fn change_acl(&self, change: AclChange) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         async move { self.inner.role.forwarder().propose(Command::Access(change)).await }.boxed()
     }
 
@@ -243,7 +243,7 @@ impl Datacenter {
 
     /// Creates the first token. To allow another one, an operator writes the reset index from the refusal into the file
     /// `acl-bootstrap-reset`.
-    pub fn bootstrap_acl(&self, token: AclToken) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    pub fn bootstrap_acl(&self, token: AclToken) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
             let path = self.inner.node.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
             let reset = path.as_ref().and_then(|path| std::fs::read_to_string(path).ok());

@@ -5,7 +5,7 @@ use tokio::time::{Instant, timeout_at};
 use usher_catalog::{
     CatalogState,
     command::{Command, CommandOutcome, CommandRefusal},
-    proposal::ProposeError,
+    proposal::ClusterError,
 };
 
 use super::Datacenter;
@@ -17,7 +17,7 @@ impl Datacenter {
     ///
     /// `derive` may also return an error, or `None` if there is nothing to write. Either counts only if the catalog was
     /// current, because no leader checks it.
-    pub fn write_derived<'a, E: From<ProposeError> + Send + 'a>(
+    pub fn write_derived<'a, E: From<ClusterError> + Send + 'a>(
         &'a self,
         mut derive: impl FnMut(&CatalogState) -> Result<Option<Command>, E> + Send + 'a,
     ) -> BoxFuture<'a, Result<CommandOutcome, E>> {

@@ -18,7 +18,7 @@ use crate::role::AgentRole;
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, MAX_COORDINATES_PER_COMMAND,
     command::{Command, split_into_batches},
-    proposal::ProposeError,
+    proposal::ClusterError,
 };
 use usher_gossip::{PoolCoordinates, membership::MemberStatus};
 use usher_local::Proposer;
@@ -133,11 +133,11 @@ impl Inner {
         entry: CoordinateEntry,
         min_change: f64,
         token: &str,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<(), ClusterError> {
         match &self.role {
             AgentRole::Client(servers) => servers.update_coordinate(entry, min_change, token.to_owned()).await,
             AgentRole::Server(_) if self.coordinates.add(entry, min_change) => Ok(()),
-            AgentRole::Server(_) => Err(ProposeError::Refused("rpc error: server is busy".to_owned())),
+            AgentRole::Server(_) => Err(ClusterError::Busy),
         }
     }
 

@@ -8,7 +8,7 @@ use usher_catalog::{
     Catalog, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey, SubscriptionSource,
     authz::Authorizer,
     command::{Command, Registration},
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
     session::Session,
 };
 use usher_model::Check;
@@ -17,7 +17,6 @@ use uuid::Uuid;
 use super::{Agent, ClusterHealth, Inner, Options, PeerName, SnapshotError, SnapshotRestoreError, snapshot_service};
 use crate::{
     archive::{SkippedRecords, SnapshotStream},
-    datacenter::RouteError,
     history::History,
     outage::tags,
     role::{AgentRole, LeaderForwarder},
@@ -41,9 +40,9 @@ pub struct Datacenter {
 impl Agent {
     /// The datacenter `name` for this caller; empty means the agent's own. Only that one has its catalog here; others
     /// are an error.
-    pub fn datacenter(&self, name: &str, authorizer: &Authorizer) -> Result<Datacenter, RouteError> {
+    pub fn datacenter(&self, name: &str, authorizer: &Authorizer) -> Result<Datacenter, ClusterError> {
         if !self.inner.node.router.is_local(name) {
-            return Err(RouteError::Unknown);
+            return Err(ClusterError::UnknownDatacenter);
         }
         Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone(), client: None })
     }
@@ -88,7 +87,7 @@ impl Datacenter {
         &'a self,
         name: &'a str,
         request: ApiRequest,
-    ) -> BoxFuture<'a, Result<ApiResponse, RouteError>> {
+    ) -> BoxFuture<'a, Result<ApiResponse, ClusterError>> {
         Box::pin(async move { self.agent().forward_to_datacenter(name, request).await })
     }
 
@@ -97,12 +96,12 @@ impl Datacenter {
         &'a self,
         datacenter: &'a str,
         service: &'a str,
-    ) -> BoxFuture<'a, Result<PinnedState, RouteError>> {
+    ) -> BoxFuture<'a, Result<PinnedState, ClusterError>> {
         Box::pin(async move {
-            let catalog = self.inner.node.router.catalog(datacenter).ok_or(RouteError::Unknown)?;
+            let catalog = self.inner.node.router.catalog(datacenter).ok_or(ClusterError::UnknownDatacenter)?;
             let state = catalog.fetch_current(SubscriptionKey::service(service)).await;
             let text = || format!("datacenter {datacenter:?} does not return the service");
-            state.map_err(|_| RouteError::Unreachable(text()))
+            state.map_err(|_| ClusterError::Unreachable(text()))
         })
     }
 
@@ -151,23 +150,23 @@ impl Datacenter {
     }
 
     /// Waits until a read of [`Datacenter::catalog`] is linearizable.
-    pub fn linearize(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+    pub fn linearize(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.inner.role.linearize().boxed()
     }
 
     /// Commits a command with the caller's permissions. Waits up to `rpc_hold` for a leader.
-    pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         let forwarder = self.forwarder().for_client(self.client.clone());
         async move { forwarder.propose_within(command, self.inner.node.options.rpc_hold).await }.boxed()
     }
 
     /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. The server
     /// may have stopped leading, and applies the command later then.
-    pub fn write_and_apply(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    pub fn write_and_apply(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
             let applied = self.write(command).await?;
             let visible = tokio::time::timeout(self.options().rpc_hold, self.catalog().wait_for_index(applied.index));
-            visible.await.map(|()| applied).map_err(|_| ProposeError::OutcomeUnknown)
+            visible.await.map(|()| applied).map_err(|_| ClusterError::OutcomeUnknown)
         })
     }
 
@@ -203,7 +202,7 @@ impl Datacenter {
     }
 
     /// Has the catalog updated with a node's coordinate within seconds.
-    pub fn update_coordinate(&self, entry: CoordinateEntry) -> BoxFuture<'_, Result<(), ProposeError>> {
+    pub fn update_coordinate(&self, entry: CoordinateEntry) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.inner.update_coordinate(entry, 0.0, self.authorizer.secret()).boxed()
     }
 
@@ -237,9 +236,9 @@ impl Datacenter {
             match self.inner.node.tasks.spawn_until(&stop, restoring).await {
                 Ok(Some(restored)) => restored,
                 Ok(None) => {
-                    Err(SnapshotRestoreError::Propose(ProposeError::Stopped("the agent is stopping".to_owned())))
+                    Err(SnapshotRestoreError::Propose(ClusterError::Stopped("the agent is stopping".to_owned())))
                 }
-                Err(error) => Err(SnapshotRestoreError::Propose(ProposeError::Stopped(error.to_string()))),
+                Err(error) => Err(SnapshotRestoreError::Propose(ClusterError::Stopped(error.to_string()))),
             }
         }
         .boxed()
@@ -248,7 +247,7 @@ impl Datacenter {
     /// Removes a server from the Raft configuration that can no longer leave by itself. Only the leader can.
     pub fn remove_peer<'a>(&'a self, peer: PeerName<'a>) -> BoxFuture<'a, Result<(), String>> {
         async move {
-            let consensus = self.inner.role.consensus().ok_or_else(|| ProposeError::NoLeader.to_string())?;
+            let consensus = self.inner.role.consensus().ok_or_else(|| ClusterError::NoLeader.to_string())?;
             let peers = consensus.status().peers;
             let (found, description) = match peer {
                 PeerName::Address(address) => {
@@ -265,7 +264,7 @@ impl Datacenter {
     /// Transfers leadership to the server with node id `to`, or to the one with the newest log. Only the leader can.
     pub fn transfer_leadership<'a>(&'a self, to: Option<&'a str>) -> BoxFuture<'a, Result<(), String>> {
         async move {
-            let consensus = self.inner.role.consensus().ok_or_else(|| ProposeError::NoLeader.to_string())?;
+            let consensus = self.inner.role.consensus().ok_or_else(|| ClusterError::NoLeader.to_string())?;
             let peers = consensus.status().peers;
             let may_lead = |peer: &&RaftPeer| peer.voter && !peer.leader && to.is_none_or(|id| peer.node_id == id);
             let candidates: Vec<u64> = peers.iter().filter(may_lead).map(|peer| peer.raft_id).collect();
@@ -288,7 +287,7 @@ impl Datacenter {
 
     /// Creates a node for instances without an agent, if it is missing. Permission to write the instance is enough, as
     /// the node is merely its container.
-    pub fn ensure_node<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), ProposeError>> {
+    pub fn ensure_node<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
             if self.inner.node.catalog.load().node_entry(&name.to_ascii_lowercase()).is_some() {
                 return Ok(());
@@ -304,13 +303,13 @@ impl Datacenter {
 
     /// Renews the lease of an instance without an agent, and returns its lease check; `None` if there is none. Only the
     /// leader can.
-    pub async fn renew_lease(&self, node: &str, service_id: &str) -> Result<Option<Arc<Check>>, ProposeError> {
+    pub async fn renew_lease(&self, node: &str, service_id: &str) -> Result<Option<Arc<Check>>, ClusterError> {
         let renewed = self.inner.renewals.renew_lease(node, service_id, &self.inner.node.catalog).await;
-        renewed.map_err(|_| ProposeError::NoLeader)
+        renewed.map_err(|_| ClusterError::NoLeader)
     }
 
     /// Restarts a session's TTL; `None` if there is no such session. Only the leader can.
-    pub async fn renew_session(&self, id: &Uuid) -> Result<Option<Arc<Session>>, ProposeError> {
-        self.inner.renewals.renew_session(id, &self.inner.node.catalog).await.map_err(|_| ProposeError::NoLeader)
+    pub async fn renew_session(&self, id: &Uuid) -> Result<Option<Arc<Session>>, ClusterError> {
+        self.inner.renewals.renew_session(id, &self.inner.node.catalog).await.map_err(|_| ClusterError::NoLeader)
     }
 }

@@ -26,7 +26,7 @@ use crate::{
     rpc::message::RpcRequest,
     server_member::ServerMember,
 };
-use usher_catalog::{acl::Secret, authz::EntryPoint, proposal::ProposeError};
+use usher_catalog::{acl::Secret, authz::EntryPoint, proposal::ClusterError};
 use usher_gossip::{
     Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner,
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
@@ -198,7 +198,7 @@ impl EventService {
                 Ok(Some(fired)) => return Ok(fired),
                 // Servers of the version before leave it to the agent.
                 Ok(None) => {}
-                Err(ProposeError::Denied(denied)) => return Err(denied.into()),
+                Err(ClusterError::Denied(denied)) => return Err(denied.into()),
                 Err(error) => return Err(EventError::NotAllowed(error.to_string())),
             }
         }
@@ -211,7 +211,7 @@ impl EventService {
         let (resource, name) = event.written_resource().map_err(|error| not_allowed(error.to_string()))?;
         let authorizer =
             self.node.acl_resolver.resolve_token(&self.node.catalog.load(), token.reveal(), EntryPoint::Rpc);
-        let authorizer = authorizer.map_err(|_| not_allowed(ProposeError::NoLeader.to_string()))?;
+        let authorizer = authorizer.map_err(|_| not_allowed(ClusterError::NoLeader.to_string()))?;
         authorizer.require(&Permission::write(resource, &name))?;
         self.fire(event, token.reveal()).await
     }

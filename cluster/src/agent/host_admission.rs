@@ -26,6 +26,7 @@ use usher_catalog::{
     acl::{AclChange, AclToken},
     authz::EntryPoint,
     command::{Command, CommandRefusal},
+    proposal::ClusterError,
 };
 use usher_gossip::{Keyring, membership::Member};
 use usher_model::permission::{Permission, Resource};
@@ -45,7 +46,10 @@ pub(super) struct ServerAdmission {
 }
 
 impl HostAdmission for ServerAdmission {
-    fn identify(&self, AgentIdentity { node, token }: AgentIdentity) -> BoxFuture<'_, Result<Option<Uuid>, String>> {
+    fn identify(
+        &self,
+        AgentIdentity { node, token }: AgentIdentity,
+    ) -> BoxFuture<'_, Result<Option<Uuid>, ClusterError>> {
         async move {
             if !self.server.node.acl_resolver.settings().enabled {
                 return Ok(None);
@@ -55,22 +59,24 @@ impl HostAdmission for ServerAdmission {
                 token.reveal(),
                 EntryPoint::Rpc,
             );
-            let authorizer = authorizer.map_err(|_| "this server does not know the tokens yet".to_owned())?;
-            authorizer.require(&Permission::write(Resource::Node, &node)).map_err(|denied| denied.to_string())?;
+            let authorizer =
+                authorizer.map_err(|_| ClusterError::refused("this server does not know the tokens yet"))?;
+            authorizer.require(&Permission::write(Resource::Node, &node))?;
             Ok(authorizer.accessor())
         }
         .boxed()
     }
 
-    fn admit(&self, request: JoinRequest) -> BoxFuture<'_, Result<JoinReply, String>> {
+    fn admit(&self, request: JoinRequest) -> BoxFuture<'_, Result<JoinReply, ClusterError>> {
         async move {
             let _one_at_a_time = self.admitting.lock().await;
             // A ticket may have been used or deleted a moment ago.
-            self.server.linearize().await.map_err(|error| error.to_string())?;
+            self.server.linearize().await?;
             let now = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
             let options = &self.server.node.options;
-            let admission = exchange_ticket(&self.server.node.catalog.load(), &request, &options.datacenter, now)?;
+            let admission = exchange_ticket(&self.server.node.catalog.load(), &request, &options.datacenter, now)
+                .map_err(ClusterError::Refused)?;
             if let Admission::New { token, used } = admission {
                 let node = request.node.clone();
                 // Tokens for all datacenters are written in the primary one.
@@ -95,16 +101,19 @@ impl HostAdmission for ServerAdmission {
         .boxed()
     }
 
-    fn check_certificate(&self, accessor: Uuid) -> BoxFuture<'_, Result<(), String>> {
+    fn check_certificate(&self, accessor: Uuid) -> BoxFuture<'_, Result<(), ClusterError>> {
         async move {
             let is_known = || self.server.node.catalog.load().token(&accessor).value.is_some();
             if is_known() {
                 return Ok(());
             }
             // This server may be behind: the token may be a moment old.
-            self.server.linearize().await.map_err(|error| format!("the certificate cannot be checked: {error}"))?;
+            self.server
+                .linearize()
+                .await
+                .map_err(|error| ClusterError::Refused(format!("the certificate cannot be checked: {error}")))?;
             let revoked = "the certificate is revoked: its host needs a ticket to join again (usher secure ticket)";
-            if is_known() { Ok(()) } else { Err(revoked.to_owned()) }
+            if is_known() { Ok(()) } else { Err(ClusterError::refused(revoked)) }
         }
         .boxed()
     }
@@ -125,13 +134,13 @@ impl HostAdmission for ServerAdmission {
 }
 
 impl ServerAdmission {
-    async fn change_acl(&self, change: AclChange) -> Result<(), String> {
+    async fn change_acl(&self, change: AclChange) -> Result<(), ClusterError> {
         let applied = self.server.propose(&CommandCaller::Agent, Command::Access(change), CHANGE_TIME).await;
-        match applied.map_err(|error| error.to_string())?.outcome {
+        match applied?.outcome {
             Ok(_) => Ok(()),
             // The token's id follows from that of the ticket.
-            Err(CommandRefusal::Invalid(text)) if text.contains("AccessorID") => Err(UNKNOWN_TICKET.to_owned()),
-            Err(refusal) => Err(refusal.to_string()),
+            Err(CommandRefusal::AccessorInUse) => Err(ClusterError::refused(UNKNOWN_TICKET)),
+            Err(refusal) => Err(ClusterError::refused(refusal)),
         }
     }
 }

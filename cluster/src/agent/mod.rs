@@ -54,7 +54,6 @@ pub use self::{
 pub use crate::outage::hold_back::HoldBackOptions;
 use crate::{
     context::NodeContext,
-    datacenter::RouteError,
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService},
     role::AgentRole,
@@ -70,7 +69,7 @@ pub use crate::{
 };
 use usher_catalog::{
     Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
-    proposal::ProposeError,
+    proposal::ClusterError,
 };
 use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
 use usher_local::{
@@ -265,12 +264,12 @@ impl Agent {
 
     /// Waits until a read of the local catalog is linearizable: it then shows every write acknowledged before the call.
     /// Servers only; a follower asks the leader for its read index. Waits up to `rpc_hold` for a leader.
-    pub fn linearize(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+    pub fn linearize(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.inner.role.linearize().boxed()
     }
 
     /// Forwards a read-only request of the HTTP API to a server. Waits up to `rpc_hold` for one, or for a leader.
-    pub fn forward(&self, request: ApiRequest, to: Destination) -> BoxFuture<'_, Result<ApiResponse, ProposeError>> {
+    pub fn forward(&self, request: ApiRequest, to: Destination) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
         self.inner.role.forward_api(request, to == Destination::Leader).boxed()
     }
 
@@ -309,22 +308,11 @@ impl Agent {
         &'a self,
         datacenter: &'a str,
         request: ApiRequest,
-    ) -> BoxFuture<'a, Result<ApiResponse, RouteError>> {
+    ) -> BoxFuture<'a, Result<ApiResponse, ClusterError>> {
         async move {
             match &self.inner.role {
                 AgentRole::Server(_) => self.inner.node.router.forward(datacenter, request).await,
-                AgentRole::Client(_) => {
-                    let response = self.inner.role.forward_api(request, false).await;
-                    response.map_err(|error| match error {
-                        ProposeError::OutcomeUnknown => RouteError::OutcomeUnknown(error.to_string()),
-                        ProposeError::NoLeader | ProposeError::Unreachable(_) | ProposeError::Stopped(_) => {
-                            RouteError::Unreachable(error.to_string())
-                        }
-                        ProposeError::Refused(_) | ProposeError::RateLimited | ProposeError::Denied(_) => {
-                            RouteError::Refused(error.to_string())
-                        }
-                    })
-                }
+                AgentRole::Client(_) => self.inner.role.forward_api(request, false).await,
             }
         }
         .boxed()
@@ -353,7 +341,7 @@ impl Agent {
 
     /// Has a server respond to a signed DNS update (RFC 2136). `None` on a server, and if the servers' version does not
     /// do that.
-    pub fn forward_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Result<Option<Vec<u8>>, ProposeError>> {
+    pub fn forward_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Result<Option<Vec<u8>>, ClusterError>> {
         Box::pin(async move {
             match &self.inner.role {
                 AgentRole::Server(_) => Ok(None),

@@ -12,12 +12,12 @@ use super::{ApiHandler, Inner, freshness, host_admission::ServerAdmission, ident
 use crate::{
     archive::SnapshotStream,
     context::NodeContext,
-    datacenter::RouteError,
     role::{AgentRole, CommandCaller, ServerRole},
     rpc::{
         self, RpcHandler,
         admission::HostAdmission,
-        message::{ApiRequest, Identity, RpcFailure, RpcRequest, RpcResponse},
+        message::{ApiRequest, Identity, RpcRequest, RpcResponse},
+        released,
     },
     subscription::{self, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
@@ -26,9 +26,9 @@ use usher_catalog::{
     acl::Secret,
     authz::{Authorizer, EntryPoint},
     command::Command,
-    proposal::ProposeError,
+    proposal::ClusterError,
 };
-use usher_gossip::Keyring;
+use usher_gossip::{Keyring, event::EventError};
 use usher_model::permission::{Permission, Resource};
 use usher_platform::net::TcpListener;
 
@@ -70,19 +70,15 @@ struct ServerRpcHandler {
 }
 
 impl RpcHandler for ServerRpcHandler {
-    fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, RpcFailure>> {
+    fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, ClusterError>> {
         match request {
             // The leader sends this before it adds a server.
             RpcRequest::Identify if self.server.consensus.is_leaving() => {
-                std::future::ready(Err(RpcFailure::Refused("this server is leaving".to_owned()))).boxed()
+                std::future::ready(Err(ClusterError::Refused("this server is leaving".to_owned()))).boxed()
             }
             RpcRequest::Identify => async { Ok(RpcResponse::Identity(self.identity())) }.boxed(),
             RpcRequest::VoteForBootstrap { initial_servers } => async move {
-                self.server
-                    .consensus
-                    .vote_for_bootstrap(&initial_servers)
-                    .await
-                    .map_err(|error| RpcFailure::Refused(error.to_string()))?;
+                self.server.consensus.vote_for_bootstrap(&initial_servers).await.map_err(ClusterError::refused)?;
                 Ok(RpcResponse::Done)
             }
             .boxed(),
@@ -94,7 +90,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             .boxed(),
             RpcRequest::ReadIndex => async {
-                let index = self.server.consensus.read_index().await.map_err(|_| RpcFailure::NotLeader)?;
+                let index = self.server.consensus.read_index().await.map_err(|_| ClusterError::NotLeader(None))?;
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
@@ -102,9 +98,9 @@ impl RpcHandler for ServerRpcHandler {
                 self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
             RpcRequest::FetchRemote { datacenter, interest: key, tokens } => async move {
-                let catalog = self.server.node.router.catalog(&datacenter).ok_or_else(no_path)?;
+                let catalog = self.server.node.router.catalog(&datacenter).ok_or(ClusterError::UnknownDatacenter)?;
                 let found = subscription::relay_once(&catalog, key, self.subscriber_acl(&tokens)).await;
-                found.map(RpcResponse::View).map_err(|error| RpcFailure::Refused(error.to_string()))
+                found.map(RpcResponse::View).map_err(ClusterError::refused)
             }
             .boxed(),
             RpcRequest::Api { request, leader_only: leader } => self.api(request, leader).boxed(),
@@ -113,13 +109,16 @@ impl RpcHandler for ServerRpcHandler {
                 if self.agent.coordinates.add(entry, min_change) {
                     Ok(RpcResponse::Done)
                 } else {
-                    Err(RpcFailure::Busy)
+                    Err(ClusterError::Busy)
                 }
             }
             .boxed(),
             RpcRequest::FireEvent { event, token } => async move {
                 let fired = self.agent.events.fire_for(event, &token).await;
-                let fired = fired.map_err(|error| RpcFailure::Refused(error.to_string()))?;
+                let fired = fired.map_err(|error| match error {
+                    EventError::Denied(denied) => denied.into(),
+                    error => ClusterError::refused(error),
+                })?;
                 Ok(RpcResponse::Event { id: fired.id, time: fired.time })
             }
             .boxed(),
@@ -127,7 +126,7 @@ impl RpcHandler for ServerRpcHandler {
                 match self.agent.events.key() {
                     Some(key) => Ok(RpcResponse::ServerKey(key.as_bytes().to_vec())),
                     // Without its catalog this server does not know whether the others sign.
-                    None if !self.server.node.catalog.is_ready() => Err(RpcFailure::Busy),
+                    None if !self.server.node.catalog.is_ready() => Err(ClusterError::Busy),
                     None => Ok(RpcResponse::ServerKey(Vec::new())),
                 }
             }
@@ -141,7 +140,7 @@ impl RpcHandler for ServerRpcHandler {
             .boxed(),
             RpcRequest::DnsUpdate(message) => async move {
                 let response = self.api.answer_dns_update(message).await;
-                let refusal = || RpcFailure::Refused("this server does not answer DNS".to_owned());
+                let refusal = || ClusterError::Refused("this server does not answer DNS".to_owned());
                 response.map(RpcResponse::DnsUpdated).ok_or_else(refusal)
             }
             .boxed(),
@@ -149,12 +148,12 @@ impl RpcHandler for ServerRpcHandler {
         }
     }
 
-    fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, RpcFailure>> {
+    fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, ClusterError>> {
         async move {
             self.require(&token, &Permission::write(Resource::Acl, ""))?;
             self.agent.snapshots.save(&self.server, stale).await.map_err(|error| match error {
-                SnapshotError::NoLeader(error) => failure(error),
-                error => RpcFailure::Refused(error.to_string()),
+                SnapshotError::NoLeader(error) => error,
+                error => ClusterError::Refused(error.to_string()),
             })
         }
         .boxed()
@@ -196,14 +195,14 @@ impl ServerRpcHandler {
     }
 
     /// Fails unless the token has the permission.
-    fn require(&self, token: &str, permission: &Permission<'_>) -> Result<(), RpcFailure> {
+    fn require(&self, token: &str, permission: &Permission<'_>) -> Result<(), ClusterError> {
         let authorizer: Authorizer = self
             .server
             .node
             .acl_resolver
             .resolve_token(&self.server.node.catalog.load(), token, EntryPoint::Rpc)
-            .map_err(|_| RpcFailure::NoLeader)?;
-        authorizer.require(permission).map_err(|denied| RpcFailure::Refused(denied.to_string()))
+            .map_err(|_| ClusterError::NoLeader)?;
+        Ok(authorizer.require(permission)?)
     }
 
     fn identity(&self) -> Identity {
@@ -217,15 +216,14 @@ impl ServerRpcHandler {
         }
     }
 
-    /// Counts a write that a client agent passes on towards the rate limits. Agents of the version before name no
+    /// Counts a write that a client agent passes on towards the rate limits. Agents of 98b75a7 name no
     /// program, but write keys only for one.
-    fn admit(&self, command: &Command, client: Option<&str>) -> Result<(), RpcFailure> {
+    fn admit(&self, command: &Command, client: Option<&str>) -> Result<(), ClusterError> {
         let is_counted = client.is_some() || matches!(command, Command::Key(_));
         if !is_counted || self.api.admit_write(client.unwrap_or_default()) {
             return Ok(());
         }
-        Err(client
-            .map_or_else(|| RpcFailure::Refused(RpcFailure::RateLimited.to_string()), |_| RpcFailure::RateLimited))
+        Err(ClusterError::RateLimited)
     }
 
     async fn propose(
@@ -234,15 +232,15 @@ impl ServerRpcHandler {
         hold_ms: u64,
         forwarded: bool,
         token: String,
-    ) -> Result<RpcResponse, RpcFailure> {
+    ) -> Result<RpcResponse, ClusterError> {
         let caller = CommandCaller::Token(token.into());
         let applied = if forwarded {
             self.server.propose_as_leader(&caller, command).await?
         } else {
             let hold = Duration::from_millis(hold_ms).min(MAX_HOLD);
-            self.server.propose(&caller, command, hold).await.map_err(failure)?
+            self.server.propose(&caller, command, hold).await?
         };
-        Ok(RpcResponse::Applied { index: applied.index, outcome: applied.outcome })
+        Ok(released::applied_response(applied))
     }
 
     async fn fetch(
@@ -252,15 +250,15 @@ impl ServerRpcHandler {
         newer_than: Option<u64>,
         consistent: bool,
         tokens: Vec<Secret>,
-    ) -> Result<RpcResponse, RpcFailure> {
+    ) -> Result<RpcResponse, ClusterError> {
         if let Some(index) = newer_than {
             self.feed.wait_for_progress(index).await;
         }
         if consistent {
-            self.server.linearize().await.map_err(failure)?;
+            self.server.linearize().await?;
         }
         let applied = tokio::time::timeout(MAX_HOLD, self.server.node.catalog.wait_for_index(at_least)).await;
-        applied.map_err(|_| RpcFailure::NoLeader)?;
+        applied.map_err(|_| ClusterError::NoLeader)?;
         let leadership = freshness::with_true_age(self.server.consensus.leadership(), &self.server.node.catalog);
         let silence = if leadership.is_known {
             Duration::ZERO
@@ -271,39 +269,23 @@ impl ServerRpcHandler {
         Ok(RpcResponse::View(SubscriptionUpdate { since_leader_contact: Some(silence), ..update }))
     }
 
-    async fn remove_server(&self, raft_id: u64, token: Secret) -> Result<RpcResponse, RpcFailure> {
+    async fn remove_server(&self, raft_id: u64, token: Secret) -> Result<RpcResponse, ClusterError> {
         self.require(token.reveal(), &Permission::write(Resource::Operator, ""))?;
         if !self.server.consensus.status().is_leader {
-            return Err(RpcFailure::NotLeader);
+            return Err(ClusterError::NotLeader(None));
         }
         let removed = self.server.consensus.remove_server(raft_id).await;
         let is_member = || self.server.consensus.status().peers.iter().any(|peer| peer.raft_id == raft_id);
         match removed {
-            Err(error) if is_member() => Err(RpcFailure::Refused(error.to_string())),
+            Err(error) if is_member() => Err(ClusterError::Refused(error.to_string())),
             _ => Ok(RpcResponse::Done),
         }
     }
 
-    async fn api(&self, request: ApiRequest, leader: bool) -> Result<RpcResponse, RpcFailure> {
+    async fn api(&self, request: ApiRequest, leader: bool) -> Result<RpcResponse, ClusterError> {
         if leader && !self.server.consensus.status().is_leader {
-            return Err(RpcFailure::NotLeader);
+            return Err(ClusterError::NotLeader(None));
         }
         Ok(RpcResponse::Api(self.api.handle(request).await))
-    }
-}
-
-fn no_path() -> RpcFailure {
-    RpcFailure::Refused(RouteError::Unknown.to_string())
-}
-
-fn failure(error: ProposeError) -> RpcFailure {
-    match error {
-        ProposeError::NoLeader => RpcFailure::NoLeader,
-        ProposeError::OutcomeUnknown => RpcFailure::OutcomeUnknown,
-        ProposeError::Denied(denied) => RpcFailure::Refused(denied.to_string()),
-        ProposeError::RateLimited => RpcFailure::RateLimited,
-        ProposeError::Unreachable(reason) | ProposeError::Refused(reason) | ProposeError::Stopped(reason) => {
-            RpcFailure::Refused(reason)
-        }
     }
 }

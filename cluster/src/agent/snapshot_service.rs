@@ -28,7 +28,7 @@ use crate::{
 use usher_catalog::{
     SnapshotRecord,
     command::{Command, CommandRefusal},
-    proposal::ProposeError,
+    proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_gossip::membership::{Member, MemberStatus};
@@ -55,7 +55,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub enum SnapshotError {
     /// No leader confirmed that this server's state is current.
     #[error(transparent)]
-    NoLeader(#[from] ProposeError),
+    NoLeader(#[from] ClusterError),
     #[error("too many snapshots are being taken already")]
     Busy,
 }
@@ -70,10 +70,10 @@ pub enum SnapshotRestoreError {
     Refused(#[from] CommandRefusal),
     /// Its pieces could not be committed.
     #[error("{0}: the snapshot was not restored")]
-    Propose(ProposeError),
+    Propose(ClusterError),
     /// The last step may have been committed.
     #[error("{0}: whether the snapshot was restored is not known")]
-    OutcomeUnknown(ProposeError),
+    OutcomeUnknown(ClusterError),
 }
 
 /// Takes snapshots of a server's catalog. Clones share the limit.
@@ -92,7 +92,7 @@ impl SnapshotService {
         if !stale {
             server.linearize().await?;
         } else if !server.node.catalog.is_ready() {
-            return Err(SnapshotError::NoLeader(ProposeError::NoLeader));
+            return Err(SnapshotError::NoLeader(ClusterError::NoLeader));
         }
         let status = server.consensus.status();
         let archive =
@@ -217,7 +217,7 @@ async fn replace(
 
 enum RestoreStepError {
     Refused(CommandRefusal),
-    Propose(ProposeError),
+    Propose(ClusterError),
 }
 
 fn not_done(failure: RestoreStepError) -> SnapshotRestoreError {
@@ -235,9 +235,8 @@ async fn commit(forwarder: &LeaderForwarder, step: RestoreStep) -> Result<(), Re
             Ok(applied) => return applied.outcome.map(drop).map_err(RestoreStepError::Refused),
             Err(error) => error,
         };
-        let may_succeed =
-            matches!(error, ProposeError::OutcomeUnknown | ProposeError::NoLeader | ProposeError::Unreachable(_));
-        if !may_succeed || !retries.wait().await {
+        // A step may be repeated: the catalog knows it by its number.
+        if !error.is_transient() || !retries.wait().await {
             return Err(RestoreStepError::Propose(error));
         }
     }

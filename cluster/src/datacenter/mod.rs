@@ -36,7 +36,7 @@ use crate::{
     server_member::ServerMember,
     subscription::server_selector::ServerSelector as _,
 };
-use usher_catalog::{RemoteCatalog, RemoteDatacenters, authz::AclResolver};
+use usher_catalog::{RemoteCatalog, RemoteDatacenters, authz::AclResolver, proposal::ClusterError};
 use usher_gossip::{
     Gossip, PoolCoordinates, ServerKey,
     membership::{Member, MemberList, MemberStatus},
@@ -52,23 +52,6 @@ const LIST_TTL: Duration = Duration::from_secs(10);
 const LIST_RETRY: Duration = Duration::from_secs(1);
 /// Time limit for a server's reply with the list.
 const LIST_DEADLINE: Duration = Duration::from_secs(2);
-
-/// Reason a request to a datacenter has no response.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RouteError {
-    /// No datacenter of that name is known. Clients match the text.
-    #[error("No path to datacenter")]
-    Unknown,
-    /// None of its servers responds. Nothing was done.
-    #[error("{0}")]
-    Unreachable(String),
-    /// A server refused the request. Nothing was done.
-    #[error("{0}")]
-    Refused(String),
-    /// The connection was lost before the response: the request may or may not have been done.
-    #[error("{0}")]
-    OutcomeUnknown(String),
-}
 
 /// Finds the route to a datacenter. Clones share it.
 #[derive(Clone)]
@@ -192,8 +175,8 @@ impl Router {
     }
 
     /// Forwards a request of the HTTP API to a server of another datacenter. Servers only.
-    pub(crate) async fn forward(&self, name: &str, request: ApiRequest) -> Result<ApiResponse, RouteError> {
-        let remote = self.0.remote(name).ok_or(RouteError::Unknown)?;
+    pub(crate) async fn forward(&self, name: &str, request: ApiRequest) -> Result<ApiResponse, ClusterError> {
+        let remote = self.0.remote(name).ok_or(ClusterError::UnknownDatacenter)?;
         remote.forward(&self.0.connections_to(name), request).await
     }
 
@@ -375,6 +358,6 @@ mod tests {
         }
         assert_eq!((router.datacenters(), router.may_exist()), (vec!["dc1".to_owned()], false));
         assert!(router.catalog("dc2").is_none());
-        assert_eq!(RouteError::Unknown.to_string(), "No path to datacenter");
+        assert_eq!(ClusterError::UnknownDatacenter.to_string(), "No path to datacenter");
     }
 }

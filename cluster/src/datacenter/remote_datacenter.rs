@@ -9,15 +9,15 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{KnownServers, RouteError};
+use super::KnownServers;
 use crate::{
     rpc::{
-        CallError, ServerConnections,
-        message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
+        ServerConnections,
+        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
     subscription::{RemoteCacheOptions, SubscriptionCache, server_selector::ServerSelector as _},
 };
-use usher_catalog::{Catalog, RemoteCatalog, authz::AclResolver};
+use usher_catalog::{Catalog, RemoteCatalog, authz::AclResolver, proposal::ClusterError};
 use usher_gossip::ServerKey;
 use usher_platform::{
     backoff::{Backoff, Retries},
@@ -84,7 +84,7 @@ impl RemoteDatacenter {
         &self,
         connections: &ServerConnections,
         request: ApiRequest,
-    ) -> Result<ApiResponse, RouteError> {
+    ) -> Result<ApiResponse, ClusterError> {
         let only_reads = request.method == "GET";
         let request = RpcRequest::Api { request, leader_only: false };
         // If gossip has all of them as failed, one attempt shows whether they are back.
@@ -101,20 +101,18 @@ impl RemoteDatacenter {
                     return Ok(response);
                 }
                 Ok(_) => {
-                    return Err(RouteError::Refused(format!(
+                    return Err(ClusterError::Refused(format!(
                         "the response of server {server} does not match the request"
                     )));
                 }
                 // `Busy` means that the server is starting or overloaded: try another.
-                Err(CallError::Failed(failure)) if failure != RpcFailure::Busy => {
-                    return Err(RouteError::Refused(failure.to_string()));
-                }
+                Err(error) if !error.is_unanswered() && error != ClusterError::Busy => return Err(error),
                 Err(error) => error,
             };
             self.servers.notify_failed(server);
-            if !only_reads && !matches!(error, CallError::Unreachable { .. } | CallError::Failed(_)) {
+            if !only_reads && error.may_have_happened() {
                 let text = format!("{error}; whether datacenter {:?} has completed the request is unknown", self.name);
-                return Err(RouteError::OutcomeUnknown(text));
+                return Err(ClusterError::Lost(text));
             }
             if sent_at.elapsed() >= SILENT && !std::mem::replace(&mut is_last, true) {
                 retries = Retries::within(LAST_PATIENCE, PAUSES);
@@ -134,8 +132,8 @@ impl RemoteDatacenter {
     }
 
     /// Records the outage. Returns an error that says how long it has lasted.
-    fn unreachable(&self, reason: &str) -> RouteError {
+    fn unreachable(&self, reason: &str) -> ClusterError {
         let since = self.unreachable_since.lock().get_or_insert_with(Instant::now).elapsed().as_secs();
-        RouteError::Unreachable(format!("datacenter {:?} cannot be reached, for {since} s: {reason}", self.name))
+        ClusterError::Unreachable(format!("datacenter {:?} cannot be reached, for {since} s: {reason}", self.name))
     }
 }

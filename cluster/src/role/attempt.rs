@@ -1,19 +1,18 @@
-//! Attempts to have a request done by a server, and the pauses between them.
+//! Attempts to have a request done by a server: the one rule for which errors get another.
 
 use std::{net::SocketAddr, time::Duration};
 
 use tokio::time::Instant;
+use usher_catalog::proposal::{AppliedCommand, ClusterError};
+use usher_platform::backoff::{Backoff, Retries};
 
 use crate::{
     context::NodeContext,
     rpc::{
-        CallError,
-        message::{ApiRequest, ApiResponse, RpcFailure, RpcRequest, RpcResponse},
+        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
+        released,
     },
 };
-use usher_catalog::proposal::{AppliedCommand, ProposeError};
-use usher_model::permission::PermissionDenied;
-use usher_platform::backoff::{Backoff, Retries};
 
 /// Time limit for the commit of a write that reached the leader (Consul's enqueue limit).
 pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);
@@ -21,73 +20,99 @@ pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);
 const API_TIME: Duration = Duration::from_secs(11 * 60);
 /// Pauses between attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
-
-/// Result of a failed attempt.
-pub(super) enum AttemptError {
-    /// It had no effect: worth a retry.
-    Again,
-    /// A retry is useless or unsafe.
-    Failed(ProposeError),
-}
-
-impl From<CallError> for AttemptError {
-    fn from(error: CallError) -> Self {
-        match error {
-            CallError::Unreachable { .. }
-            | CallError::Failed(RpcFailure::NoLeader | RpcFailure::NotLeader | RpcFailure::Busy) => Self::Again,
-            CallError::Lost { .. } | CallError::Deadline { .. } | CallError::Failed(RpcFailure::OutcomeUnknown) => {
-                Self::Failed(ProposeError::OutcomeUnknown)
-            }
-            CallError::Failed(RpcFailure::RateLimited) => Self::Failed(ProposeError::RateLimited),
-            CallError::Failed(failure) => {
-                let text = failure.to_string();
-                Self::Failed(PermissionDenied::parse(&text).map_or(ProposeError::Refused(text), ProposeError::Denied))
-            }
-        }
-    }
-}
+/// The error of an attempt for which no server is known.
+pub(super) const NO_SERVER: ClusterError = ClusterError::NotLeader(None);
 
 /// The way of an agent's requests to the server that responds to them.
 pub(super) trait RequestRoute {
+    fn node(&self) -> &NodeContext;
+
     /// The server for the next attempt; `None` while none is known.
     fn pick_server(&self) -> Option<SocketAddr>;
 
-    /// Judges a call that failed.
-    fn judge(&self, server: SocketAddr, error: CallError) -> AttemptError;
+    /// Takes note of a server that has not responded.
+    fn avoid(&self, _server: SocketAddr) {}
 
-    fn node(&self) -> &NodeContext;
-
-    /// The error when that wait is over.
-    fn timeout_error(&self) -> ProposeError {
-        ProposeError::NoLeader
+    /// The error when no attempt has succeeded within the hold time.
+    fn timeout_error(&self) -> ClusterError {
+        ClusterError::NoLeader
     }
 }
 
-/// Calls servers until one responds. A request that may have taken effect is repeated only if it is `repeatable`.
+/// Whether a request that may have taken effect is sent again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repetition {
+    Harmless,
+    /// A second write could undo what others wrote in between.
+    Unsafe,
+}
+
+/// The attempts of one request, which begin within its hold time.
+pub(super) struct Attempts {
+    retries: Retries,
+    repetition: Repetition,
+}
+
+impl Attempts {
+    pub(super) fn within(hold: Duration, repetition: Repetition) -> Self {
+        Self { retries: Retries::within(hold, PAUSES), repetition }
+    }
+
+    pub(super) fn time_left(&self) -> Duration {
+        self.retries.time_left()
+    }
+
+    /// Waits until the next attempt is due, or returns the error for the caller.
+    pub(super) async fn after(&mut self, error: ClusterError, route: &impl RequestRoute) -> Result<(), ClusterError> {
+        // The server of a client agent has waited for a leader already.
+        let has_waited = error == ClusterError::NoLeader && !route.node().options.server;
+        if has_waited || !error.is_transient() {
+            return Err(error);
+        }
+        if error.may_have_happened() && self.repetition == Repetition::Unsafe {
+            return Err(ClusterError::OutcomeUnknown);
+        }
+        if self.retries.wait().await { Ok(()) } else { Err(route.timeout_error()) }
+    }
+}
+
+/// Makes one call, and avoids the server if it does not respond.
+async fn call(
+    route: &impl RequestRoute,
+    server: SocketAddr,
+    request: &RpcRequest,
+    deadline: Duration,
+) -> Result<RpcResponse, ClusterError> {
+    let result = route.node().connections.call(server, request, deadline).await;
+    if result.as_ref().is_err_and(ClusterError::is_unanswered) {
+        route.avoid(server);
+    }
+    result
+}
+
+/// Calls servers until one responds.
 pub(super) async fn call_until_answered(
     route: &impl RequestRoute,
     request: &RpcRequest,
-    repeatable: bool,
-) -> Result<(SocketAddr, RpcResponse), ProposeError> {
-    let mut attempts = retries(route.node().options.rpc_hold);
+    repetition: Repetition,
+) -> Result<(SocketAddr, RpcResponse), ClusterError> {
+    let hold = route.node().options.rpc_hold;
+    let mut attempts = Attempts::within(hold, repetition);
     loop {
-        if let Some(server) = route.pick_server() {
-            let sent_at = Instant::now();
-            let result = route.node().connections.call(server, request, API_TIME).await;
-            if sent_at.elapsed() >= route.node().options.rpc_hold {
-                // This was a blocking query: the hold time for another server starts here.
-                attempts = retries(route.node().options.rpc_hold);
-            }
-            match result {
-                Ok(response) => return Ok((server, response)),
-                Err(error) => match route.judge(server, error) {
-                    AttemptError::Again => {}
-                    AttemptError::Failed(ProposeError::OutcomeUnknown) if repeatable => {}
-                    AttemptError::Failed(error) => return Err(error),
-                },
-            }
+        let Some(server) = route.pick_server() else {
+            attempts.after(NO_SERVER, route).await?;
+            continue;
+        };
+        let sent_at = Instant::now();
+        let error = match call(route, server, request, API_TIME).await {
+            Ok(response) => return Ok((server, response)),
+            Err(error) => error,
+        };
+        if sent_at.elapsed() >= hold {
+            // This was a blocking query: the hold time for another server starts here.
+            attempts = Attempts::within(hold, repetition);
         }
-        next_attempt(route, &mut attempts).await?;
+        attempts.after(error, route).await?;
     }
 }
 
@@ -96,9 +121,9 @@ pub(super) async fn forward_api(
     route: &impl RequestRoute,
     request: ApiRequest,
     leader_only: bool,
-) -> Result<ApiResponse, ProposeError> {
-    let only_reads = request.method == "GET";
-    match call_until_answered(route, &RpcRequest::Api { request, leader_only }, only_reads).await? {
+) -> Result<ApiResponse, ClusterError> {
+    let repetition = if request.method == "GET" { Repetition::Harmless } else { Repetition::Unsafe };
+    match call_until_answered(route, &RpcRequest::Api { request, leader_only }, repetition).await? {
         (_, RpcResponse::Api(response)) => Ok(response),
         (server, _) => Err(unexpected(server)),
     }
@@ -110,27 +135,14 @@ pub(super) async fn propose_at(
     server: SocketAddr,
     request: &RpcRequest,
     time_left: Duration,
-) -> Result<AppliedCommand, AttemptError> {
-    match route.node().connections.call(server, request, time_left + COMMIT_TIME).await {
-        Ok(RpcResponse::Applied { index, outcome }) => Ok(AppliedCommand { index, outcome }),
-        Ok(_) => Err(AttemptError::Failed(unexpected(server))),
-        Err(error) => Err(route.judge(server, error)),
-    }
+) -> Result<AppliedCommand, ClusterError> {
+    let response = call(route, server, request, time_left + COMMIT_TIME).await?;
+    released::applied_command(response).ok_or_else(|| unexpected(server))
 }
 
 /// The error for a response that does not belong to the request.
-pub(super) fn unexpected(server: SocketAddr) -> ProposeError {
-    ProposeError::Refused(format!(
+pub(super) fn unexpected(server: SocketAddr) -> ClusterError {
+    ClusterError::Refused(format!(
         "rpc error: the response of server {server} does not match the request; does it have another version?"
     ))
-}
-
-/// Attempts that begin within `hold`.
-pub(super) fn retries(hold: Duration) -> Retries {
-    Retries::within(hold, PAUSES)
-}
-
-/// Waits until the next attempt is due. Fails when the time is over.
-pub(super) async fn next_attempt(route: &impl RequestRoute, retries: &mut Retries) -> Result<(), ProposeError> {
-    if retries.wait().await { Ok(()) } else { Err(route.timeout_error()) }
 }

@@ -6,15 +6,15 @@ use futures_util::StreamExt as _;
 
 use super::{
     CommandCaller,
-    attempt::{AttemptError, RequestRoute, call_until_answered, next_attempt, propose_at, retries, unexpected},
+    attempt::{Attempts, NO_SERVER, Repetition, RequestRoute, call_until_answered, propose_at, unexpected},
     pending_writes::{PendingWrites, STALL_TIME},
 };
 use crate::{
     archive::SnapshotStream,
     context::NodeContext,
     rpc::{
-        self, CallError,
-        message::{RpcFailure, RpcRequest, RpcResponse},
+        self,
+        message::{RpcRequest, RpcResponse},
     },
     subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
@@ -22,7 +22,7 @@ use usher_catalog::{
     CoordinateEntry,
     acl::Secret,
     command::Command,
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
 };
 use usher_gossip::{
     ServerKey,
@@ -41,23 +41,17 @@ impl RequestRoute for ClientRole {
         self.node.servers.pick()
     }
 
-    fn judge(&self, server: SocketAddr, error: CallError) -> AttemptError {
-        match error {
-            // The server has waited for a leader already.
-            CallError::Failed(RpcFailure::NoLeader) => return AttemptError::Failed(ProposeError::NoLeader),
-            CallError::Failed(_) => {}
-            _ => self.node.servers.notify_failed(server),
-        }
-        error.into()
+    fn avoid(&self, server: SocketAddr) {
+        self.node.servers.notify_failed(server);
     }
 
     fn node(&self) -> &NodeContext {
         &self.node
     }
 
-    fn timeout_error(&self) -> ProposeError {
+    fn timeout_error(&self) -> ClusterError {
         // Without a living server the cluster has no leader, as far as this agent can tell.
-        if self.node.servers.has_alive() { self.node.connections.timeout_error() } else { ProposeError::NoLeader }
+        if self.node.servers.has_alive() { self.node.connections.timeout_error() } else { ClusterError::NoLeader }
     }
 }
 
@@ -69,33 +63,34 @@ impl ClientRole {
         client: Option<&str>,
         command: Command,
         hold: Duration,
-    ) -> Result<AppliedCommand, ProposeError> {
-        let (command, mut attempts, _pending) = (Box::new(command), retries(hold), self.pending_writes.begin());
+    ) -> Result<AppliedCommand, ClusterError> {
+        let (command, _pending) = (Box::new(command), self.pending_writes.begin());
+        let mut attempts = Attempts::within(hold, Repetition::Unsafe);
         loop {
-            if let Some(server) = self.node.servers.pick() {
-                let (begun, left) = (self.cache.writes(), attempts.time_left());
-                let request = RpcRequest::Propose {
-                    command: command.clone(),
-                    hold_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
-                    forwarded: false,
-                    token: caller.secret(&self.node.catalog),
-                    client: client.map(str::to_owned),
-                };
-                let proposed = tokio::select! {
-                    biased;
-                    proposed = propose_at(self, server, &request, left) => proposed,
-                    () = self.wait_until_failed(server) => Err(AttemptError::Failed(ProposeError::OutcomeUnknown)),
-                };
-                match proposed {
-                    Ok(applied) => {
-                        self.cache.record_write(begun, applied.index);
-                        return Ok(applied);
-                    }
-                    Err(AttemptError::Failed(error)) => return Err(error),
-                    Err(AttemptError::Again) => {}
+            let Some(server) = self.pick_server() else {
+                attempts.after(NO_SERVER, self).await?;
+                continue;
+            };
+            let (begun, left) = (self.cache.writes(), attempts.time_left());
+            let request = RpcRequest::Propose {
+                command: command.clone(),
+                hold_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+                forwarded: false,
+                token: caller.secret(&self.node.catalog),
+                client: client.map(str::to_owned),
+            };
+            let proposed = tokio::select! {
+                biased;
+                proposed = propose_at(self, server, &request, left) => proposed,
+                () = self.wait_until_failed(server) => Err(ClusterError::OutcomeUnknown),
+            };
+            match proposed {
+                Ok(applied) => {
+                    self.cache.record_write(begun, applied.index);
+                    return Ok(applied);
                 }
+                Err(error) => attempts.after(error, self).await?,
             }
-            next_attempt(self, &mut attempts).await?;
         }
     }
 
@@ -124,51 +119,51 @@ impl ClientRole {
     }
 
     /// Waits until the local catalog shows this agent's own node as of log entry `at_least`.
-    pub(super) async fn refresh_own_node(&self, at_least: u64) -> Result<(), ProposeError> {
+    pub(super) async fn refresh_own_node(&self, at_least: u64) -> Result<(), ClusterError> {
         // A write waits for this before it is sent.
         let _pending = self.pending_writes.begin();
         self.cache.refresh_own_node(at_least).await.map_err(|_| self.timeout_error())
     }
 
     /// Has a server judge a user event by the token, and fire it. `None` if the servers' version does not do that.
-    pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ProposeError> {
+    pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ClusterError> {
         let request = RpcRequest::FireEvent { event: event.clone(), token };
-        match call_until_answered(self, &request, false).await {
+        match call_until_answered(self, &request, Repetition::Unsafe).await {
             Ok((_, RpcResponse::Event { id, time })) => Ok(Some(UserEvent { id, time, event })),
             Ok((server, _)) => Err(unexpected(server)),
-            Err(error) if is_unknown_request(&error) => Ok(None),
+            Err(ClusterError::UnknownRequest) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// The key that verifies the servers' signatures; `None` if they sign nothing.
-    pub(crate) async fn server_key(&self) -> Result<Option<ServerKey>, ProposeError> {
-        match call_until_answered(self, &RpcRequest::ServerKey, true).await {
+    pub(crate) async fn server_key(&self) -> Result<Option<ServerKey>, ClusterError> {
+        match call_until_answered(self, &RpcRequest::ServerKey, Repetition::Harmless).await {
             Ok((_, RpcResponse::ServerKey(key))) => {
                 Ok(Some(key).filter(|key| !key.is_empty()).map(ServerKey::from_bytes))
             }
             Ok((server, _)) => Err(unexpected(server)),
-            Err(error) if is_unknown_request(&error) => Ok(None),
+            Err(ClusterError::UnknownRequest) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Has a server confirm that this agent leaves; `None` if it confirms nothing.
-    pub(crate) async fn confirm_leave(&self, request: &RpcRequest) -> Result<Option<ServerSignature>, ProposeError> {
-        match call_until_answered(self, request, true).await {
+    pub(crate) async fn confirm_leave(&self, request: &RpcRequest) -> Result<Option<ServerSignature>, ClusterError> {
+        match call_until_answered(self, request, Repetition::Harmless).await {
             Ok((_, RpcResponse::Signature(signature))) => Ok(signature.try_into().ok()),
             Ok((server, _)) => Err(unexpected(server)),
-            Err(error) if is_unknown_request(&error) => Ok(None),
+            Err(ClusterError::UnknownRequest) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Has a server respond to a signed DNS update. `None` if the servers' version does not do that.
-    pub(crate) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ProposeError> {
-        match call_until_answered(self, &RpcRequest::DnsUpdate(message), false).await {
+    pub(crate) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ClusterError> {
+        match call_until_answered(self, &RpcRequest::DnsUpdate(message), Repetition::Unsafe).await {
             Ok((_, RpcResponse::DnsUpdated(response))) => Ok(Some(response)),
             Ok((server, _)) => Err(unexpected(server)),
-            Err(error) if is_unknown_request(&error) => Ok(None),
+            Err(ClusterError::UnknownRequest) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -179,30 +174,28 @@ impl ClientRole {
         entry: CoordinateEntry,
         min_change: f64,
         token: String,
-    ) -> Result<(), ProposeError> {
-        call_until_answered(self, &RpcRequest::Locate { located: entry, min_change, token }, true).await.map(drop)
+    ) -> Result<(), ClusterError> {
+        call_until_answered(self, &RpcRequest::Locate { located: entry, min_change, token }, Repetition::Harmless)
+            .await
+            .map(drop)
     }
 
     /// Has a server take a snapshot.
-    pub(crate) async fn fetch_snapshot(&self, token: &str, stale: bool) -> Result<SnapshotStream, ProposeError> {
-        let mut attempts = retries(self.node.options.rpc_hold);
+    pub(crate) async fn fetch_snapshot(&self, token: &str, stale: bool) -> Result<SnapshotStream, ClusterError> {
+        let mut attempts = Attempts::within(self.node.options.rpc_hold, Repetition::Harmless);
         loop {
-            if let Some(server) = self.node.servers.pick() {
-                match rpc::snapshot_rpc::fetch(self.node.connections.transport(), server, token, stale).await {
-                    Ok(snapshot) => return Ok(snapshot),
-                    Err(error) => match self.judge(server, error) {
-                        // A snapshot changes nothing, so it may always be retried.
-                        AttemptError::Again | AttemptError::Failed(ProposeError::OutcomeUnknown) => {}
-                        AttemptError::Failed(error) => return Err(error),
-                    },
-                }
+            let Some(server) = self.pick_server() else {
+                attempts.after(NO_SERVER, self).await?;
+                continue;
+            };
+            let error = match rpc::snapshot_rpc::fetch(&self.node.transport, server, token, stale).await {
+                Ok(snapshot) => return Ok(snapshot),
+                Err(error) => error,
+            };
+            if error.is_unanswered() {
+                self.avoid(server);
             }
-            next_attempt(self, &mut attempts).await?;
+            attempts.after(error, self).await?;
         }
     }
-}
-
-/// Whether a server of another version does not know the request.
-fn is_unknown_request(error: &ProposeError) -> bool {
-    matches!(error, ProposeError::Refused(reason) if *reason == RpcFailure::Unknown.to_string())
 }

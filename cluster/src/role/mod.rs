@@ -27,7 +27,7 @@ use crate::{
 use usher_catalog::{
     Catalog, SubscriptionSource,
     command::Command,
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
 };
 use usher_local::Proposer;
 use usher_raft::Consensus;
@@ -68,10 +68,10 @@ impl AgentRole {
     }
 
     /// Waits until a read of the local catalog is linearizable, which only a server's is.
-    pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn linearize(&self) -> Result<(), ClusterError> {
         match self {
             Self::Server(server) => server.linearize().await,
-            Self::Client(_) => Err(ProposeError::NoLeader),
+            Self::Client(_) => Err(ClusterError::NoLeader),
         }
     }
 
@@ -85,7 +85,7 @@ impl AgentRole {
         &self,
         request: ApiRequest,
         leader_only: bool,
-    ) -> Result<ApiResponse, ProposeError> {
+    ) -> Result<ApiResponse, ClusterError> {
         match self {
             AgentRole::Server(server) => attempt::forward_api(&**server, request, leader_only).await,
             AgentRole::Client(client) => attempt::forward_api(&**client, request, leader_only).await,
@@ -135,7 +135,7 @@ impl LeaderForwarder {
         &self,
         command: Command,
         hold: Duration,
-    ) -> Result<AppliedCommand, ProposeError> {
+    ) -> Result<AppliedCommand, ClusterError> {
         match &self.role {
             AgentRole::Server(server) => server.propose(&self.caller, command, hold).await,
             AgentRole::Client(client) => client.propose(&self.caller, self.client.as_deref(), command, hold).await,
@@ -144,11 +144,11 @@ impl LeaderForwarder {
 }
 
 impl Proposer for LeaderForwarder {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         self.propose_within(command, self.role.node().options.rpc_hold).boxed()
     }
 
-    fn propose_with_token(&self, token: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    fn propose_with_token(&self, token: &str, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         let forwarder = self.on_behalf(token);
         async move { forwarder.propose(command).await }.boxed()
     }
@@ -157,12 +157,12 @@ impl Proposer for LeaderForwarder {
         &self,
         token: &str,
         command: Command,
-    ) -> BoxFuture<'_, Result<AppliedCommand, ProposeError>> {
+    ) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         let forwarder = self.on_behalf(token);
         async move { forwarder.propose_within(command, Duration::ZERO).await }.boxed()
     }
 
-    fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ProposeError>> {
+    fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ClusterError>> {
         match &self.role {
             AgentRole::Server(server) => server.wait_until_applied(at_least).boxed(),
             AgentRole::Client(client) => client.refresh_own_node(at_least).boxed(),

@@ -4,23 +4,20 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use super::{
     CommandCaller,
-    attempt::{AttemptError, COMMIT_TIME, RequestRoute, next_attempt, propose_at, retries},
+    attempt::{Attempts, COMMIT_TIME, NO_SERVER, Repetition, RequestRoute, propose_at},
 };
 use crate::{
     context::NodeContext,
     leader::node_takeover,
-    rpc::{
-        CallError,
-        message::{RpcFailure, RpcRequest, RpcResponse},
-    },
+    rpc::message::{RpcRequest, RpcResponse},
     server_member::check_servers_know,
 };
 use usher_catalog::{
     authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
 };
-use usher_raft::{Consensus, LeaderOnlyError};
+use usher_raft::Consensus;
 
 /// Attempts to take over another agent's node, if it changes at the same time.
 const MAX_TAKEOVERS: usize = 8;
@@ -33,21 +30,9 @@ pub(crate) struct ServerRole {
     pub(crate) consensus: Consensus,
 }
 
-/// Reason a command is not committed for its caller.
-enum Unauthorized {
-    /// The refusal that the catalog itself would give.
-    Refused(CommandRefusal),
-    /// The caller lacks permission, or its permissions are not known.
-    Failed(ProposeError),
-}
-
 impl RequestRoute for ServerRole {
     fn pick_server(&self) -> Option<SocketAddr> {
         self.consensus.leader().map(|(_, address)| address)
-    }
-
-    fn judge(&self, _: SocketAddr, error: CallError) -> AttemptError {
-        error.into()
     }
 
     fn node(&self) -> &NodeContext {
@@ -62,18 +47,16 @@ impl ServerRole {
         caller: &CommandCaller,
         command: Command,
         hold: Duration,
-    ) -> Result<AppliedCommand, ProposeError> {
-        let mut attempts = retries(hold);
-        let authorizer = match self.authorize(caller, &command).await {
+    ) -> Result<AppliedCommand, ClusterError> {
+        let mut attempts = Attempts::within(hold, Repetition::Unsafe);
+        let authorizer = match self.authorize(caller, &command).await? {
             Ok(authorizer) => authorizer,
-            Err(Unauthorized::Refused(refusal)) => return Ok(refused(refusal)),
-            Err(Unauthorized::Failed(error)) => return Err(error),
+            Err(refusal) => return Ok(refused(refusal)),
         };
         loop {
             match self.propose_once(caller, &command, attempts.time_left()).await {
                 Ok(applied) => return Ok(readable(applied, authorizer.as_ref())),
-                Err(AttemptError::Failed(error)) => return Err(error),
-                Err(AttemptError::Again) => next_attempt(self, &mut attempts).await?,
+                Err(error) => attempts.after(error, self).await?,
             }
         }
     }
@@ -83,39 +66,34 @@ impl ServerRole {
         &self,
         caller: &CommandCaller,
         command: Command,
-    ) -> Result<AppliedCommand, RpcFailure> {
-        let authorizer = match self.authorize(caller, &command).await {
-            Ok(authorizer) => authorizer,
-            Err(Unauthorized::Refused(refusal)) => return Ok(refused(refusal)),
-            Err(Unauthorized::Failed(error)) => return Err(RpcFailure::Refused(error.to_string())),
-        };
-        match self.commit(command).await {
-            Ok(applied) => Ok(readable(applied, authorizer.as_ref())),
-            Err(LeaderOnlyError::NotLeader(_)) => Err(RpcFailure::NotLeader),
-            Err(LeaderOnlyError::OutcomeUnknown) => Err(RpcFailure::OutcomeUnknown),
-            Err(LeaderOnlyError::DiskFull(reason) | LeaderOnlyError::Stopped(reason)) => {
-                Err(RpcFailure::Refused(reason))
-            }
+    ) -> Result<AppliedCommand, ClusterError> {
+        match self.authorize(caller, &command).await? {
+            Ok(authorizer) => Ok(readable(self.commit(command).await?, authorizer.as_ref())),
+            Err(refusal) => Ok(refused(refusal)),
         }
     }
 
-    /// Checks the permissions for a command. Returns those of a token, which filter the results.
-    async fn authorize(&self, caller: &CommandCaller, command: &Command) -> Result<Option<Authorizer>, Unauthorized> {
-        let no_leader = || Unauthorized::Failed(ProposeError::NoLeader);
-        let (CommandCaller::Token(token), true) = (caller, self.node.acl_resolver.settings().enabled) else {
-            return Ok(None);
+    /// Checks the permissions for a command. Returns those of a token, which filter the results, or the refusal that the
+    /// catalog itself would give.
+    async fn authorize(
+        &self,
+        caller: &CommandCaller,
+        command: &Command,
+    ) -> Result<Result<Option<Authorizer>, CommandRefusal>, ClusterError> {
+        let NodeContext { catalog, acl_resolver, .. } = &*self.node;
+        let (CommandCaller::Token(token), true) = (caller, acl_resolver.settings().enabled) else {
+            return Ok(Ok(None));
         };
-        if !self.node.catalog.is_ready() {
-            let known = tokio::time::timeout(self.node.options.rpc_hold, self.node.catalog.wait_for_index(0));
-            known.await.map_err(|_| no_leader())?;
+        if !catalog.is_ready() {
+            self.wait_until_applied(0).await?;
         }
-        let state = self.node.catalog.state();
-        let authorizer = self.node.acl_resolver.resolve_token(&state, token, authz::EntryPoint::Rpc);
-        let authorizer = authorizer.map_err(|_| no_leader())?;
+        let state = catalog.state();
+        let authorizer = acl_resolver.resolve_token(&state, token, authz::EntryPoint::Rpc);
+        let authorizer = authorizer.map_err(|_| ClusterError::NoLeader)?;
         match authorizer.authorize_command(command, &state) {
-            Ok(()) => Ok(Some(authorizer)),
-            Err(CommandRejection::Denied(denied)) => Err(Unauthorized::Failed(denied.into())),
-            Err(CommandRejection::Refused(refusal)) => Err(Unauthorized::Refused(refusal)),
+            Ok(()) => Ok(Ok(Some(authorizer))),
+            Err(CommandRejection::Denied(denied)) => Err(denied.into()),
+            Err(CommandRejection::Refused(refusal)) => Ok(Err(refusal)),
         }
     }
 
@@ -125,13 +103,10 @@ impl ServerRole {
         caller: &CommandCaller,
         command: &Command,
         time_left: Duration,
-    ) -> Result<AppliedCommand, AttemptError> {
+    ) -> Result<AppliedCommand, ClusterError> {
         let leader = match self.commit(command.clone()).await {
-            Ok(applied) => return Ok(applied),
-            Err(LeaderOnlyError::NotLeader(leader)) => leader.ok_or(AttemptError::Again)?,
-            Err(LeaderOnlyError::OutcomeUnknown) => return Err(AttemptError::Failed(ProposeError::OutcomeUnknown)),
-            Err(LeaderOnlyError::DiskFull(reason)) => return Err(AttemptError::Failed(ProposeError::Refused(reason))),
-            Err(LeaderOnlyError::Stopped(reason)) => return Err(AttemptError::Failed(ProposeError::Stopped(reason))),
+            Err(ClusterError::NotLeader(Some(leader))) => leader,
+            result => return result,
         };
         let token = caller.secret(&self.node.catalog);
         let request = RpcRequest::Propose {
@@ -145,7 +120,7 @@ impl ServerRole {
     }
 
     /// Commits a command if this server leads.
-    async fn commit(&self, mut command: Command) -> Result<AppliedCommand, LeaderOnlyError> {
+    async fn commit(&self, mut command: Command) -> Result<AppliedCommand, ClusterError> {
         if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
             return Ok(refused(refusal));
         }
@@ -158,7 +133,7 @@ impl ServerRole {
             let original =
                 node_takeover::await_name_takeover(&self.node.catalog, &mut command, leads, may_take_over).await;
             let result = tokio::time::timeout(COMMIT_TIME, self.consensus.try_propose(command)).await;
-            match (result.unwrap_or(Err(LeaderOnlyError::OutcomeUnknown)), original) {
+            match (result.unwrap_or(Err(ClusterError::OutcomeUnknown)), original) {
                 // The node has changed since it was read: this agent has taken it over already, or the leader marked
                 // it.
                 (Ok(AppliedCommand { outcome: Err(CommandRefusal::Transaction(_)), .. }), Some(original)) => {
@@ -171,39 +146,32 @@ impl ServerRole {
     }
 
     /// Waits until a read of the local catalog is linearizable.
-    pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
-        let mut attempts = retries(self.node.options.rpc_hold);
+    pub(crate) async fn linearize(&self) -> Result<(), ClusterError> {
+        let mut attempts = Attempts::within(self.node.options.rpc_hold, Repetition::Harmless);
         loop {
             match self.read_index().await {
                 Ok(index) => return self.wait_until_applied(index).await,
-                Err(AttemptError::Failed(error)) => return Err(error),
-                Err(AttemptError::Again) => next_attempt(self, &mut attempts).await?,
+                Err(error) => attempts.after(error, self).await?,
             }
         }
     }
 
-    async fn read_index(&self) -> Result<u64, AttemptError> {
-        match self.consensus.read_index().await {
-            Ok(index) => Ok(index),
-            Err(LeaderOnlyError::Stopped(reason)) => Err(AttemptError::Failed(ProposeError::Stopped(reason))),
-            Err(LeaderOnlyError::OutcomeUnknown | LeaderOnlyError::DiskFull(_) | LeaderOnlyError::NotLeader(None)) => {
-                Err(AttemptError::Again)
-            }
-            Err(LeaderOnlyError::NotLeader(Some(leader))) => {
-                match self.node.connections.call(leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
-                    Ok(RpcResponse::Index(index)) => Ok(index),
-                    // A read changes nothing, so it may always be retried.
-                    _ => Err(AttemptError::Again),
-                }
-            }
+    async fn read_index(&self) -> Result<u64, ClusterError> {
+        let leader = match self.consensus.read_index().await {
+            Err(ClusterError::NotLeader(Some(leader))) => leader,
+            result => return result,
+        };
+        match self.node.connections.call(leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
+            Ok(RpcResponse::Index(index)) => Ok(index),
+            _ => Err(NO_SERVER),
         }
     }
 
     /// Waits until a log entry has been applied to the local catalog.
-    pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ProposeError> {
+    pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ClusterError> {
         tokio::time::timeout(self.node.options.rpc_hold, self.node.catalog.wait_for_index(index))
             .await
-            .map_err(|_| ProposeError::NoLeader)
+            .map_err(|_| ClusterError::NoLeader)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use usher_catalog::acl::Secret;
+use usher_catalog::{acl::Secret, proposal::ClusterError};
 use uuid::Uuid;
 
 /// The node of an agent, with the token that proves it.
@@ -51,13 +51,13 @@ pub struct JoinReply {
 /// Admits client agents on a server.
 pub(crate) trait HostAdmission: Send + Sync {
     /// Checks that the token is one for the node, and returns its accessor id; `None` without access control.
-    fn identify(&self, identity: AgentIdentity) -> BoxFuture<'_, Result<Option<Uuid>, String>>;
+    fn identify(&self, identity: AgentIdentity) -> BoxFuture<'_, Result<Option<Uuid>, ClusterError>>;
 
     /// Exchanges a ticket for a token of the host's own.
-    fn admit(&self, request: JoinRequest) -> BoxFuture<'_, Result<JoinReply, String>>;
+    fn admit(&self, request: JoinRequest) -> BoxFuture<'_, Result<JoinReply, ClusterError>>;
 
     /// Refuses a certificate that was signed for the token with that accessor id if the token was deleted.
-    fn check_certificate(&self, accessor: Uuid) -> BoxFuture<'_, Result<(), String>>;
+    fn check_certificate(&self, accessor: Uuid) -> BoxFuture<'_, Result<(), ClusterError>>;
 
     /// Ends when the token with that accessor id is deleted: certificates that it was used for are revoked then.
     fn revocation(&self, accessor: Uuid) -> BoxFuture<'static, ()>;

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Large responses are split into several frames, if the caller supports that. Calls beyond the limits get
-//! [`RpcFailure::Busy`] at once, blocking queries the status 429.
+//! [`ClusterError::Busy`] at once, blocking queries the status 429.
 //! Responses wait for space in the outbox, and reading pauses meanwhile. So a caller that
 //! does not read its responses is not read from either, and is disconnected at the write deadline.
 
@@ -22,10 +22,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     RpcHandler, chunked_response,
-    message::{ApiResponse, RpcFailure, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+    message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscribers::{SubscriberGuard, SubscriberRegistry},
     wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE, failure_frame},
 };
+use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
@@ -174,12 +175,12 @@ impl CallConnection {
             Ok(request) => request,
             Err(reason) => {
                 tracing::debug!(target: "agent.rpc", "a request cannot be parsed: {reason}");
-                return self.fail(id, &RpcFailure::Unknown).await;
+                return self.fail(id, &ClusterError::UnknownRequest).await;
             }
         };
         if request.is_server_only() && self.privilege != CallerPrivilege::Server {
             let reason = "only a server may ask this, and the certificate is not that of one (verify_server_hostname)";
-            return self.fail(id, &RpcFailure::Refused(reason.to_owned())).await;
+            return self.fail(id, &ClusterError::Refused(reason.to_owned())).await;
         }
         let (own, shared) = if request.is_watch() {
             (&self.watches, &self.capacity.watches)
@@ -193,11 +194,11 @@ impl CallConnection {
                 let frame = self.outbox.send_response(id, Ok(RpcResponse::Api(refusal)), &Semaphore::new(0)).await;
                 return self.send(frame.ok_or(io::ErrorKind::BrokenPipe)?).await;
             }
-            _ => return self.fail(id, &RpcFailure::Busy).await,
+            _ => return self.fail(id, &ClusterError::Busy).await,
         };
         let credit = Arc::new(Semaphore::new(chunked_response::CHUNK_WINDOW));
         let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {
-            return self.fail(id, &RpcFailure::Busy).await;
+            return self.fail(id, &ClusterError::Busy).await;
         };
         let (handler, outbox, open) = (self.handler.clone(), self.outbox.clone(), self.exchanges.clone());
         self.tasks.spawn(
@@ -227,15 +228,15 @@ impl CallConnection {
             Ok(request) => request,
             Err(reason) => {
                 tracing::debug!(target: "agent.rpc", "a subscription cannot be parsed: {reason}");
-                return self.fail(id, &RpcFailure::Unknown).await;
+                return self.fail(id, &ClusterError::UnknownRequest).await;
             }
         };
         let credit = Arc::new(Semaphore::new(window.min(MAX_WINDOW) as usize));
         let Ok(permit) = self.capacity.subscriptions.clone().try_acquire_owned() else {
-            return self.fail(id, &RpcFailure::Busy).await;
+            return self.fail(id, &ClusterError::Busy).await;
         };
         let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {
-            return self.fail(id, &RpcFailure::Busy).await;
+            return self.fail(id, &ClusterError::Busy).await;
         };
         let is_own_datacenter = request.datacenter.is_empty();
         let subscriber =
@@ -280,7 +281,7 @@ impl CallConnection {
         Ok(())
     }
 
-    async fn fail(&self, id: u64, reason: &RpcFailure) -> io::Result<()> {
+    async fn fail(&self, id: u64, reason: &ClusterError) -> io::Result<()> {
         self.send(failure_frame(id, reason)).await
     }
 
@@ -302,7 +303,7 @@ impl FrameOutbox {
     async fn send_response(
         &self,
         id: u64,
-        answer: Result<RpcResponse, RpcFailure>,
+        answer: Result<RpcResponse, ClusterError>,
         credit: &Semaphore,
     ) -> Option<RpcFrame> {
         let answer = match answer {
@@ -319,7 +320,7 @@ impl FrameOutbox {
         let large = matches!(&response, RpcResponse::View(update) if is_large(update));
         Some(match wire::encode_offloaded(response, large, self.limit()).await {
             Ok(body) => RpcFrame::new(ANSWER, id, body),
-            Err(reason) => failure_frame(id, &RpcFailure::Refused(format!("rpc error: {reason}"))),
+            Err(reason) => failure_frame(id, &reason.into()),
         })
     }
 
@@ -366,7 +367,7 @@ impl SubscriptionPublisher {
                 subscriber.mark_idle();
             }
             let Some(update) = updates.next().await else {
-                let ended = RpcFailure::Refused("the subscription has ended".to_owned());
+                let ended = ClusterError::Refused("the subscription has ended".to_owned());
                 let _ = self.outbox.send(failure_frame(self.id, &ended)).await;
                 return;
             };
@@ -377,7 +378,7 @@ impl SubscriptionPublisher {
             let large = is_large(&update);
             let (frame, is_end) = match wire::encode_offloaded(update, large, self.outbox.limit()).await {
                 Ok(body) => (RpcFrame::new(UPDATE, self.id, body), false),
-                Err(reason) => (failure_frame(self.id, &RpcFailure::Refused(format!("rpc error: {reason}"))), true),
+                Err(reason) => (failure_frame(self.id, &reason.into()), true),
             };
             let pause = PAUSE_FOR_MIB * u32::try_from(frame.body.len() >> 20).unwrap_or(u32::MAX);
             if self.outbox.send(frame).await.is_none() || is_end {

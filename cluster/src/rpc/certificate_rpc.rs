@@ -20,6 +20,7 @@ use super::{
     admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
     wire,
 };
+use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     AgentTransport, CertificateHolder,
     frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
@@ -100,7 +101,8 @@ where
     let request = read(&mut stream).await?;
     let answer = match answer(&request, caller, transport, admission).await {
         Ok(answer) => answer,
-        Err(reason) => {
+        Err(error) => {
+            let reason = error.to_string();
             tracing::info!(target: "agent.rpc", reason, "a request of the client agent at {caller} is refused");
             RpcFrame::new(FAILED, 0, reason)
         }
@@ -114,8 +116,8 @@ async fn answer(
     caller: IpAddr,
     transport: &AgentTransport,
     admission: Option<&dyn HostAdmission>,
-) -> Result<RpcFrame, String> {
-    let admission = || admission.ok_or("this server does not admit hosts");
+) -> Result<RpcFrame, ClusterError> {
+    let admission = || admission.ok_or_else(|| ClusterError::refused("this server does not admit hosts"));
     let certificate = match request.kind {
         JOIN => {
             let reply = admission()?.admit(wire::decode(&request.body)?).await?;
@@ -128,7 +130,8 @@ async fn answer(
             transport.sign_certificate(&request, caller, token.map(|token| CertificateHolder { node, token }))
         }
         _ => transport.sign_certificate(&request.body, caller, None),
-    }?;
+    };
+    let certificate = certificate.map_err(ClusterError::Refused)?;
     tracing::info!(target: "agent.rpc", "signed the certificate of the client agent at {caller}");
     Ok(RpcFrame::new(CERTIFICATE, 0, certificate))
 }

@@ -14,10 +14,10 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{
-    CallError,
-    message::{ApiResponse, RpcFailure, RpcResponse},
+    message::{ApiResponse, RpcResponse},
     wire::{self, ANSWER, ANSWER_LIMIT, CHUNK, CREDIT, END, FAILURE},
 };
+use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{frame::RpcFrame, link::ReplyStream};
 use usher_platform::tasks;
 
@@ -63,7 +63,7 @@ pub(super) async fn send(
     response.follows = true;
     let head = match wire::encode(&RpcResponse::Api(response), ANSWER_LIMIT) {
         Ok(head) => RpcFrame::new(ANSWER, id, head),
-        Err(reason) => return Some(wire::failure_frame(id, &RpcFailure::Refused(format!("rpc error: {reason}")))),
+        Err(reason) => return Some(wire::failure_frame(id, &reason.into())),
     };
     credit.acquire().await.ok()?.forget();
     outbox.send(head).await.ok()?;
@@ -73,22 +73,22 @@ pub(super) async fn send(
                 credit.acquire().await.ok()?.forget();
                 outbox.send(RpcFrame::new(CHUNK, id, chunk)).await.ok()?;
             }
-            Err(error) => return Some(wire::failure_frame(id, &RpcFailure::Refused(error.to_string()))),
+            Err(error) => return Some(wire::failure_frame(id, &ClusterError::Refused(error.to_string()))),
         }
     }
     Some(RpcFrame::empty(END, id))
 }
 
 /// Collects the whole response, for callers that do not accept chunks.
-pub(super) async fn collect(mut response: ApiResponse) -> Result<RpcResponse, RpcFailure> {
+pub(super) async fn collect(mut response: ApiResponse) -> Result<RpcResponse, ClusterError> {
     if let Some(mut chunks) = response.rest.take() {
         let mut body = BytesMut::new();
         while let Some(chunk) = chunks.recv().await {
-            body.extend_from_slice(&chunk.map_err(|error| RpcFailure::Refused(error.to_string()))?);
+            body.extend_from_slice(&chunk.map_err(ClusterError::refused)?);
             if body.len() > ANSWER_LIMIT {
                 let reason = "rpc error: the response is too large for an agent of this version: query a server, or \
                               upgrade the agent";
-                return Err(RpcFailure::Refused(reason.to_owned()));
+                return Err(ClusterError::Refused(reason.to_owned()));
             }
         }
         response.body = body.into();
@@ -103,7 +103,7 @@ pub(super) async fn receive(
     first: RpcFrame,
     replies: ReplyStream,
     permit: OwnedSemaphorePermit,
-) -> Result<RpcResponse, CallError> {
+) -> Result<RpcResponse, ClusterError> {
     match wire::decode_reply(server, first).await {
         Ok(RpcResponse::Api(mut response)) if response.follows => {
             let (sender, chunks) = mpsc::channel(WAITING);
@@ -130,7 +130,8 @@ async fn forward_chunks(mut replies: ReplyStream, to: mpsc::Sender<io::Result<By
             Ok(frame) if frame.kind == CHUNK => Ok(frame.body),
             Ok(frame) if frame.kind == END => return replies.finish(),
             Ok(frame) if frame.kind == FAILURE => {
-                let reason = wire::decode::<RpcFailure>(&frame.body).map_or_else(|reason| reason, |it| it.to_string());
+                let reason =
+                    wire::decode_error(&frame.body).map_or_else(|reason| reason.to_string(), |it| it.to_string());
                 Err(io::Error::other(reason))
             }
             Ok(frame) => Err(io::Error::other(format!("a message of kind {} within a response", frame.kind))),

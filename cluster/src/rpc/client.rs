@@ -16,11 +16,12 @@ use tokio::{
 };
 
 use super::{
-    CallError, chunked_response,
-    message::{ApiResponse, RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate},
+    chunked_response,
+    message::{ApiResponse, RpcRequest, RpcResponse, SubscriptionUpdate},
     wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
-use usher_catalog::proposal::ProposeError;
+
+use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     AgentTransport,
     frame::RpcFrame,
@@ -122,7 +123,7 @@ impl ServerConnections {
         server: SocketAddr,
         request: &RpcRequest,
         deadline: Duration,
-    ) -> Result<RpcResponse, CallError> {
+    ) -> Result<RpcResponse, ClusterError> {
         let watch = match request.is_watch().then(|| self.watches.clone().try_acquire_owned()).transpose() {
             Ok(permit) => permit,
             Err(_) => return Ok(RpcResponse::Api(ApiResponse::too_many_watches(MAX_WATCHES))),
@@ -132,12 +133,12 @@ impl ServerConnections {
         let answer = self.call_uncounted(server, request, deadline, watch).await;
         let mut outage = self.outage.lock();
         *outage = match &answer {
-            Ok(_) | Err(CallError::Failed(_)) => None,
-            Err(error) => {
+            Err(error) if error.is_unanswered() => {
                 failed.increment(1);
                 let since = outage.as_ref().map_or_else(Instant::now, |outage| outage.since);
                 Some(ServerOutage { since, error: error.to_string() })
             }
+            _ => None,
         };
         answer
     }
@@ -148,8 +149,8 @@ impl ServerConnections {
     }
 
     /// The error for a request that no server has done in time.
-    pub(crate) fn timeout_error(&self) -> ProposeError {
-        self.outage().map_or(ProposeError::NoLeader, |outage| ProposeError::Unreachable(outage.error))
+    pub(crate) fn timeout_error(&self) -> ClusterError {
+        self.outage().map_or(ClusterError::NoLeader, |outage| ClusterError::Unreachable(outage.error))
     }
 
     async fn call_uncounted(
@@ -158,11 +159,10 @@ impl ServerConnections {
         request: &RpcRequest,
         deadline: Duration,
         watch: Option<OwnedSemaphorePermit>,
-    ) -> Result<RpcResponse, CallError> {
+    ) -> Result<RpcResponse, ClusterError> {
         let until = Instant::now() + deadline;
-        let unreachable = |reason: String| CallError::Unreachable { server, reason };
-        let body = wire::encode(request, REQUEST_LIMIT)
-            .map_err(|reason| CallError::Failed(RpcFailure::Refused(format!("rpc error: {reason}"))))?;
+        let unreachable = |reason: String| ClusterError::unreachable(server, reason);
+        let body = wire::encode(request, REQUEST_LIMIT)?;
         let permit = match watch {
             Some(permit) => permit,
             None => match timeout_at(until, self.calls.clone().acquire_owned()).await {
@@ -179,7 +179,7 @@ impl ServerConnections {
             let mut pending = PendingCall::new(&link, request, body.clone());
             let answer = match timeout_at(until, pending.answer()).await {
                 Ok(answer) => answer,
-                Err(_) if pending.is_sent() => return Err(CallError::Deadline { server }),
+                Err(_) if pending.is_sent() => return Err(ClusterError::deadline(server)),
                 Err(_) => return Err(unreachable("connection timed out".to_owned())),
             };
             match answer {
@@ -193,7 +193,7 @@ impl ServerConnections {
                 }
                 Err(LinkError { sent: false, .. }) if !is_retry && begun.elapsed() < STALE_LINK_TIME => is_retry = true,
                 Err(LinkError { sent: false, reason }) => return Err(unreachable(reason)),
-                Err(LinkError { sent: true, reason }) => return Err(CallError::Lost { server, reason }),
+                Err(LinkError { sent: true, reason }) => return Err(ClusterError::lost(server, reason)),
             }
         }
     }
@@ -205,9 +205,8 @@ impl ServerConnections {
         &self,
         server: SocketAddr,
         subscription: &T,
-    ) -> Result<UpdateStream, CallError> {
-        let body = wire::encode_subscription(WINDOW, subscription)
-            .map_err(|reason| CallError::Failed(RpcFailure::Refused(format!("rpc error: {reason}"))))?;
+    ) -> Result<UpdateStream, ClusterError> {
+        let body = wire::encode_subscription(WINDOW, subscription)?;
         let link = self.pool.link(&self.transport, server, self.handshake, self.link_config);
         Ok(UpdateStream { server, replies: link.subscribe(SUBSCRIBE, body, WINDOW as usize) })
     }
@@ -253,7 +252,7 @@ pub(crate) struct UpdateStream {
 impl UpdateStream {
     /// Waits for the next update; an error ends the subscription. Of several updates at hand only the newest is
     /// returned. Not cancel safe: an update that is being decoded would be lost.
-    pub(crate) async fn next(&mut self) -> Result<SubscriptionUpdate, CallError> {
+    pub(crate) async fn next(&mut self) -> Result<SubscriptionUpdate, ClusterError> {
         let mut newest = self.replies.next().await;
         let mut taken = 1u32;
         // Skips to the newest update received.
@@ -273,11 +272,11 @@ impl UpdateStream {
                 Ok(_) => Err(self.lost("a response instead of an update".to_owned())),
             },
             Err(LinkError { sent: true, reason }) => Err(self.lost(reason)),
-            Err(LinkError { sent: false, reason }) => Err(CallError::Unreachable { server: self.server, reason }),
+            Err(LinkError { sent: false, reason }) => Err(ClusterError::unreachable(self.server, reason)),
         }
     }
 
-    fn lost(&self, reason: String) -> CallError {
-        CallError::Lost { server: self.server, reason }
+    fn lost(&self, reason: impl std::fmt::Display) -> ClusterError {
+        ClusterError::lost(self.server, reason)
     }
 }

@@ -1,5 +1,5 @@
 //! Requests and responses between agents. Plain values, sent as named MessagePack after a version byte: fields added
-//! later are tolerated in both directions, and an unknown request gets [`RpcFailure::Unknown`].
+//! later are tolerated in both directions, and an unknown request gets an error that says so.
 
 use std::{io, time::Duration};
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use usher_catalog::{
     CoordinateEntry, SubscriptionKey, SubscriptionSnapshot,
     acl::Secret,
-    command::{Command, CommandOutcome},
+    command::{Command, CommandOutcome, CommandRefusal},
 };
 use usher_gossip::event::NewEvent;
 
@@ -193,8 +193,11 @@ pub(crate) enum RpcResponse {
     /// Response to `Propose`.
     Applied {
         index: u64,
-        /// Result of applying the command to the catalog.
+        /// Result of applying the command to the catalog, with a refusal in its released form.
         outcome: CommandOutcome,
+        /// The refusal as it is.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        refusal: Option<CommandRefusal>,
     },
     /// Response to `ReadIndex`.
     Index(u64),
@@ -215,33 +218,6 @@ pub(crate) enum RpcResponse {
     /// Response to `DnsUpdate`: the DNS message.
     DnsUpdated(Vec<u8>),
     Done,
-}
-
-/// Reason a request failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub(crate) enum RpcFailure {
-    /// No leader within the time to wait. Nothing was done.
-    #[error("No cluster leader")]
-    NoLeader,
-    /// The receiver is not the leader, but only the leader may respond. Nothing was done.
-    #[error("not the leader")]
-    NotLeader,
-    /// Leadership was lost in the meantime: it may or may not have been done.
-    #[error("leadership lost while committing log")]
-    #[serde(rename = "Unsure")]
-    OutcomeUnknown,
-    /// Refused for this reason. Nothing was done.
-    #[error("{0}")]
-    Refused(String),
-    /// Too many requests at once. Nothing was done.
-    #[error("rpc error: server is busy")]
-    Busy,
-    /// A rate limit refuses the write of a program. Nothing was done. Only sent to callers that name the program.
-    #[error("rate limit exceeded, try again later or against a different server")]
-    RateLimited,
-    /// This version does not know the request. Nothing was done.
-    #[error("rpc error: the server does not know this request; is it an older version?")]
-    Unknown,
 }
 
 /// Identity of a server, with its state.
@@ -286,6 +262,9 @@ pub struct ApiResponse {
     /// The body; empty if it comes in chunks.
     #[serde(with = "usher_model::binary")]
     pub body: Vec<u8>,
+    /// With status 403: whether the token is the reason. Read it with [`ApiResponse::is_denial`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denial: Option<bool>,
     /// Whether chunks follow on the connection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,

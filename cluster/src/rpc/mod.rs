@@ -12,8 +12,9 @@
 //!   usher_raft ─────────┘                               └────► usher_raft
 //! ```
 //!
-//! - `usher_transport` has the handshake, the frames and the client side of connections.
+//! - `usher_net::transport` has the handshake, the frames and the client side of connections.
 //! - `wire`: encoding of calls. `client`: calls and subscriptions over those connections.
+//! - `released`: errors for agents that know them only by their text.
 //! - `server`, `call_connection`: the server side. `subscribers`: the open subscriptions there.
 //! - `admission`: how hosts join and prove which agent they are.
 //! - `snapshot_rpc`, `certificate_rpc`, `chunked_response`: both sides of a snapshot for a user, of a client agent's
@@ -27,6 +28,7 @@ pub(crate) mod certificate_rpc;
 mod chunked_response;
 mod client;
 pub mod message;
+pub(crate) mod released;
 mod server;
 pub(crate) mod snapshot_rpc;
 mod subscribers;
@@ -38,10 +40,10 @@ use std::net::SocketAddr;
 
 use futures_util::{future::BoxFuture, stream::BoxStream};
 
-use usher_catalog::{SubscriptionKey, acl::Secret};
+use usher_catalog::{SubscriptionKey, acl::Secret, proposal::ClusterError};
 
 use self::admission::HostAdmission;
-use self::message::{RpcFailure, RpcRequest, RpcResponse, SubscriptionUpdate};
+use self::message::{RpcRequest, RpcResponse, SubscriptionUpdate};
 pub use self::snapshot_rpc::{SnapshotFreshness, SnapshotStream};
 pub(crate) use self::{
     client::{ServerConnections, UpdateStream},
@@ -53,10 +55,10 @@ pub(crate) use usher_net::transport::handshake::caller_id;
 /// Handles calls on a server.
 pub(crate) trait RpcHandler: Send + Sync + 'static {
     /// Handles one call. The future is dropped when the caller gives up.
-    fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, RpcFailure>>;
+    fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, ClusterError>>;
 
     /// Takes a snapshot for a user. With `stale` any server may take it, also without a leader.
-    fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, RpcFailure>>;
+    fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, ClusterError>>;
 
     /// Streams the data of a subscription: now and after every change, filtered by the permissions of the tokens.
     fn subscribe(
@@ -77,21 +79,4 @@ pub(crate) trait RpcHandler: Send + Sync + 'static {
         subscription_key: SubscriptionKey,
         tokens: Vec<Secret>,
     ) -> BoxStream<'static, SubscriptionUpdate>;
-}
-
-/// Reason a call has no response.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub(crate) enum CallError {
-    /// The request was not sent: nothing was done.
-    #[error("rpc error: cannot reach server {server}: {reason}")]
-    Unreachable { server: SocketAddr, reason: String },
-    /// The request was sent, but the connection ended without a response: it may or may not have been done.
-    #[error("rpc error: lost server {server}: {reason}")]
-    Lost { server: SocketAddr, reason: String },
-    /// No response within the deadline: it may or may not have been done.
-    #[error("rpc error: no response from server {server} in time")]
-    Deadline { server: SocketAddr },
-    #[error("{0}")]
-    Failed(RpcFailure),
 }

@@ -193,7 +193,9 @@ impl PortListener {
 
     async fn check_certificate(&self, token: Option<Uuid>) -> Result<(), String> {
         match (token, self.handler.admission()) {
-            (Some(token), Some(admission)) => admission.check_certificate(token).await,
+            (Some(token), Some(admission)) => {
+                admission.check_certificate(token).await.map_err(|error| error.to_string())
+            }
             _ => Ok(()),
         }
     }

@@ -15,7 +15,8 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{CallError, RpcHandler, wire};
+use super::{RpcHandler, wire};
+use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     AgentTransport,
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
@@ -70,18 +71,18 @@ pub(crate) async fn fetch(
     server: SocketAddr,
     token: &str,
     stale: bool,
-) -> Result<SnapshotStream, CallError> {
-    let unreachable = |error: io::Error| CallError::Unreachable { server, reason: error.to_string() };
-    let lost = |reason: String| CallError::Lost { server, reason };
+) -> Result<SnapshotStream, ClusterError> {
+    let unreachable = |error: io::Error| ClusterError::unreachable(server, error.to_string());
+    let lost = |reason: String| ClusterError::lost(server, reason);
     let stream = handshake::dial(transport, server, Handshake::USER_SNAPSHOT, DIAL).await.map_err(unreachable)?;
     let (input, mut output) = tokio::io::split(stream);
-    let request = wire::encode(&SnapshotRequest { token: token.to_owned(), stale }, LIMIT).map_err(lost)?;
+    let request = wire::encode(&SnapshotRequest { token: token.to_owned(), stale }, LIMIT)?;
     send_frame(&mut output, &RpcFrame::new(REQUEST, 0, request)).await.map_err(unreachable)?;
     let mut frames = FrameReader::new(BufReader::new(input), LIMIT, MemoryBudget::of_kib(1024), FIRST_FRAME_DEADLINE);
     let first = next(&mut frames).await.map_err(|error| lost(error.to_string()))?;
     let freshness = match first.kind {
-        FRESHNESS => wire::decode(&first.body).map_err(lost)?,
-        FAILED => return Err(CallError::Failed(wire::decode(&first.body).map_err(lost)?)),
+        FRESHNESS => wire::decode(&first.body).map_err(|error| lost(error.to_string()))?,
+        FAILED => return Err(wire::decode_error(&first.body).map_err(|error| lost(error.to_string()))?),
         kind => return Err(lost(format!("a message of kind {kind} instead of a snapshot"))),
     };
     let (sender, content) = mpsc::channel(WAITING);
@@ -124,7 +125,7 @@ async fn next<R: AsyncRead + Unpin>(frames: &mut FrameReader<R>) -> io::Result<R
 
 /// Handles a snapshot request on a connection after its handshake.
 pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, handler: &dyn RpcHandler) -> io::Result<()> {
-    let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+    let invalid = |reason: wire::WireError| io::Error::new(io::ErrorKind::InvalidData, reason);
     let (input, mut output) = tokio::io::split(stream);
     let mut frames = FrameReader::new(input, LIMIT, MemoryBudget::of_kib(1024), FRAME_DEADLINE);
     let request = next(&mut frames).await?;
@@ -132,7 +133,7 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, handler: &dyn Rp
     let snapshot = match handler.save_snapshot(token, stale).await {
         Ok(snapshot) => snapshot,
         Err(failure) => {
-            let failed = RpcFrame::new(FAILED, 0, wire::encode(&failure, LIMIT).map_err(invalid)?);
+            let failed = RpcFrame::new(FAILED, 0, wire::encode_error(&failure));
             with_write_deadline(write_frame(&mut output, &failed)).await?;
             return with_write_deadline(output.shutdown()).await;
         }

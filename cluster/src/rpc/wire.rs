@@ -5,10 +5,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{
-    CallError,
-    message::{RpcFailure, RpcResponse},
-};
+use super::{message::RpcResponse, released::ReleasedError};
+use usher_catalog::proposal::ClusterError;
 use usher_model::msgpack;
 use usher_net::transport::frame::RpcFrame;
 
@@ -41,62 +39,108 @@ pub(super) const ANSWER_LIMIT: usize = 64 * 1024 * 1024;
 /// The largest response in parts, in bytes: enough for a service with all its instances.
 pub(super) const LONG_LIMIT: usize = 1024 * 1024 * 1024;
 
+/// A message cannot be encoded or decoded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WireError {
+    #[error("a message of {size} bytes is too large: the limit is {limit}")]
+    TooLarge { size: usize, limit: usize },
+    #[error("version {0} of a message is not known")]
+    Version(u8),
+    #[error("a message without content")]
+    Empty,
+    #[error("a response of unknown kind {0}")]
+    Kind(u8),
+    #[error(transparent)]
+    Content(#[from] msgpack::Error),
+    #[error(transparent)]
+    Thread(#[from] std::io::Error),
+}
+
+impl From<WireError> for ClusterError {
+    fn from(error: WireError) -> Self {
+        Self::Refused(format!("rpc error: {error}"))
+    }
+}
+
 /// Encodes a value, unless it is larger than `limit`.
-pub(super) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, String> {
+pub(super) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, WireError> {
     let mut bytes = vec![VERSION];
-    msgpack::encode(&mut bytes, value).map_err(|error| error.to_string())?;
+    msgpack::encode(&mut bytes, value)?;
     if bytes.len() > limit {
-        return Err(format!("a message of {} bytes is too large: the limit is {limit}", bytes.len()));
+        return Err(WireError::TooLarge { size: bytes.len(), limit });
     }
     Ok(bytes.into())
 }
 
-/// Builds the frame of a failure.
-pub(super) fn failure_frame(id: u64, reason: &RpcFailure) -> RpcFrame {
-    // A failure's text is short; if encoding fails, the frame's kind alone says enough.
-    RpcFrame::new(FAILURE, id, encode(reason, ANSWER_LIMIT).unwrap_or_default())
+pub(super) fn failure_frame(id: u64, error: &ClusterError) -> RpcFrame {
+    RpcFrame::new(FAILURE, id, encode_error(error))
+}
+
+/// Encodes an error in its released form, and after that as it is. Agents that know only the first ignore the rest.
+pub(super) fn encode_error(error: &ClusterError) -> Bytes {
+    let mut bytes = vec![VERSION];
+    // Writing to a vector cannot fail.
+    let _ = msgpack::encode(&mut bytes, &ReleasedError::of(error));
+    let _ = msgpack::encode(&mut bytes, &for_caller(error));
+    bytes.into()
+}
+
+/// An error of this server as its caller has to see it: some kinds describe the agent that has them.
+fn for_caller(error: &ClusterError) -> ClusterError {
+    match error {
+        ClusterError::Unreachable(reason) => ClusterError::refused(reason),
+        ClusterError::Lost(_) | ClusterError::Stopped(_) => ClusterError::OutcomeUnknown,
+        error => error.clone(),
+    }
+}
+
+/// Decodes an error. Its released form serves if the other is missing, or of a kind that this version does not know.
+pub(super) fn decode_error(bytes: &[u8]) -> Result<ClusterError, WireError> {
+    let released: ReleasedError = decode(bytes)?;
+    let rest = bytes.get(1 + msgpack::encoded_length(&released)..).unwrap_or_default();
+    Ok(msgpack::decode(rest).unwrap_or_else(|_| released.into()))
 }
 
 /// Decodes a value.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     match bytes.split_first() {
-        Some((&VERSION, body)) => msgpack::decode(body).map_err(|error| error.to_string()),
-        Some((version, _)) => Err(format!("version {version} of a message is not known")),
-        None => Err("a message without content".to_owned()),
+        Some((&VERSION, body)) => Ok(msgpack::decode(body)?),
+        Some((version, _)) => Err(WireError::Version(*version)),
+        None => Err(WireError::Empty),
     }
 }
 
 /// Decodes the response in a frame.
-pub(super) async fn decode_reply(server: SocketAddr, frame: RpcFrame) -> Result<RpcResponse, CallError> {
-    let not_understood = |reason: String| CallError::Lost { server, reason };
+pub(super) async fn decode_reply(server: SocketAddr, frame: RpcFrame) -> Result<RpcResponse, ClusterError> {
+    let not_understood = |reason: WireError| ClusterError::lost(server, reason);
     match frame.kind {
         ANSWER => decode_offloaded(frame.body).await.map_err(not_understood),
-        FAILURE => Err(CallError::Failed(decode(&frame.body).map_err(not_understood)?)),
-        other => Err(not_understood(format!("a response of unknown kind {other}"))),
+        FAILURE => Err(decode_error(&frame.body).map_err(not_understood)?),
+        other => Err(not_understood(WireError::Kind(other))),
     }
 }
 
 /// Decodes a value, on a blocking thread if it is large.
-pub(super) async fn decode_offloaded<T: DeserializeOwned + Send + 'static>(bytes: Bytes) -> Result<T, String> {
+pub(super) async fn decode_offloaded<T: DeserializeOwned + Send + 'static>(bytes: Bytes) -> Result<T, WireError> {
     if bytes.len() <= MAX_INLINE_BYTES {
         return decode(&bytes);
     }
-    usher_platform::blocking::run(move || decode(&bytes)).await.map_err(|error| error.to_string())?
+    usher_platform::blocking::run(move || decode(&bytes)).await?
 }
 
 /// Encodes a value, on a blocking thread if it is `large`.
-pub(super) async fn encode_offloaded<T>(value: T, large: bool, limit: usize) -> Result<Bytes, String>
+pub(super) async fn encode_offloaded<T>(value: T, large: bool, limit: usize) -> Result<Bytes, WireError>
 where
     T: Serialize + Send + 'static,
 {
     if !large {
         return encode(&value, limit);
     }
-    usher_platform::blocking::run(move || encode(&value, limit)).await.map_err(|error| error.to_string())?
+    usher_platform::blocking::run(move || encode(&value, limit)).await?
 }
 
 /// Encodes a subscription: its window, then its key or request.
-pub(super) fn encode_subscription<T: Serialize>(window: u32, subscription: &T) -> Result<Bytes, String> {
+pub(super) fn encode_subscription<T: Serialize>(window: u32, subscription: &T) -> Result<Bytes, WireError> {
     let mut bytes = window.to_be_bytes().to_vec();
     bytes.extend(encode(subscription, REQUEST_LIMIT)?);
     Ok(bytes.into())

@@ -7,9 +7,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
+use usher_catalog::proposal::ClusterError;
 
 use super::{SubscriptionContext, upstream_servers::UpstreamServers};
-use crate::rpc::{CallError, message::LeaderPresence};
+use crate::rpc::message::LeaderPresence;
 
 /// Pause between requests.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,7 +63,7 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
 
 impl ServerMonitor {
     /// Takes over the server's applied index, and returns whether it has a leader; `None` if it is gone meanwhile.
-    async fn probe(&mut self, server: SocketAddr) -> Result<Option<LeaderPresence>, CallError> {
+    async fn probe(&mut self, server: SocketAddr) -> Result<Option<LeaderPresence>, ClusterError> {
         let SubscriptionContext { catalog, servers, .. } = &*self.context;
         let is_known = self.server.take() == Some(server) && !self.is_leaderless;
         let update = tokio::select! {

@@ -9,7 +9,8 @@ use super::{
     SubscriptionContext, SubscriptionKey,
     partial_catalog::{ApplyResult, NewSubscription, SubscriptionProgress},
 };
-use crate::rpc::{CallError, message::LeaderPresence};
+use crate::rpc::message::LeaderPresence;
+use usher_catalog::proposal::ClusterError;
 use usher_platform::backoff::Backoff;
 
 /// A subscription is renewed after this time, and up to as long again, so that load moves to servers that joined later.
@@ -165,7 +166,7 @@ impl SubscriptionTask {
         lost
     }
 
-    fn end_lost(&self, server: SocketAddr, had_update: bool, error: Option<CallError>) -> SubscriptionEnd {
+    fn end_lost(&self, server: SocketAddr, had_update: bool, error: Option<ClusterError>) -> SubscriptionEnd {
         let error = error.map_or_else(|| "no response".to_owned(), |error| error.to_string());
         tracing::debug!(target: "agent.client", %server, error, interest = ?self.key, "subscription ended");
         SubscriptionEnd::Lost { had_update }

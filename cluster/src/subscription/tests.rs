@@ -28,10 +28,11 @@ use super::{
     upstream::{PROBE_KEY, SubscriptionUpstream},
     upstream_servers::{ServerTimeouts, UpstreamServers},
 };
-use crate::rpc::{CallError, message::LeaderPresence};
+use crate::rpc::message::LeaderPresence;
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, SubscriptionSource, Topic,
     command::{Command, Registration},
+    proposal::ClusterError,
 };
 use usher_model::Service;
 use usher_platform::tasks::Tasks;
@@ -106,9 +107,9 @@ impl Cluster {
     }
 
     /// The server, if it is up.
-    fn reach(&self, server: SocketAddr) -> Result<Arc<Server>, CallError> {
+    fn reach(&self, server: SocketAddr) -> Result<Arc<Server>, ClusterError> {
         self.requests.fetch_add(1, Ordering::SeqCst);
-        let unreachable = || CallError::Unreachable { server, reason: "down".to_owned() };
+        let unreachable = || ClusterError::unreachable(server, "down".to_owned());
         if self.down.lock().contains(&server) {
             return Err(unreachable());
         }
@@ -168,7 +169,7 @@ impl SubscriptionUpstream for Cluster {
         &self,
         address: SocketAddr,
         key: SubscriptionKey,
-    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, CallError>>, CallError>> {
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         async move {
             let server = self.reach(address)?;
             server.subscriptions.fetch_add(1, Ordering::SeqCst);
@@ -178,7 +179,7 @@ impl SubscriptionUpstream for Cluster {
             let updates = follow(server.catalog.clone(), key, SubscriberAcl::default()).map(Ok);
             let cut = stream::once(async move {
                 server.cut.notified().await;
-                Err(CallError::Lost { server: address, reason: "cut".to_owned() })
+                Err(ClusterError::lost(address, "cut".to_owned()))
             });
             Ok(stream::select(updates, cut).boxed())
         }
@@ -191,22 +192,22 @@ impl SubscriptionUpstream for Cluster {
         key: SubscriptionKey,
         at_least: u64,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
         async move {
             let server = self.reach(address)?;
             server.fetches.fetch_add(usize::from(key != PROBE_KEY), Ordering::SeqCst);
             let reached = tokio::time::timeout(deadline, server.catalog.wait_for_index(at_least)).await;
-            reached.map_err(|_| CallError::Deadline { server: address })?;
+            reached.map_err(|_| ClusterError::deadline(address))?;
             Ok(current_update(&server.catalog, key))
         }
         .boxed()
     }
 
-    fn progress(&self, address: SocketAddr, _: Option<u64>) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
+    fn progress(&self, address: SocketAddr, _: Option<u64>) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
         self.fetch(address, PROBE_KEY, 0, Duration::from_secs(1))
     }
 
-    fn leader_presence(&self, address: SocketAddr, _: Duration) -> BoxFuture<'_, Result<LeaderPresence, CallError>> {
+    fn leader_presence(&self, address: SocketAddr, _: Duration) -> BoxFuture<'_, Result<LeaderPresence, ClusterError>> {
         async move {
             let silence = *self.reach(address)?.silence.lock();
             Ok(silence.map_or(LeaderPresence::Present, LeaderPresence::AbsentFor))

@@ -15,12 +15,10 @@ use futures_util::{
 
 use super::{SubscriptionKey, SubscriptionUpdate, subscriber_acl::own_tokens};
 use crate::rpc::{
-    CallError, ServerConnections, UpdateStream,
-    message::{
-        ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcFailure, RpcRequest, RpcResponse, SubscribeRequest,
-    },
+    ServerConnections, UpdateStream,
+    message::{ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse, SubscribeRequest},
 };
-use usher_catalog::authz::AclResolver;
+use usher_catalog::{authz::AclResolver, proposal::ClusterError};
 
 /// Time limit for a response about the server's progress, beside the time that it waits for news.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
@@ -35,7 +33,7 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         &self,
         server: SocketAddr,
         key: SubscriptionKey,
-    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, CallError>>, CallError>>;
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>>;
 
     /// The state of `key` once log entry `at_least` is applied there.
     fn fetch(
@@ -44,14 +42,14 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         key: SubscriptionKey,
         at_least: u64,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>>;
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
 
     /// Whether the server has a leader.
     fn leader_presence(
         &self,
         server: SocketAddr,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<LeaderPresence, CallError>>;
+    ) -> BoxFuture<'_, Result<LeaderPresence, ClusterError>>;
 
     /// The server's applied index, with next to no data. With `newer_than` the server responds once it has a later one or
     /// has lost its leader, if its version can wait for that.
@@ -59,7 +57,7 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         &self,
         server: SocketAddr,
         newer_than: Option<u64>,
-    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>>;
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
 }
 
 /// A read that any server answers from its own state, with its leader contact in the header.
@@ -79,7 +77,7 @@ impl SubscriptionUpstream for RpcUpstream {
         &self,
         server: SocketAddr,
         key: SubscriptionKey,
-    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, CallError>>, CallError>> {
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         let tokens = own_tokens(&self.acl_resolver);
         let subscription = match &self.relayed {
             // The form that all versions know.
@@ -98,7 +96,7 @@ impl SubscriptionUpstream for RpcUpstream {
         key: SubscriptionKey,
         at_least: u64,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
         let tokens = own_tokens(&self.acl_resolver);
         let request = match &self.relayed {
             None => RpcRequest::Fetch { interest: key, at_least, consistent: false, tokens, newer_than: None },
@@ -111,7 +109,7 @@ impl SubscriptionUpstream for RpcUpstream {
         &self,
         server: SocketAddr,
         newer_than: Option<u64>,
-    ) -> BoxFuture<'_, Result<SubscriptionUpdate, CallError>> {
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
         if self.relayed.is_some() {
             return self.fetch(server, PROBE_KEY, 0, PROGRESS_DEADLINE);
         }
@@ -125,7 +123,7 @@ impl SubscriptionUpstream for RpcUpstream {
         &self,
         server: SocketAddr,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<LeaderPresence, CallError>> {
+    ) -> BoxFuture<'_, Result<LeaderPresence, ClusterError>> {
         async move {
             if self.relayed.is_some() {
                 let update = self.fetch(server, PROBE_KEY, 0, deadline).await?;
@@ -136,7 +134,7 @@ impl SubscriptionUpstream for RpcUpstream {
                 ApiRequest { method: "GET".to_owned(), uri: LEADER_CONTACT_URI.to_owned(), ..ApiRequest::default() };
             match self.connections.call(server, &RpcRequest::Api { request, leader_only: false }, deadline).await? {
                 RpcResponse::Api(response) => Ok(leader_of(&response)),
-                _ => Err(CallError::Failed(RpcFailure::Unknown)),
+                _ => Err(ClusterError::UnknownRequest),
             }
         }
         .boxed()
@@ -149,17 +147,17 @@ impl RpcUpstream {
         server: SocketAddr,
         request: RpcRequest,
         deadline: Duration,
-    ) -> Result<SubscriptionUpdate, CallError> {
+    ) -> Result<SubscriptionUpdate, ClusterError> {
         match self.connections.call(server, &request, deadline).await? {
             RpcResponse::View(update) => Ok(update),
             // The response is of another kind than the request.
-            _ => Err(CallError::Failed(RpcFailure::Unknown)),
+            _ => Err(ClusterError::UnknownRequest),
         }
     }
 }
 
 /// Reads updates until an error, which is included.
-fn updates(subscription: UpdateStream) -> BoxStream<'static, Result<SubscriptionUpdate, CallError>> {
+fn updates(subscription: UpdateStream) -> BoxStream<'static, Result<SubscriptionUpdate, ClusterError>> {
     let updates = stream::unfold(Some(subscription), async |subscription| {
         let mut subscription = subscription?;
         let next = subscription.next().await;

@@ -23,7 +23,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Origin, authz::Authorizer};
-use usher_cluster::{agent::Datacenter, datacenter::RouteError};
+use usher_cluster::agent::Datacenter;
 use usher_model::{
     Check,
     api::DnsInspector,
@@ -57,7 +57,7 @@ pub(crate) struct RequestContext {
     /// Whether results were left out because the caller may not read them.
     pub(crate) filtered_by_acls: Arc<AtomicBool>,
     /// The datacenter of `?dc=`, or the agent's own.
-    pub(crate) datacenter: Result<Datacenter, RouteError>,
+    pub(crate) datacenter: Result<Datacenter, ClusterError>,
     /// The DNS of this agent, for its statistics; `None` if it does not serve DNS.
     pub(crate) dns: Option<Arc<dyn DnsInspector>>,
     /// Whether the caller prefers text to JSON.
@@ -164,7 +164,7 @@ impl RequestContext {
     }
 
     /// The datacenter of the request, for reading its catalog and writing to it.
-    pub(crate) fn datacenter(&self) -> Result<&Datacenter, RouteError> {
+    pub(crate) fn datacenter(&self) -> Result<&Datacenter, ClusterError> {
         self.datacenter.as_ref().map_err(Clone::clone)
     }
 

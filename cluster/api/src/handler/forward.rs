@@ -15,10 +15,9 @@ use std::{borrow::Cow, io::Read as _};
 
 use http::{StatusCode, header::HeaderName};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use usher_catalog::SubscriptionKey;
+use usher_catalog::{SubscriptionKey, proposal::ClusterError};
 use usher_cluster::{
     agent::{Agent, Datacenter, Destination},
-    datacenter::RouteError,
     rpc::message::{ApiRequest, ApiResponse},
 };
 
@@ -144,7 +143,7 @@ pub(crate) async fn ask_datacenter(
     target: &str,
     method: &str,
     path: &str,
-) -> Result<Reply, RouteError> {
+) -> Result<Reply, ClusterError> {
     let request = ApiRequest {
         method: method.to_owned(),
         uri: format!("{path}?dc={}", utf8_percent_encode(target, NON_ALPHANUMERIC)),

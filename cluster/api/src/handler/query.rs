@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use tokio::time::Instant;
-use usher_catalog::{CatalogState, Indexed, Topic, proposal::ProposeError};
+use usher_catalog::{CatalogState, Indexed, Topic, proposal::ClusterError};
 use usher_cluster::agent::Datacenter;
 use usher_raft::Leadership;
 
@@ -180,7 +180,7 @@ pub(crate) async fn ensure_consistency(datacenter: &Datacenter, consistency: Con
         // The state is not loaded yet. The leader has it at once, and the other servers soon after they find a leader.
         let ready =
             Box::pin(tokio::time::timeout(datacenter.options().rpc_hold, datacenter.catalog().wait_for_index(0)));
-        ready.await.map_err(|_| ProposeError::NoLeader)?;
+        ready.await.map_err(|_| ClusterError::NoLeader)?;
     }
     match consistency {
         Consistency::Stale => Ok(()),

@@ -7,8 +7,8 @@ use futures_util::stream::BoxStream;
 use http::{Request, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
-use usher_catalog::{command::CommandRefusal, proposal::ProposeError};
-use usher_cluster::datacenter::RouteError;
+use usher_catalog::{command::CommandRefusal, proposal::ClusterError};
+
 use usher_local::{LocalError, health::ReportError};
 use usher_model::permission::PermissionDenied;
 
@@ -180,12 +180,14 @@ pub(crate) struct ApiError {
     pub(crate) has_read_headers: bool,
     /// The allowed methods, for status 405.
     pub(crate) allowed_methods: Option<String>,
+    /// Whether the token is the reason.
+    pub(crate) is_denial: bool,
 }
 
 impl ApiError {
     /// An error with the given status.
     pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, message: text.into(), has_read_headers: false, allowed_methods: None }
+        Self { status, message: text.into(), has_read_headers: false, allowed_methods: None, is_denial: false }
     }
 
     /// Status 400 with exactly this text.
@@ -221,21 +223,15 @@ impl ApiError {
 
 impl From<PermissionDenied> for ApiError {
     fn from(error: PermissionDenied) -> Self {
-        Self::new(StatusCode::FORBIDDEN, error.to_string())
+        Self { is_denial: true, ..Self::new(StatusCode::FORBIDDEN, error.to_string()) }
     }
 }
 
-impl From<RouteError> for ApiError {
-    fn from(error: RouteError) -> Self {
-        Self::internal(error.to_string())
-    }
-}
-
-impl From<ProposeError> for ApiError {
-    fn from(error: ProposeError) -> Self {
+impl From<ClusterError> for ApiError {
+    fn from(error: ClusterError) -> Self {
         match error {
-            ProposeError::Denied(denied) => denied.into(),
-            ProposeError::RateLimited => Self::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
+            ClusterError::Denied(denied) => denied.into(),
+            ClusterError::RateLimited => Self::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
             error => Self::internal(error.to_string()),
         }
     }

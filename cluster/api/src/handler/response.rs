@@ -158,6 +158,8 @@ fn milliseconds(duration: Duration) -> u64 {
 
 /// Converts an outcome for another agent, without this agent's configured headers and format.
 pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
+    let denial =
+        outcome.as_ref().err().filter(|error| error.status == StatusCode::FORBIDDEN).map(|error| error.is_denial);
     let mut reply = outcome.unwrap_or_else(error_reply);
     let mut headers = HeaderMap::new();
     if let Some(meta) = reply.meta {
@@ -187,7 +189,7 @@ pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
     let to_pair =
         |(name, value): (&HeaderName, &HeaderValue)| Some((name.to_string(), value.to_str().ok()?.to_owned()));
     let headers = headers.iter().filter_map(to_pair).collect();
-    ApiResponse { status: reply.status.as_u16(), headers, body, rest, ..ApiResponse::default() }
+    ApiResponse { status: reply.status.as_u16(), headers, body, rest, denial, ..ApiResponse::default() }
 }
 
 /// A buffered body, compressed if the client accepts it.

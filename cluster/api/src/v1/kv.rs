@@ -124,7 +124,7 @@ pub(crate) async fn delete(cx: RequestContext) -> Result<Reply, ApiError> {
 async fn write(cx: &RequestContext, operation: KvOperation) -> Result<Reply, ApiError> {
     match cx.datacenter()?.write(Command::Key(operation)).await?.outcome {
         Ok(_) => Reply::json(&true),
-        Err(CommandRefusal::Unmet(_)) => Reply::json(&false),
+        Err(CommandRefusal::Unmet(_) | CommandRefusal::Outdated(_)) => Reply::json(&false),
         Err(refusal) => Err(refusal.into()),
     }
 }

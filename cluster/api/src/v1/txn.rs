@@ -56,13 +56,13 @@ pub(crate) async fn txn(cx: RequestContext) -> Result<Reply, ApiError> {
                 if let TxnOp::Key(KvOperation { verb: KvVerb::GetTree, key, .. }) = &operation
                     && let Err(denied) = authorize_listing(&cx, key)
                 {
-                    failed.push(FailedOperation { operation: index, reason: denied.message });
+                    failed.push(FailedOperation { operation: index, reason: denied.message, is_stale: false });
                 }
                 operations.push(operation);
             }
             Err(InvalidOperation { reason, writes }) => {
                 reads &= !writes;
-                failed.push(FailedOperation { operation: index, reason });
+                failed.push(FailedOperation { operation: index, reason, is_stale: false });
             }
         }
     }

@@ -185,7 +185,7 @@ impl fmt::Display for Permission<'_> {
 }
 
 /// The request is refused. Clients match the beginnings of the texts.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 #[error("{0}")]
 pub struct PermissionDenied(String);
 
@@ -205,7 +205,7 @@ impl PermissionDenied {
         Self(format!("{}: {reason}", Self::PERMISSION_DENIED))
     }
 
-    /// Recognises a refusal in the error text of another agent.
+    /// Recognises a refusal in the error text of an agent that sends no codes.
     pub fn parse(text: &str) -> Option<Self> {
         (text.starts_with(Self::PERMISSION_DENIED) || text == Self::ACL_NOT_FOUND).then(|| Self(text.to_owned()))
     }

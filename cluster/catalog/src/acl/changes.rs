@@ -201,9 +201,7 @@ fn ensure_defaults(acl: &mut AclWriter, index: u64, defaults: AclDefaults) {
 
 fn bootstrap(acl: &mut AclWriter, index: u64, token: AclToken, reset: Option<u64>) -> Result<(), CommandRefusal> {
     if acl.bootstrap_index > 0 && reset != Some(acl.bootstrap_index) {
-        let reset_index = acl.bootstrap_index;
-        let text = format!("Permission denied: ACL bootstrap no longer allowed (reset index: {reset_index})");
-        return Err(CommandRefusal::Invalid(text));
+        return Err(CommandRefusal::BootstrapUsed { reset_index: acl.bootstrap_index });
     }
     create_token(acl, index, token)?;
     acl.bootstrap_index = index;
@@ -212,7 +210,7 @@ fn bootstrap(acl: &mut AclWriter, index: u64, token: AclToken, reset: Option<u64
 
 fn create_token(acl: &mut AclWriter, index: u64, token: AclToken) -> Result<(), CommandRefusal> {
     if acl.tokens.contains_key(&token.accessor) {
-        return Err(invalid("Invalid Token: AccessorID is already in use"));
+        return Err(CommandRefusal::AccessorInUse);
     }
     if acl.by_secret(&token.secret).is_some() || token.secret == acl.server_secret {
         return Err(invalid("Invalid Token: SecretID is already in use"));

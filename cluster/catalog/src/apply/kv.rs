@@ -32,7 +32,7 @@ pub(crate) fn apply(
         KvVerb::Set => Ok(put_pair(state, index, operation, LockChange::Keep, changes)),
         KvVerb::Cas => match is_at_index(state, &operation) {
             true => Ok(put_pair(state, index, operation, LockChange::Keep, changes)),
-            false => Err(unmet(format!("failed to set key {:?}, index is stale", operation.key))),
+            false => Err(CommandRefusal::Outdated(format!("failed to set key {:?}, index is stale", operation.key))),
         },
         KvVerb::Lock => lock(state, index, operation, changes),
         KvVerb::Unlock => unlock(state, index, operation, changes),
@@ -43,7 +43,10 @@ pub(crate) fn apply(
         KvVerb::DeleteCas => {
             let is_gone = state.kv.get(&operation.key).is_none();
             if !is_gone && !is_at_index(state, &operation) {
-                return Err(unmet(format!("failed to delete key {:?}, index is stale", operation.key)));
+                return Err(CommandRefusal::Outdated(format!(
+                    "failed to delete key {:?}, index is stale",
+                    operation.key
+                )));
             }
             remove_key(state, index, &operation.key, changes);
             Ok(Vec::new())

@@ -13,7 +13,7 @@ use crate::{
     outcome::{CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
     registration::{Deregistration, Registration},
     state::CatalogState,
-    transaction::{CatalogVerb, MISSING_NODE, MISSING_SERVICE, STALE_INDEX, TxnOp},
+    transaction::{CatalogVerb, TxnOp},
     watch::ChangeSet,
 };
 use usher_model::{Check, Node, Service};
@@ -39,7 +39,7 @@ pub(crate) fn apply(
     for (position, operation) in operations.into_iter().enumerate() {
         match apply_operation(&mut next, index, operation, &mut touched) {
             Ok(found) => results.extend(found),
-            Err(refusal) => failed.push(FailedOperation { operation: position, reason: refusal.to_string() }),
+            Err(refusal) => failed.push(FailedOperation::of(position, &refusal)),
         }
     }
     if !failed.is_empty() {
@@ -150,7 +150,7 @@ fn apply_to_check(
             let service = &check.service_id;
             let has_service = state.nodes.get(&*fold_case(&node)).is_some_and(|entry| entry.service(service).is_some());
             if !service.is_empty() && !has_service {
-                return Err(CommandRefusal::Invalid(MISSING_SERVICE.to_owned()));
+                return Err(CommandRefusal::Outdated("Missing service registration".to_owned()));
             }
             register(state, index, Registration { checks: vec![check], ..registration }, changes)?;
         }
@@ -166,7 +166,7 @@ fn apply_to_check(
 /// A registration that leaves the node itself unchanged.
 fn registration_for_node(state: &CatalogState, node: &str) -> Result<Registration, CommandRefusal> {
     if !state.nodes.contains_key(&*fold_case(node)) {
-        return Err(CommandRefusal::Invalid(MISSING_NODE.to_owned()));
+        return Err(CommandRefusal::Outdated("Missing node registration".to_owned()));
     }
     Ok(Registration { node: node.to_owned(), skip_node_update: true, ..Registration::default() })
 }
@@ -181,15 +181,13 @@ enum VerbAction {
 /// Checks the conditions of `verb` for an item last changed at `known` (`None`: it does not exist). `wanted` is the
 /// index the client gave.
 fn check_verb(verb: CatalogVerb, known: Option<u64>, wanted: u64, item: &str) -> Result<VerbAction, CommandRefusal> {
-    let unmet = |text: String| Err(CommandRefusal::Unmet(text));
+    let outdated = |verb: &str| Err(CommandRefusal::Outdated(format!("failed to {verb} {item}, index is stale")));
     match verb {
-        CatalogVerb::Get if known.is_none() => unmet(format!("{item} doesn't exist")),
+        CatalogVerb::Get if known.is_none() => Err(CommandRefusal::Unmet(format!("{item} doesn't exist"))),
         CatalogVerb::Get => Ok(VerbAction::Read),
-        CatalogVerb::Cas if known.unwrap_or_default() != wanted => {
-            unmet(format!("failed to set {item}, {STALE_INDEX}"))
-        }
+        CatalogVerb::Cas if known.unwrap_or_default() != wanted => outdated("set"),
         CatalogVerb::Set | CatalogVerb::Cas => Ok(VerbAction::Write),
-        CatalogVerb::DeleteCas if known != Some(wanted) => unmet(format!("failed to delete {item}, {STALE_INDEX}")),
+        CatalogVerb::DeleteCas if known != Some(wanted) => outdated("delete"),
         CatalogVerb::Delete | CatalogVerb::DeleteCas => Ok(VerbAction::Remove),
     }
 }

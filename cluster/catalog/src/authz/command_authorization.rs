@@ -181,7 +181,7 @@ impl Authorizer {
     fn authorize_transaction(&self, operations: &[TxnOp], state: &CatalogState) -> AuthorizationResult {
         let refused = operations.iter().enumerate().filter_map(|(position, operation)| {
             let reason = self.authorize_operation(operation, state).err()?.to_string();
-            Some(FailedOperation { operation: position, reason })
+            Some(FailedOperation { operation: position, reason, is_stale: false })
         });
         let failed: Vec<FailedOperation> = refused.collect();
         if failed.is_empty() { Ok(()) } else { Err(CommandRejection::Refused(CommandRefusal::Transaction(failed))) }

@@ -11,14 +11,14 @@ use crate::registrations::SyncTarget;
 use usher_catalog::{
     acl::Secret,
     command::{Command, Registration},
-    proposal::ProposeError,
+    proposal::ClusterError,
 };
 use usher_model::{Check, permission::PermissionDenied};
 
 impl CatalogSync {
     /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting
     /// would block registrations of these services, and the results are sent later with their latest state.
-    pub(crate) async fn push_results(&self, keys: &[String]) -> Result<(), ProposeError> {
+    pub(crate) async fn push_results(&self, keys: &[String]) -> Result<(), ClusterError> {
         let records = self.registrations.load();
         let mut by_token: BTreeMap<Secret, Vec<String>> = BTreeMap::new();
         for key in keys {
@@ -27,7 +27,7 @@ impl CatalogSync {
         }
         for (token, keys) in by_token {
             match self.push_results_with(token.reveal(), &keys).await {
-                Err(ProposeError::Denied(denied)) => self.push_denied_results(&token, &keys, denied).await?,
+                Err(ClusterError::Denied(denied)) => self.push_denied_results(&token, &keys, denied).await?,
                 pushed => pushed?,
             }
         }
@@ -42,11 +42,11 @@ impl CatalogSync {
         token: &Secret,
         keys: &[String],
         denied: PermissionDenied,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<(), ClusterError> {
         let own_token = self.own_token();
         if own_token != *token {
             match self.push_results_with(own_token.reveal(), keys).await {
-                Err(ProposeError::Denied(_)) => {}
+                Err(ClusterError::Denied(_)) => {}
                 Err(error) => return Err(error),
                 Ok(()) => {
                     tracing::warn!(
@@ -61,11 +61,11 @@ impl CatalogSync {
         }
         for key in keys {
             let alone = match keys.len() {
-                1 => Err(ProposeError::Denied(denied.clone())),
+                1 => Err(ClusterError::Denied(denied.clone())),
                 _ => self.push_results_with(token.reveal(), std::slice::from_ref(key)).await,
             };
             match alone {
-                Err(ProposeError::Denied(denied)) => tracing::warn!(
+                Err(ClusterError::Denied(denied)) => tracing::warn!(
                     target: "agent",
                     error = %denied,
                     "The result of a check is blocked by access control, and the catalog has an older one: check={key}"
@@ -76,7 +76,7 @@ impl CatalogSync {
         Ok(())
     }
 
-    async fn push_results_with(&self, token: &str, keys: &[String]) -> Result<(), ProposeError> {
+    async fn push_results_with(&self, token: &str, keys: &[String]) -> Result<(), ClusterError> {
         let records = self.registrations.load();
         let targets: BTreeSet<SyncTarget> = keys.iter().filter_map(|key| records.target_of_check(key)).collect();
         let locks = self.lock_all(&targets).await;

@@ -46,7 +46,7 @@ use usher_catalog::{
     acl::Secret,
     authz::AclResolver,
     command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},
-    proposal::{AppliedCommand, ProposeError},
+    proposal::{AppliedCommand, ClusterError},
     transaction,
 };
 use usher_model::{msgpack::encoded_length, permission::PermissionDenied};
@@ -60,26 +60,6 @@ const MAX_BATCH_TARGETS: usize = 32;
 const MAX_PUSHES: usize = 4;
 /// Attempts for one target if the catalog changes meanwhile.
 const MAX_PLAN_ATTEMPTS: usize = 4;
-
-/// Reason why the catalog does not have a registration.
-#[derive(Debug)]
-enum PushError {
-    /// There is no leader. This registration and all others are retried later.
-    Unavailable(ProposeError),
-    /// The catalog refuses it for good, or it is too large.
-    Rejected(String),
-    /// Its token lacks permission. Every full sync retries it, since the token may get that permission.
-    Denied(PermissionDenied),
-}
-
-impl From<ProposeError> for PushError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::Denied(denied) => Self::Denied(denied),
-            error => Self::Unavailable(error),
-        }
-    }
-}
 
 /// Changes of several targets for one transaction.
 #[derive(Default)]
@@ -190,7 +170,7 @@ impl CatalogSync {
     }
 
     /// Full sync: compares all registrations with the catalog, and sends those that differ.
-    pub(crate) async fn sync_full(&self) -> Result<(), ProposeError> {
+    pub(crate) async fn sync_full(&self) -> Result<(), ClusterError> {
         let written = self.writes.last();
         self.proposer.refresh_own_node(0).await?;
         if let Some(index) = written {
@@ -231,7 +211,7 @@ impl CatalogSync {
     }
 
     /// Synchronises these targets. An error concerns all of them.
-    pub(crate) async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ProposeError> {
+    pub(crate) async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ClusterError> {
         let groups: Vec<BTreeSet<SyncTarget>> =
             targets.chunks(MAX_BATCH_TARGETS).map(|group| group.iter().cloned().collect()).collect();
         let mut pushes = stream::iter(groups)
@@ -239,10 +219,10 @@ impl CatalogSync {
                 for target in self.push_batched(group, mode).await? {
                     let _lock = self.lock(&target).await;
                     match self.push_locked(&target, mode).await {
-                        Ok(()) => {}
-                        Err(PushError::Rejected(reason)) => log_rejected(&target, &reason),
-                        Err(PushError::Denied(denied)) => log_denied(&target, &denied),
-                        Err(PushError::Unavailable(error)) => return Err(error),
+                        Ok(None) => {}
+                        Ok(Some(refusal)) => log_rejected(&target, &refusal.to_string()),
+                        Err(ClusterError::Denied(denied)) => log_denied(&target, &denied),
+                        Err(error) => return Err(error),
                     }
                 }
                 Ok(())
@@ -260,7 +240,7 @@ impl CatalogSync {
         &self,
         targets: BTreeSet<SyncTarget>,
         mode: SyncMode,
-    ) -> Result<Vec<SyncTarget>, ProposeError> {
+    ) -> Result<Vec<SyncTarget>, ClusterError> {
         // With ACLs enabled, each target has its own token.
         if targets.len() < 2 || self.has_access_control() {
             return Ok(Vec::from_iter(targets));
@@ -296,7 +276,7 @@ impl CatalogSync {
     }
 
     /// Proposes a batch. Returns its targets if the catalog refuses it.
-    async fn propose_batch(&self, batch: PushBatch) -> Result<Vec<SyncTarget>, ProposeError> {
+    async fn propose_batch(&self, batch: PushBatch) -> Result<Vec<SyncTarget>, ClusterError> {
         let PushBatch { reports, operations, .. } = batch;
         if reports.is_empty() {
             return Ok(Vec::new());
@@ -316,13 +296,14 @@ impl CatalogSync {
         let mut outcome = Ok(());
         for target in &effect.targets {
             match self.push_locked(target, SyncMode::Registration).await {
-                Ok(()) => {}
-                Err(PushError::Rejected(reason)) => {
+                Ok(None) => {}
+                Ok(Some(refusal)) => {
+                    let reason = refusal.to_string();
                     log_rejected(target, &reason);
                     outcome = outcome.and(Err(reason));
                 }
-                Err(PushError::Denied(denied)) => log_denied(target, &denied),
-                Err(PushError::Unavailable(error)) => {
+                Err(ClusterError::Denied(denied)) => log_denied(target, &denied),
+                Err(error) => {
                     tracing::warn!(
                         target: "agent",
                         error = %error,
@@ -343,10 +324,14 @@ impl CatalogSync {
         let _ = self.push_effect(effect).await;
     }
 
-    async fn push_locked(&self, target: &SyncTarget, mode: SyncMode) -> Result<(), PushError> {
+    /// Returns the refusal if the catalog refuses the target for good. After a denial every full sync tries again, since the
+    /// token may get the permission.
+    async fn push_locked(&self, target: &SyncTarget, mode: SyncMode) -> Result<Option<CommandRefusal>, ClusterError> {
         for _ in 0..MAX_PLAN_ATTEMPTS {
             self.await_own_writes([target]).await?;
-            self.ensure_node_registered(target).await?;
+            if let Some(refusal) = self.ensure_node_registered(target).await? {
+                return Ok(Some(refusal));
+            }
             match self.plan(target, mode) {
                 SyncPlan::InSync => {
                     if let Some(removal) = self.unseen_removal(target) {
@@ -354,45 +339,45 @@ impl CatalogSync {
                         let _refusal = self.propose_all(target, mode, vec![removal]).await?;
                     }
                     self.former_tokens.forget(target);
-                    return Ok(());
+                    return Ok(None);
                 }
                 SyncPlan::Propose(commands) => match self.propose_all(target, mode, commands).await? {
-                    None => return Ok(()),
+                    None => return Ok(None),
                     // The catalog has lost the service meanwhile. The next attempt registers it, too.
                     Some(CommandRefusal::MissingService { .. }) => {}
-                    Some(refusal) => return Err(PushError::Rejected(refusal.to_string())),
+                    Some(refusal) => return Ok(Some(refusal)),
                 },
                 SyncPlan::AdoptTags(tags) => {
-                    let SyncTarget::Service(id) = target else { return Ok(()) };
+                    let SyncTarget::Service(id) = target else { return Ok(None) };
                     let adopted = self.change(RegistrationOperation::AdoptTags { id: id.clone(), tags }).await;
-                    adopted.map_err(|error| ProposeError::Stopped(error.to_string()))?;
+                    adopted.map_err(|error| ClusterError::Stopped(error.to_string()))?;
                 }
             }
         }
         // The catalog changes faster than it can be read. The next full sync continues.
-        Ok(())
+        Ok(None)
     }
 
     /// With ACLs enabled, the targets on a node are written with other tokens than the node itself, which has to exist
     /// first. If it differs, the next full sync updates it. An agent without permission to see and write its node relies on
     /// the leader, which registers all members: its services do not wait for that permission.
-    async fn ensure_node_registered(&self, target: &SyncTarget) -> Result<(), PushError> {
+    async fn ensure_node_registered(&self, target: &SyncTarget) -> Result<Option<CommandRefusal>, ClusterError> {
         if *target == SyncTarget::Node
             || !self.acl_resolver.settings().enabled
             || self.with_comparison(|comparison| comparison.entry.is_some() && comparison.owns_node())
         {
-            return Ok(());
+            return Ok(None);
         }
         let node = vec![Command::Register(self.node.load().registration())];
         match self.propose_all(&SyncTarget::Node, SyncMode::Registration, node).await {
-            Ok(None) => Ok(self.await_own_writes([&SyncTarget::Node]).await?),
-            Ok(Some(refusal)) => Err(PushError::Rejected(refusal.to_string())),
+            Ok(None) => self.await_own_writes([&SyncTarget::Node]).await.map(|()| None),
+
             // If it belongs to another agent, so does everything on it.
-            Err(ProposeError::Denied(denied)) if self.with_comparison(|comparison| comparison.owns_node()) => {
+            Err(ClusterError::Denied(denied)) if self.with_comparison(|comparison| comparison.owns_node()) => {
                 tracing::debug!(target: "agent", error = %denied, "The leader manages this node");
-                Ok(())
+                Ok(None)
             }
-            Err(error) => Err(error.into()),
+            result => result,
         }
     }
 
@@ -439,7 +424,7 @@ impl CatalogSync {
     async fn await_own_writes<'a>(
         &self,
         targets: impl IntoIterator<Item = &'a SyncTarget>,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<(), ClusterError> {
         match self.writes.last_of(targets) {
             None => Ok(()),
             Some(index) => {
@@ -469,7 +454,7 @@ impl CatalogSync {
         target: &SyncTarget,
         mode: SyncMode,
         commands: Vec<Command>,
-    ) -> Result<Option<CommandRefusal>, ProposeError> {
+    ) -> Result<Option<CommandRefusal>, ClusterError> {
         let (mut refusal, token) = (None, self.token_of(target));
         let report = SyncReport::new(target, mode, &commands);
         for command in commands.into_iter().flat_map(in_parts) {
@@ -500,14 +485,14 @@ impl CatalogSync {
         mode: SyncMode,
         token: &Secret,
         removal: Command,
-    ) -> Result<AppliedCommand, ProposeError> {
+    ) -> Result<AppliedCommand, ClusterError> {
         let mut result = self.proposer.propose_with_token(token.reveal(), removal.clone()).await;
         let own_token = match mode {
             SyncMode::Registration => self.own_token(),
             SyncMode::AntiEntropy => self.acl_resolver.agent_tokens().agent_token().clone(),
         };
         for other in [Some(own_token), self.former_tokens.get(target)].into_iter().flatten() {
-            if !matches!(result, Err(ProposeError::Denied(_))) {
+            if !matches!(result, Err(ClusterError::Denied(_))) {
                 break;
             }
             if other != *token {

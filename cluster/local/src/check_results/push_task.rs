@@ -7,7 +7,8 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 use crate::LocalRegistry;
-use usher_catalog::proposal::ProposeError;
+
+use usher_catalog::proposal::ClusterError;
 use usher_platform::backoff::Backoff;
 
 /// Checks per batch.
@@ -45,7 +46,7 @@ pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
                 pauses.reset();
                 has_failed = false;
             }
-            Err(ProposeError::Stopped(_)) => return,
+            Err(ClusterError::Stopped(_)) => return,
             Err(error) => {
                 // Only the first failure is logged. The others would fill the log for as long as there is no leader.
                 if !std::mem::replace(&mut has_failed, true) {

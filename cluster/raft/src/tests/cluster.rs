@@ -192,12 +192,12 @@ impl Cluster {
                 for host in &self.hosts {
                     let tried =
                         tokio::time::timeout(PATIENCE, host.consensus().try_propose(registration(number))).await;
-                    match tried.unwrap_or(Err(LeaderOnlyError::OutcomeUnknown)) {
+                    match tried.unwrap_or(Err(ClusterError::OutcomeUnknown)) {
                         Ok(applied) => {
                             assert_eq!(applied.outcome, Ok(Vec::new()));
                             break 'tries;
                         }
-                        Err(LeaderOnlyError::NotLeader(_) | LeaderOnlyError::OutcomeUnknown) => {}
+                        Err(ClusterError::NotLeader(_) | ClusterError::OutcomeUnknown) => {}
                         Err(error) => panic!("{error}"),
                     }
                 }
@@ -240,11 +240,11 @@ async fn three_servers_agree() {
 }
 
 /// Retries while no quorum responds in time, as an agent does, since the machine may be busy.
-async fn read_index(consensus: &Consensus) -> Result<u64, LeaderOnlyError> {
+async fn read_index(consensus: &Consensus) -> Result<u64, ClusterError> {
     let deadline = Instant::now() + HOLD;
     loop {
         match consensus.read_index().await {
-            Err(LeaderOnlyError::NotLeader(None)) if Instant::now() < deadline => {}
+            Err(ClusterError::NotLeader(None)) if Instant::now() < deadline => {}
             answer => return answer,
         }
     }
@@ -261,7 +261,7 @@ async fn a_follower_says_who_leads() {
                 let contact = consensus.status().last_contact;
                 let written = consensus.try_propose(registration(1)).await;
                 // A server that has not heard from the leader for the length of its lease names none.
-                if let Err(LeaderOnlyError::NotLeader(None) | LeaderOnlyError::OutcomeUnknown) = written {
+                if let Err(ClusterError::NotLeader(None) | ClusterError::OutcomeUnknown) = written {
                     return None;
                 }
                 answers.push((written, read_index(consensus).await, contact));
@@ -277,8 +277,8 @@ async fn a_follower_says_who_leads() {
             assert!(index >= written.unwrap().index);
             assert_eq!(contact, Some(Duration::ZERO));
         } else {
-            assert_eq!(written, Err(LeaderOnlyError::NotLeader(Some(address))), "server {position}");
-            assert_eq!(read, Err(LeaderOnlyError::NotLeader(Some(address))), "server {position}");
+            assert_eq!(written, Err(ClusterError::NotLeader(Some(address))), "server {position}");
+            assert_eq!(read, Err(ClusterError::NotLeader(Some(address))), "server {position}");
             assert!(contact.unwrap() < HOLD);
         }
     }

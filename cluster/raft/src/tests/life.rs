@@ -1,5 +1,7 @@
 //! Starts, writes, stops and restarts of a single server.
 
+use usher_catalog::proposal::ClusterError;
+
 use super::{cluster::until, *};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,8 +86,8 @@ async fn without_a_cluster_there_is_no_leader_and_the_call_says_so() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options { bootstrap: false, ..Options::for_tests(Some(directory.path())) };
     let server = Server::start(options).await.unwrap();
-    assert_eq!(server.consensus.try_propose(registration(1)).await, Err(LeaderOnlyError::NotLeader(None)));
-    assert_eq!(server.consensus.read_index().await, Err(LeaderOnlyError::NotLeader(None)));
+    assert_eq!(server.consensus.try_propose(registration(1)).await, Err(ClusterError::NotLeader(None)));
+    assert_eq!(server.consensus.read_index().await, Err(ClusterError::NotLeader(None)));
     let status = server.consensus.status();
     assert_eq!((status.leader, status.is_leader, status.peers.len()), (None, false, 0));
     server.consensus.shutdown().await;
@@ -108,7 +110,7 @@ async fn changes_of_leadership_are_reported() {
     assert!(!server.consensus.leadership_changed(true).await);
     assert!(server.consensus.leadership_changed(false).now_or_never().is_none());
     assert_eq!(server.consensus.status().role, "Shutdown");
-    assert!(matches!(server.consensus.try_propose(registration(1)).await, Err(LeaderOnlyError::Stopped(_))));
+    assert!(matches!(server.consensus.try_propose(registration(1)).await, Err(ClusterError::Stopped(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,7 +170,7 @@ async fn the_node_stops_when_the_disk_no_longer_takes_writes() {
     server.register(1).await;
     server.consensus.log.break_disk();
     let error = server.consensus.try_propose(registration(2)).await.unwrap_err();
-    assert!(matches!(error, LeaderOnlyError::Stopped(_)), "{error}");
+    assert!(matches!(error, ClusterError::Stopped(_)), "{error}");
     let reason = server.consensus.wait_for_failure().await;
     assert!(reason.contains(&directory.path().join("log").display().to_string()), "{reason}");
     server.consensus.shutdown().await;

@@ -28,7 +28,7 @@ use crate::{
     archive::{SnapshotFreshness, SnapshotStream},
     subscription::SubscriptionSnapshot,
 };
-use usher_catalog::{Catalog, acl::Secret};
+use usher_catalog::{Catalog, acl::Secret, proposal::ClusterError};
 use usher_net::transport::{
     AgentStream, AgentTransport,
     frame::{self, RpcFrame, write_frame},
@@ -77,10 +77,10 @@ impl Drop for UnderWay {
 }
 
 impl RpcHandler for Echo {
-    fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, RpcFailure>> {
+    fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, ClusterError>> {
         async move {
             if token == "nobody" {
-                return Err(RpcFailure::NoLeader);
+                return Err(ClusterError::NoLeader);
             }
             let freshness = SnapshotFreshness { index: 7, known_leader: !stale, ..SnapshotFreshness::default() };
             let (sender, content) = mpsc::channel(100);
@@ -95,7 +95,7 @@ impl RpcHandler for Echo {
         .boxed()
     }
 
-    fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, RpcFailure>> {
+    fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, ClusterError>> {
         self.under_way.fetch_add(1, Ordering::SeqCst);
         let under_way = UnderWay(self.under_way.clone());
         async move {
@@ -105,7 +105,7 @@ impl RpcHandler for Echo {
                     std::future::pending().await
                 }
                 RpcRequest::Api { request: ApiRequest { uri, .. }, .. } if uri == "no" => {
-                    Err(RpcFailure::Refused("because".to_owned()))
+                    Err(ClusterError::Refused("because".to_owned()))
                 }
                 RpcRequest::Api { request: ApiRequest { uri, .. }, .. } if uri == "long" || uri == "broken" => {
                     let (sender, pieces) = mpsc::channel(1);
@@ -335,11 +335,11 @@ async fn errors_say_what_may_have_happened() {
     let served = Served::start().await;
     let connections = ServerConnections::default();
     let refused = connections.call(served.address, &api("no", Vec::new()), DEADLINE).await;
-    assert!(matches!(refused, Err(CallError::Failed(RpcFailure::Refused(reason))) if reason == "because"));
+    assert!(matches!(refused, Err(ClusterError::Refused(reason)) if reason == "because"));
     let late = connections.call(served.address, &api("never", Vec::new()), Duration::from_millis(50)).await;
-    assert!(matches!(late, Err(CallError::Deadline { server }) if server == served.address));
+    assert!(matches!(late, Err(error) if error == ClusterError::deadline(served.address)));
     let too_large = connections.call(served.address, &api("echo", vec![0; 9 * 1024 * 1024]), DEADLINE).await;
-    assert!(matches!(too_large, Err(CallError::Failed(RpcFailure::Refused(_)))));
+    assert!(matches!(too_large, Err(ClusterError::Refused(_))));
 
     let address = served.address;
     let asking = tokio::spawn({
@@ -349,9 +349,9 @@ async fn errors_say_what_may_have_happened() {
     let under_way = served.echo.under_way.clone();
     until("it is under way", || under_way.load(Ordering::SeqCst) == 1).await;
     served.stop().await;
-    assert!(matches!(asking.await.unwrap(), Err(CallError::Lost { .. })));
+    assert!(matches!(asking.await.unwrap(), Err(ClusterError::Lost(_))));
     let gone = connections.call(address, &RpcRequest::Identify, DEADLINE).await;
-    assert!(matches!(gone, Err(CallError::Unreachable { .. })), "{gone:?}");
+    assert!(matches!(gone, Err(ClusterError::Unreachable(_))), "{gone:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -418,7 +418,7 @@ async fn a_subscriber_gets_the_newest_state_and_no_pile_of_old_ones() {
     drop(subscription);
     until("it has ended at the server", || served.echo.state.receiver_count() == 1).await;
     served.stop().await;
-    assert!(matches!(other.next().await, Err(CallError::Lost { .. })));
+    assert!(matches!(other.next().await, Err(ClusterError::Lost(_))));
 }
 
 async fn until_newest(subscription: &mut UpdateStream, newest: u64) {
@@ -432,7 +432,7 @@ async fn a_subscription_at_a_server_that_is_not_there_says_so() {
     drop(listener);
     let mut subscription =
         ServerConnections::default().subscribe(address, &SubscriptionKey::Node("n".to_owned())).unwrap();
-    assert!(matches!(subscription.next().await, Err(CallError::Unreachable { .. })));
+    assert!(matches!(subscription.next().await, Err(ClusterError::Unreachable(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -451,7 +451,7 @@ async fn unknown_requests_fail_and_the_connection_stays_open() {
     for id in 1..=4 {
         let frame = frames.next().await.unwrap().unwrap().frame;
         assert_eq!((frame.kind, frame.id), (wire::FAILURE, id));
-        assert_eq!(wire::decode::<RpcFailure>(&frame.body).unwrap(), RpcFailure::Unknown);
+        assert_eq!(wire::decode_error(&frame.body).unwrap(), ClusterError::UnknownRequest);
     }
     assert_eq!(frames.next().await.unwrap().unwrap().frame.kind, wire::ANSWER);
     served.stop().await;
@@ -553,7 +553,7 @@ async fn a_server_without_a_sign_of_life_is_given_up() {
     let connections = ServerConnections::default();
     let call = connections.call(address, &RpcRequest::Identify, Duration::from_secs(600));
     let answer = tokio::time::timeout(Duration::from_secs(300), call).await.unwrap();
-    assert!(matches!(&answer, Err(CallError::Lost { reason, .. }) if reason == "no response"), "{answer:?}");
+    assert!(matches!(&answer, Err(ClusterError::Lost(text)) if text.ends_with(": no response")), "{answer:?}");
     silent.abort();
 }
 
@@ -562,7 +562,7 @@ async fn a_snapshot_comes_whole_or_with_an_error() {
     let served = Served::start().await;
     let fetch = async |token| snapshot_rpc::fetch(&AgentTransport::default(), served.address, token, true).await;
     let refused = fetch("nobody").await.unwrap_err();
-    assert!(matches!(refused, CallError::Failed(RpcFailure::NoLeader)), "{refused}");
+    assert!(matches!(refused, ClusterError::NoLeader), "{refused}");
     for (token, expected) in [("somebody", None), ("broken", Some("the disk is gone"))] {
         let mut saved = fetch(token).await.unwrap();
         assert_eq!((saved.freshness.index, saved.freshness.known_leader), (7, false));

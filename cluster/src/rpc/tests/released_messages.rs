@@ -6,6 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use usher_catalog::{
     SnapshotRecord, SubscriptionKey,
     command::{Command, Registration},
+    proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_model::check::{CheckDefinition, CheckSpec};
@@ -17,7 +18,7 @@ use crate::{
     rpc::{
         admission::{IdentifiedRequest, JoinReply, JoinRequest},
         certificate_rpc,
-        message::{RpcFailure, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+        message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
         snapshot_rpc::{self, SnapshotFreshness, SnapshotRequest},
         wire,
     },
@@ -52,7 +53,7 @@ fn all_messages_are_those_of_the_release_before() {
         check(recorded, "request", || samples::<RpcRequest>(&["Piece"]));
         check(recorded, "command", commands_with_own_encodings);
         check(recorded, "response", || samples::<RpcResponse>(&[]));
-        check(recorded, "failure", || samples::<RpcFailure>(&[]));
+        check(recorded, "failure", || samples::<ClusterError>(&[]));
         check(recorded, "subscription key", || samples::<SubscriptionKey>(&[]));
         check(recorded, "subscription", || samples::<SubscribeRequest>(&[]));
         check(recorded, "update", || samples::<SubscriptionUpdate>(&[]));

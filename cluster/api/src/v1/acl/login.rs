@@ -13,7 +13,7 @@ use usher_catalog::{
 use usher_model::permission::PermissionDenied;
 use uuid::Uuid;
 
-use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, refusal_error, views::TokenView};
+use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, views::TokenView};
 use crate::{
     handler::{
         body::{self, BodyError, BodyFields},
@@ -54,7 +54,7 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
         ..token
     };
     let accessor = token.accessor;
-    datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(refusal_error)?;
+    datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(ApiError::from)?;
     let state = datacenter.catalog().state();
     let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
     cx.access.log_in(AuditCaller { accessor, description: token.description.clone() });
@@ -134,7 +134,7 @@ pub(crate) async fn logout(cx: RequestContext) -> Result<Reply, ApiError> {
         return Err(PermissionDenied::with_reason("the token was not created by a login").into());
     }
     let change = AclChange::DeleteTokens(vec![token.accessor]);
-    datacenter.change_acl(change).await?.outcome.map_err(refusal_error)?;
+    datacenter.change_acl(change).await?.outcome.map_err(ApiError::from)?;
     Reply::json(&true)
 }
 

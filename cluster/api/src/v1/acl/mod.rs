@@ -72,14 +72,7 @@ async fn read<T>(cx: &RequestContext, read: impl Fn(&CatalogState) -> Indexed<T>
 
 /// Commits a change. An invalid one gets status 500, as from Consul.
 async fn write(datacenter: &Datacenter, change: AclChange) -> Result<(), ApiError> {
-    datacenter.write_and_apply(Command::Access(change)).await?.outcome.map(drop).map_err(refusal_error)
-}
-
-pub(crate) fn refusal_error(refusal: CommandRefusal) -> ApiError {
-    match refusal {
-        CommandRefusal::Invalid(text) => ApiError::internal(text),
-        refusal => refusal.into(),
-    }
+    datacenter.write_and_apply(Command::Access(change)).await?.outcome.map(drop).map_err(ApiError::from)
 }
 
 /// Forwards the request if another datacenter is the primary: policies, roles and global tokens are written there.

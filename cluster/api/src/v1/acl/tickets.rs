@@ -7,7 +7,7 @@ use usher_catalog::acl::{AclChange, AclToken, Secret};
 use usher_syntax::duration;
 use uuid::Uuid;
 
-use super::{milliseconds, now, refusal_error, views};
+use super::{milliseconds, now, views};
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::AgentContext,
@@ -45,7 +45,7 @@ pub(crate) async fn create(cx: AgentContext) -> Result<Reply, ApiError> {
         ..AclToken::new_ticket(&node, is_reusable)
     };
     let accessor = token.accessor;
-    datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(refusal_error)?;
+    datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(ApiError::from)?;
     let expiration_time = views::format_time(until);
     Reply::json(&TicketView { ticket: ticket.to_text(), accessor_id: accessor, expiration_time })
 }

@@ -16,7 +16,7 @@ use super::{
     links::{AclLinks, ResolvedLinks},
     milliseconds, not_found, now,
     object::{self, AclObject},
-    parse_id, refusal_error,
+    parse_id,
     views::{BootstrapTokenView, ExpandedTokenView, TokenView},
 };
 use crate::handler::{
@@ -334,10 +334,10 @@ pub(crate) async fn bootstrap(cx: RequestContext) -> Result<Reply, ApiError> {
     let accessor = token.accessor;
     match datacenter.bootstrap_acl(token).await?.outcome {
         Ok(_) => {}
-        Err(CommandRefusal::Invalid(text)) if text.starts_with("Permission denied") => {
-            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+        Err(refusal @ CommandRefusal::BootstrapUsed { .. }) => {
+            return Err(ApiError::new(StatusCode::FORBIDDEN, refusal.to_string()));
         }
-        Err(refusal) => return Err(refusal_error(refusal)),
+        Err(refusal) => return Err(ApiError::from(refusal)),
     }
     let state = datacenter.catalog().state();
     let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;

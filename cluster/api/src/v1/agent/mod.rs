@@ -86,10 +86,9 @@ async fn confirm_by_server(cx: &AgentContext, prune: bool) -> Result<(), ApiErro
         ..ApiRequest::default()
     };
     let Ok(response) = cx.api.agent.forward(request, Destination::Any).await else { return Ok(()) };
-    let text = String::from_utf8_lossy(&response.body);
-    // Servers of the version before refuse the request itself, and need no confirmation.
-    match text.starts_with("Permission denied") || text.starts_with("ACL not found") {
-        true => Err(ApiError::new(StatusCode::FORBIDDEN, text)),
+    // A server that refuses the request itself needs no confirmation.
+    match response.is_denial() {
+        true => Err(ApiError::new(StatusCode::FORBIDDEN, String::from_utf8_lossy(&response.body))),
         false => Ok(()),
     }
 }

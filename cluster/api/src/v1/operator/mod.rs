@@ -16,7 +16,7 @@ use serde_json::{Map, json};
 use usher_catalog::{
     autopilot::{AutopilotChange, AutopilotConfig, StoredAutopilotConfig},
     command::{Command, CommandRefusal},
-    proposal::ProposeError,
+    proposal::ClusterError,
 };
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
@@ -113,7 +113,7 @@ fn cluster_health(cx: &RequestContext) -> Result<ClusterHealth, ApiError> {
         Some(health) => Ok(health),
         // A new leader that has not checked the servers yet.
         None if datacenter.leadership().is_leader => Ok(ClusterHealth::default()),
-        None => Err(ProposeError::NoLeader.into()),
+        None => Err(ClusterError::NoLeader.into()),
     }
 }
 

@@ -83,7 +83,7 @@ async fn finish(cx: &AgentContext, members: &[MemberSecurity], secrets: &Cluster
     let begun = state.token_by_secret(&secrets.management).map_or(0, |token| token.create_index);
     let former = former.chain(former_host_tokens(&tokens, begun)).collect();
     for change in [AclChange::DeleteTokens(former), AclChange::ReplaceServerSecret(new_secret())] {
-        cx.datacenter()?.change_acl(change).await?.outcome.map_err(acl::refusal_error)?;
+        cx.datacenter()?.change_acl(change).await?.outcome.map_err(ApiError::from)?;
     }
     // The caller's token may have been one of those.
     tell_servers(cx, secrets.management.reveal(), &SecretsStep::Finish).await?;
@@ -183,7 +183,7 @@ async fn create_tokens(cx: &AgentContext, secrets: &ClusterSecrets) -> Result<()
         // It exists if the renewal is continued.
         if datacenter.catalog().load().token_by_secret(&token.secret).is_none() {
             let created = datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?;
-            created.outcome.map_err(acl::refusal_error)?;
+            created.outcome.map_err(ApiError::from)?;
         }
     }
     Ok(())
