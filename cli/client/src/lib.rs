@@ -491,7 +491,7 @@ mod tests {
         assert_eq!(numbers, [1, 2]);
         let request = agent.join().unwrap();
         assert!(request.starts_with("GET /base/v1/x/a%20b?dc=dc2&stale&near=n HTTP/1.1\r\n"), "{request}");
-        for header in ["host: 127.0.0.1:", "x-consul-token: secret\r\n", "authorization: Basic dTpw\r\n"] {
+        for header in ["Host: 127.0.0.1:", "X-Consul-Token: secret\r\n", "Authorization: Basic dTpw\r\n"] {
             assert!(request.contains(header), "{request}");
         }
     }
@@ -514,7 +514,7 @@ mod tests {
         let client = ApiClient::new(settings(&format!("unix://{}", path.display()))).unwrap();
         client.put(client.agent_request("/v1/z"), None).await.unwrap();
         let request = agent.join().unwrap();
-        assert!(request.starts_with("PUT /v1/z HTTP/1.1\r\n") && request.contains("host: localhost\r\n"), "{request}");
+        assert!(request.starts_with("PUT /v1/z HTTP/1.1\r\n") && request.contains("Host: localhost\r\n"), "{request}");
     }
 
     #[tokio::test]

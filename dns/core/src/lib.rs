@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod compat;
 pub mod answer;
 pub mod answer_config;
 pub mod client;

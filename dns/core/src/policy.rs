@@ -7,6 +7,7 @@ use std::{
 
 use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
 
+pub use crate::compat::CompatMode;
 use crate::zone_file::ZoneFile;
 
 /// The minimum UDP payload size (RFC 1035 2.3.4).
@@ -22,15 +23,6 @@ const RRSET_MAX: usize = 100;
 /// do not all fall into the same cache lines.
 pub const UDP_REQUEST_MAX: u16 = 1472;
 
-/// Compatibility mode, for everything on which Consul and the RFCs differ.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CompatMode {
-    /// RFC mode: a zone that other name servers can trust.
-    #[default]
-    Rfc,
-    /// Consul mode: the behaviour of Consul 1.8.
-    Consul,
-}
 
 /// When a truncated response has the TC flag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

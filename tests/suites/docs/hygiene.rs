@@ -222,7 +222,7 @@ fn the_layers_point_downwards() {
     for (folder, above) in layers {
         rule(&format!("{folder} knows nothing of what is above it"), |source| {
             // Health checks query resolvers as clients do, independently of the DNS server.
-            let asks = ["dns", "resolver"].map(|client| format!("cluster/probe/src/{client}"));
+            let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dial/resolver"];
             let asks = asks.iter().any(|module| source.path.starts_with(module));
             // The simulation has a command line.
             let is_exempt =

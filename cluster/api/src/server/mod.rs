@@ -1,8 +1,8 @@
 //! Listeners and connections of the HTTP API.
 //!
 //! Each connection is a task with small buffers: ten thousand clients with blocking queries are normal.
-//! [`crate::handler::limits`] bounds the resources of each client; a connection that is idle, or whose client does not read its
-//! response, is closed. `tls` does the handshake before HTTP. `http2` and `idle_tracker` serve connections with
+//! [`crate::handler::limits`] bounds the resources of each client; a connection that is idle, or whose client does not
+//! read its response, is closed. `tls` does the handshake before HTTP. `http2` and `idle_tracker` serve connections with
 //! concurrent requests.
 
 pub(crate) mod dispatch;

@@ -14,7 +14,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{read_u16, rtype};
-use crate::policy::CompatMode;
+use crate::compat::CompatMode;
 
 /// Option code of the name server identifier.
 const NSID: u16 = 3;

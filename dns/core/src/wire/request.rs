@@ -37,7 +37,7 @@ use super::{
     rcode, read_u16, rtype, skip_name,
     tsig::TsigRecord,
 };
-use crate::policy::CompatMode;
+use crate::compat::CompatMode;
 
 /// Maximum number of answer, authority and additional records in a request, in Consul mode.
 const SECTION_LIMITS: [u16; 3] = [1, 1, 2];
