@@ -18,6 +18,7 @@ use usher_catalog::{
 use usher_gossip::{EncryptionPolicy, GossipTuning};
 use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_net::{AddressProvider, tls::TlsConfigurator};
+use usher_raft::RaftTuning;
 
 use crate::outage::hold_back::HoldBackOptions;
 
@@ -96,14 +97,9 @@ pub struct Options {
     pub node_meta: BTreeMap<String, String>,
     /// Additional addresses from the configuration; `lan`, `wan` and their `_ipv4`/`_ipv6` forms are added.
     pub tagged_addresses: BTreeMap<String, String>,
-    /// Factor for Raft timeouts, 1 to 10.
-    pub raft_multiplier: u32,
+    pub raft: RaftTuning,
     /// How long a request waits for a leader.
     pub rpc_hold: Duration,
-    /// Log entries between snapshots.
-    pub snapshot_threshold: u64,
-    /// Log entries kept before a snapshot.
-    pub trailing_logs: u64,
     pub services: Vec<ServiceDefinition>,
     pub checks: Vec<CheckSpec>,
     pub health: usher_local::health::Options,
@@ -176,10 +172,8 @@ impl Default for Options {
             serf_wan_port: Some(8302),
             node_meta: BTreeMap::new(),
             tagged_addresses: BTreeMap::new(),
-            raft_multiplier: 5,
+            raft: RaftTuning::default(),
             rpc_hold: Duration::from_secs(7),
-            snapshot_threshold: 16_384,
-            trailing_logs: 10_240,
             services: Vec::new(),
             checks: Vec::new(),
             health: usher_local::health::Options::default(),

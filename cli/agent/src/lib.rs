@@ -28,7 +28,7 @@ mod signals;
 mod socket_handover;
 mod startup_hints;
 
-use std::{error::Error as _, io::Write as _, process::ExitCode};
+use std::{io::Write as _, process::ExitCode};
 
 use usher_net::tls::TlsError;
 

@@ -5,7 +5,7 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use serde_json::{Map, Value};
-use usher_cluster::agent::Options;
+use usher_cluster::agent::{Options, RaftTuning};
 use usher_model::check::CheckSpec;
 
 use super::{
@@ -129,10 +129,12 @@ fn agent_options(
         serf_lan_port: settings.ports.serf_lan,
         serf_wan_port: enabled_port(settings.ports.serf_wan),
         node_meta: settings.node_meta.clone(),
-        raft_multiplier: settings.performance.raft_multiplier,
+        raft: RaftTuning {
+            multiplier: settings.performance.raft_multiplier,
+            snapshot_threshold: settings.raft_snapshot_threshold,
+            trailing_logs: settings.raft_trailing_logs,
+        },
         rpc_hold: settings.performance.rpc_hold_timeout.to_duration(),
-        snapshot_threshold: settings.raft_snapshot_threshold,
-        trailing_logs: settings.raft_trailing_logs,
         services,
         checks,
         health: health::build(settings)?,

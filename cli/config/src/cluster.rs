@@ -23,10 +23,6 @@ use usher_client::auto_join::{self, JoinEntry};
 /// Addresses to join, and providers that discover others.
 type RetryJoin = (Vec<String>, Vec<Arc<dyn AddressProvider>>);
 
-/// Time between attempts to join if the configured one is not positive.
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// Time after which a failed member is forgotten if the configured one is not positive.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
 /// Minimum of gossip intervals. Shorter ones keep a processor busy.
 const MIN_GOSSIP_INTERVAL: Duration = Duration::from_millis(10);
 /// Valid lengths of an AES key, in bytes.
@@ -42,14 +38,15 @@ pub(crate) fn cluster_options(settings: &Settings, warnings: &mut Vec<Warning>) 
         parse_retry_join("retry_join", [&settings.start_join, &settings.retry_join], warnings)?;
     let (retry_join_wan, join_wan_providers) =
         parse_retry_join("retry_join_wan", [&settings.start_join_wan, &settings.retry_join_wan], warnings)?;
+    let defaults = Options::default();
     Ok(Options {
         retry_join,
         retry_join_providers: join_providers,
-        retry_interval: settings.retry_interval.positive().unwrap_or(RETRY_INTERVAL),
+        retry_interval: settings.retry_interval.positive().unwrap_or(defaults.retry_interval),
         retry_max: attempts(settings.retry_max),
         retry_join_wan,
         retry_join_wan_providers: join_wan_providers,
-        retry_interval_wan: settings.retry_interval_wan.positive().unwrap_or(RETRY_INTERVAL),
+        retry_interval_wan: settings.retry_interval_wan.positive().unwrap_or(defaults.retry_interval_wan),
         retry_max_wan: attempts(settings.retry_max_wan),
         rejoin_after_leave: settings.rejoin_after_leave,
         encrypt: gossip_key("encrypt", &settings.encrypt)?,
@@ -61,8 +58,8 @@ pub(crate) fn cluster_options(settings: &Settings, warnings: &mut Vec<Warning>) 
         gossip_lan: gossip_tuning("gossip_lan", &settings.gossip_lan)?,
         gossip_wan: gossip_tuning("gossip_wan", &settings.gossip_wan)?,
         disable_keyring_file: settings.disable_keyring_file,
-        reconnect_timeout: settings.reconnect_timeout.positive().unwrap_or(RECONNECT_TIMEOUT),
-        reconnect_timeout_wan: settings.reconnect_timeout_wan.positive().unwrap_or(RECONNECT_TIMEOUT),
+        reconnect_timeout: settings.reconnect_timeout.positive().unwrap_or(defaults.reconnect_timeout),
+        reconnect_timeout_wan: settings.reconnect_timeout_wan.positive().unwrap_or(defaults.reconnect_timeout_wan),
         advertise_reconnect_timeout: settings.advertise_reconnect_timeout.positive(),
         serf_lan_allowed: networks("serf_lan_allowed_cidrs", &settings.serf_lan_allowed_cidrs)?,
         serf_wan_allowed: networks("serf_wan_allowed_cidrs", &settings.serf_wan_allowed_cidrs)?,
@@ -74,7 +71,7 @@ pub(crate) fn cluster_options(settings: &Settings, warnings: &mut Vec<Warning>) 
         autopilot: autopilot(&settings.autopilot),
         disable_coordinates: settings.disable_coordinates,
         history: settings.dns_config.history,
-        ..Options::default()
+        ..defaults
     })
 }
 

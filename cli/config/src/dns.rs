@@ -63,7 +63,7 @@ pub(crate) fn policy(settings: &Settings) -> Result<DnsPolicy, ConfigError> {
         node_ttl: dns.node_ttl.to_duration(),
         service_ttl: dns.service_ttl.iter().map(|(name, ttl)| (name.clone(), ttl.to_duration())).collect(),
         failover: dns.failover.iter().map(|(name, others)| (name.clone(), others.clone())).collect(),
-        stale_max: dns.max_stale.to_duration(),
+        max_stale: dns.max_stale.to_duration(),
         only_passing: dns.only_passing,
         truncation: match dns.enable_truncate {
             None => defaults.truncation,

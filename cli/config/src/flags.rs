@@ -73,7 +73,7 @@ fn help(key: &SettingKey) -> String {
         ValueType::StringMap => text.push_str("; KEY:VALUE, may be repeated"),
         _ => {}
     }
-    let default = if key.default_text.is_empty() { key.default } else { key.default_text };
+    let default = if key.default_text.is_empty() { key.default_value() } else { key.default_text.to_owned() };
     if !default.is_empty() {
         text.push_str(&format!(" [default: {}]", default.replace('`', "")));
     }

@@ -61,9 +61,9 @@ pub struct SourceContent {
 /// Merges the files with the flags.
 pub fn merge(flags: &AgentFlags, files: &ConfigFiles) -> Result<MergedConfig, ConfigError> {
     let mut merged = MergedConfig { warnings: files.warnings.clone(), ..MergedConfig::default() };
-    merged.merge_source("the defaults", &defaults(AGENT_TABLE, |key| key.default))?;
+    merged.merge_source("the defaults", &defaults(AGENT_TABLE, SettingKey::default_value))?;
     if flags.dev {
-        merged.merge_source("the defaults of -dev", &defaults(AGENT_TABLE, |key| key.dev))?;
+        merged.merge_source("the defaults of -dev", &defaults(AGENT_TABLE, |key| key.dev.to_owned()))?;
     }
     merged.merge_source("flags", &Value::Object(flags.lists.clone()))?;
     merged.parse_all(files)?;
@@ -105,10 +105,10 @@ pub fn load_services(
 }
 
 /// Default values of the settings in `table`.
-fn defaults(table: &KeyTable, select: fn(&SettingKey) -> &'static str) -> Value {
+fn defaults(table: &KeyTable, select: fn(&SettingKey) -> String) -> Value {
     let mut values = Map::new();
     for key in table.effective {
-        let value = match (key.value_type, select(key)) {
+        let value = match (key.value_type, select(key).as_str()) {
             (ValueType::Object(table), _) => defaults(table, select),
             (_, "") => continue,
             (ValueType::Bool | ValueType::Int, text) => text.parse().unwrap_or_else(|_| Value::from(text)),

@@ -89,9 +89,7 @@ fn options(directory: Option<PathBuf>) -> Options {
         node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
         node_name: "bench".to_owned(),
         bootstrap: true,
-        multiplier: 5,
-        snapshot_threshold: 16384,
-        trailing_logs: 10240,
+        tuning: usher_raft::RaftTuning::default(),
         transport: AgentTransport::default(),
     }
 }

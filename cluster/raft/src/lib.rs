@@ -99,14 +99,26 @@ pub struct Options {
     pub node_name: String,
     /// Bootstraps a cluster of this one server if the log is empty.
     pub bootstrap: bool,
+    pub tuning: RaftTuning,
+    /// Transport of connections to other servers.
+    pub transport: AgentTransport,
+}
+
+/// The settings of Raft that operators may change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RaftTuning {
     /// Scales election and heartbeat timeouts (Consul's `performance.raft_multiplier`, 1 to 10).
     pub multiplier: u32,
     /// Log entries between snapshots.
     pub snapshot_threshold: u64,
     /// Log entries kept before a snapshot, for followers that lag.
     pub trailing_logs: u64,
-    /// Transport of connections to other servers.
-    pub transport: AgentTransport,
+}
+
+impl Default for RaftTuning {
+    fn default() -> Self {
+        Self { multiplier: 5, snapshot_threshold: 16_384, trailing_logs: 10_240 }
+    }
 }
 
 /// Reason Raft did not start. Damaged files are left as they are.
@@ -285,7 +297,7 @@ impl Consensus {
         self.failure.wait().await
     }
 
-    /// Takes a snapshot now. [`Options::trailing_logs`] entries before it stay in the log.
+    /// Takes a snapshot now. [`RaftTuning::trailing_logs`] entries before it stay in the log.
     pub fn snapshot(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async move {
             match take_snapshot(&self.raft).await {

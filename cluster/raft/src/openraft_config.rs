@@ -13,7 +13,7 @@ use super::Options;
 /// more have passed (openraft adds the two). So at 5 a dead leader is replaced 0.6 to 0.8 seconds after its last
 /// heartbeat. The lower bounds (50 ms, 150 ms) keep a machine that is short of processors from needless elections.
 pub(super) fn config(options: &Options) -> Config {
-    let multiplier = u64::from(options.multiplier.clamp(1, 10));
+    let multiplier = u64::from(options.tuning.multiplier.clamp(1, 10));
     let election = (40 * multiplier).max(150);
     Config {
         cluster_name: "usher".to_owned(),
@@ -30,10 +30,10 @@ pub(super) fn config(options: &Options) -> Config {
         allow_log_reversion: Some(true),
         install_snapshot_timeout: 10_000,
         max_payload_entries: 1024,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_threshold.max(1)),
-        max_in_snapshot_log_to_keep: options.trailing_logs,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(options.tuning.snapshot_threshold.max(1)),
+        max_in_snapshot_log_to_keep: options.tuning.trailing_logs,
         // A follower gets a snapshot if the entries it lacks are purged.
-        replication_lag_threshold: options.snapshot_threshold.saturating_add(options.trailing_logs),
+        replication_lag_threshold: options.tuning.snapshot_threshold.saturating_add(options.tuning.trailing_logs),
         ..Config::default()
     }
 }
@@ -56,7 +56,8 @@ mod tests {
     #[test]
     fn every_multiplier_makes_a_valid_configuration() {
         for multiplier in [0, 1, 2, 5, 10, u32::MAX] {
-            let options = Options { multiplier, ..Options::for_tests(None) };
+            let options =
+                Options { tuning: crate::RaftTuning { multiplier, ..Default::default() }, ..Options::for_tests(None) };
             let config = config(&options).validate().unwrap();
             let silence = config.election_timeout_max + config.election_timeout_min;
             assert!(silence >= 6 * config.heartbeat_interval, "multiplier {multiplier}");

@@ -150,7 +150,7 @@ impl DatacenterSetup {
             bind: address(position),
             advertise: address(position),
             advertise_wan: address(position),
-            raft_multiplier: 1,
+            raft: usher_cluster::agent::RaftTuning { multiplier: 1, ..Default::default() },
             version: "0.1.0".to_owned(),
             acl: if self.is_closed { access_control() } else { acl::Options::default() },
             ..Options::default()

@@ -47,9 +47,11 @@ pub(super) fn options(setup: &ClusterSetup, host: Host) -> Options {
         advertise: address(host),
         advertise_wan: address(host),
         serf_wan_port: None,
-        raft_multiplier: setup.multiplier,
-        snapshot_threshold: setup.snapshot_threshold,
-        trailing_logs: setup.snapshot_threshold / 4,
+        raft: usher_cluster::agent::RaftTuning {
+            multiplier: setup.multiplier,
+            snapshot_threshold: setup.snapshot_threshold,
+            trailing_logs: setup.snapshot_threshold / 4,
+        },
         version: "0.1.0".to_owned(),
         ..Options::default()
     }

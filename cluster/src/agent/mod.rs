@@ -80,6 +80,7 @@ use usher_local::{
 };
 use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec, coordinate::Coordinate};
 use usher_platform::datadir::{DataDir, DataDirError};
+pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
 
 /// How long a reload waits until the catalog has its changes.

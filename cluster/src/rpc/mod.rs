@@ -36,8 +36,6 @@ mod subscribers;
 mod tests;
 mod wire;
 
-use std::net::SocketAddr;
-
 use futures_util::{future::BoxFuture, stream::BoxStream};
 
 use usher_catalog::{SubscriptionKey, acl::Secret, proposal::ClusterError};

@@ -10,10 +10,10 @@
 
 #![forbid(unsafe_code)]
 
-mod compat;
 pub mod answer;
 pub mod answer_config;
 pub mod client;
+mod compat;
 mod cookie;
 pub mod counters;
 pub mod dnssec;

@@ -23,7 +23,6 @@ const RRSET_MAX: usize = 100;
 /// do not all fall into the same cache lines.
 pub const UDP_REQUEST_MAX: u16 = 1472;
 
-
 /// When a truncated response has the TC flag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TcPolicy {
@@ -53,7 +52,7 @@ pub struct DnsPolicy {
     /// Datacenters that answer for a service without instances left here, by patterns as in `service_ttl`.
     pub failover: Vec<(String, Vec<String>)>,
     /// Maximum age of another datacenter's data.
-    pub stale_max: Duration,
+    pub max_stale: Duration,
     /// Leave out instances in the status warning.
     pub only_passing: bool,
     /// When a truncated UDP response has the TC flag.
@@ -180,7 +179,7 @@ impl Default for DnsPolicy {
             node_ttl: Duration::ZERO,
             service_ttl: Vec::new(),
             failover: Vec::new(),
-            stale_max: Duration::MAX,
+            max_stale: Duration::from_secs(87_600 * 3600),
             only_passing: false,
             truncation: TcPolicy::default(),
             udp_payload_size: None,

@@ -36,7 +36,7 @@ pub(super) struct CacheLimits {
     /// Maximum number of entries; 0 disables the cache.
     pub(super) entries: usize,
     /// How long after its TTL an answer may be served.
-    pub(super) stale_max: Duration,
+    pub(super) max_stale: Duration,
 }
 
 /// The result of a lookup.
@@ -76,8 +76,8 @@ impl CachedReply {
     }
 
     /// Whether it may be served, fresh or stale.
-    fn is_usable(&self, now: Instant, stale_max: Duration) -> bool {
-        self.age(now) < self.reply.life().saturating_add(stale_max)
+    fn is_usable(&self, now: Instant, max_stale: Duration) -> bool {
+        self.age(now) < self.reply.life().saturating_add(max_stale)
     }
 }
 
@@ -89,10 +89,10 @@ impl RecursorCache {
 
     /// Looks up a query.
     pub(super) fn lookup(&mut self, key: &CacheKey, now: Instant) -> CacheLookup {
-        let stale_max = self.limits.stale_max;
+        let max_stale = self.limits.max_stale;
         let Some(entry) = self.entries.to_back(key) else { return CacheLookup::Miss };
         let failed = entry.failed_until.is_some_and(|until| now < until);
-        match entry.cached.as_ref().filter(|cached| cached.is_usable(now, stale_max)) {
+        match entry.cached.as_ref().filter(|cached| cached.is_usable(now, max_stale)) {
             Some(cached) if cached.age(now) < cached.reply.life() => {
                 CacheLookup::Fresh(cached.reply.aged(cached.age(now)))
             }
@@ -119,9 +119,9 @@ impl RecursorCache {
 
     /// Caches a failure. A stale answer is kept.
     pub(super) fn insert_failure(&mut self, key: &CacheKey, now: Instant) {
-        let stale_max = self.limits.stale_max;
+        let max_stale = self.limits.max_stale;
         let previous = self.remove(key).unwrap_or_default();
-        let cached = previous.cached.filter(|cached| cached.is_usable(now, stale_max));
+        let cached = previous.cached.filter(|cached| cached.is_usable(now, max_stale));
         let lifetime = if cached.is_some() { FAILURE_STALE } else { FAILURE };
         self.insert(key, RecursorCacheEntry { cached, failed_until: Some(now + lifetime) });
     }
@@ -176,8 +176,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn cache(entries: usize, stale_max: Duration) -> RecursorCache {
-        RecursorCache::new(CacheLimits { entries, stale_max })
+    fn cache(entries: usize, max_stale: Duration) -> RecursorCache {
+        RecursorCache::new(CacheLimits { entries, max_stale })
     }
 
     /// The result as text, with the answer's TTL.

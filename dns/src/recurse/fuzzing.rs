@@ -68,7 +68,7 @@ pub(crate) fn run(bytes: &[u8]) {
     check_responses(&reply, &request);
     let Some(key) = &query.cache_key else { return };
     let start = Instant::now();
-    let mut cache = RecursorCache::new(CacheLimits { entries: 100, stale_max: STALE });
+    let mut cache = RecursorCache::new(CacheLimits { entries: 100, max_stale: STALE });
     cache.insert_reply(key, &reply, start);
     for seconds in [0, 1, 29, 900, 86_400, 89_999, 90_001] {
         match cache.lookup(key, start + Duration::from_secs(seconds)) {

@@ -101,7 +101,7 @@ impl RecursorSettings {
             timeout: policy.recursor_timeout,
             random: policy.recursor_random,
             retry_nxdomain: policy.recursor_retry_nxdomain,
-            limits: CacheLimits { entries: policy.recursor_cache_size, stale_max: policy.recursor_stale_max },
+            limits: CacheLimits { entries: policy.recursor_cache_size, max_stale: policy.recursor_stale_max },
         }
     }
 }

@@ -284,7 +284,7 @@ impl AnsweringDatacenter {
         // A service that does not exist may be known from the list of all.
         let age = source.age(subscription_key).or_else(|| source.age(&SubscriptionKey::Services));
         let age = age.filter(|age| *age >= CURRENT_AGE_MAX);
-        if age.is_some_and(|age| age > self.config.policy.stale_max) {
+        if age.is_some_and(|age| age > self.config.policy.max_stale) {
             return Err(LookupFailure::DATACENTER_STALE);
         }
         Ok(age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)))

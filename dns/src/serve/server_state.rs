@@ -374,7 +374,7 @@ impl DnsServerState {
     /// differ.
     pub(crate) fn snapshot(&self, client: Option<&DnsClient>) -> AnswerSnapshot {
         let config = self.config.load();
-        self.snapshot_of(self.sources.catalog.known(config.policy.stale_max), config, client)
+        self.snapshot_of(self.sources.catalog.known(config.policy.max_stale), config, client)
     }
 
     /// A snapshot with an earlier state of the catalog, without a client.

@@ -42,8 +42,8 @@ fn default_of(key: &SettingKey) -> String {
     if !key.default_text.is_empty() {
         return key.default_text.to_owned();
     }
-    let default =
-        if key.default.is_empty() && matches!(key.value_type, ValueType::Bool) { "false" } else { key.default };
+    let default = key.default_value();
+    let default = if default.is_empty() && matches!(key.value_type, ValueType::Bool) { "false" } else { &default };
     match (default, key.dev) {
         ("", _) => String::new(),
         (default, "") => format!("`{default}`"),

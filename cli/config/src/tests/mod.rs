@@ -270,7 +270,7 @@ fn an_empty_configuration_wants_a_data_directory_and_has_consul_s_defaults() {
         (config.agent.server_port, config.agent.serf_lan_port, config.agent.serf_wan_port),
         (8300, 8301, Some(8302))
     );
-    assert_eq!((config.agent.raft_multiplier, config.agent.rpc_hold), (5, Duration::from_secs(7)));
+    assert_eq!((config.agent.raft.multiplier, config.agent.rpc_hold), (5, Duration::from_secs(7)));
     assert_eq!(config.log.level, tracing::Level::INFO);
     assert_eq!(config.http.options.default_query_time, Duration::from_secs(300));
     assert_eq!(config.http.options.http_max_conns_per_client, 200);
@@ -296,7 +296,7 @@ fn dev_mode_needs_no_settings() {
     assert!(
         config.agent.server && config.agent.data_dir.is_none() && config.http.options.enable_debug && !config.bootstrap
     );
-    assert_eq!((config.agent.bind.to_string().as_str(), config.agent.raft_multiplier), ("127.0.0.1", 1));
+    assert_eq!((config.agent.bind.to_string().as_str(), config.agent.raft.multiplier), ("127.0.0.1", 1));
     assert_eq!(config.log.level, tracing::Level::DEBUG);
     assert!(!config.process.leave_on_terminate && config.process.skip_leave_on_interrupt);
     let options = config.agent;

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Origin, authz::Authorizer};
+use usher_catalog::{Origin, authz::Authorizer, proposal::ClusterError};
 use usher_cluster::agent::Datacenter;
 use usher_model::{
     Check,

@@ -67,7 +67,7 @@ impl Host {
             node_name: format!("n{number}"),
             bootstrap: false,
             // The default: many tests at once leave a server without a processor for a while.
-            multiplier: 5,
+            tuning: crate::RaftTuning::default(),
             ..Options::for_tests(None)
         }
     }
@@ -421,7 +421,7 @@ async fn servers_join_and_leave() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removal_that_would_lose_the_quorum_is_refused() {
     // The test depends on the first leader: a busy machine should not cause an election.
-    let mut cluster = Cluster::found_with(3, false, |options| options.multiplier = 10).await;
+    let mut cluster = Cluster::found_with(3, false, |options| options.tuning.multiplier = 10).await;
     let leader = cluster.leader().await;
     let consensus = cluster.hosts[leader].consensus().clone();
     assert_eq!(consensus.remove_server(77).await, Err(ConfigurationChangeError::NotFound(77)));
@@ -447,7 +447,7 @@ async fn all_are_heard_of(consensus: &Consensus) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_nobody_agrees_to_is_given_up_and_may_be_tried_again() {
     // The test depends on the first leader: a busy machine should not cause an election.
-    let mut cluster = Cluster::found_with(3, true, |options| options.multiplier = 10).await;
+    let mut cluster = Cluster::found_with(3, true, |options| options.tuning.multiplier = 10).await;
     let leader = cluster.leader().await;
     let leading = cluster.hosts.swap_remove(leader);
     let mut stopped = Vec::new();

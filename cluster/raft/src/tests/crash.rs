@@ -19,8 +19,10 @@ const CHILD_ABORTS: &str = "USHER_TEST_CRASH_AFTER";
 
 /// The child process: registers numbers from the first free one on and prints each that is acknowledged.
 async fn write_until_killed(directory: &str) {
-    let options =
-        Options { snapshot_threshold: 40, trailing_logs: 10, ..Options::for_tests(Some(Path::new(directory))) };
+    let options = Options {
+        tuning: crate::RaftTuning { multiplier: 1, snapshot_threshold: 40, trailing_logs: 10 },
+        ..Options::for_tests(Some(Path::new(directory)))
+    };
     let server = Arc::new(Server::start(options).await.unwrap());
     let abort_after = std::env::var(CHILD_ABORTS).unwrap().parse::<u64>().unwrap();
     let count = Arc::new(std::sync::atomic::AtomicU64::new(1));
@@ -128,7 +130,10 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_any_moment_has_everything_or_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let options = Options { snapshot_threshold: 50, trailing_logs: 10, ..Options::for_tests(Some(directory.path())) };
+    let options = Options {
+        tuning: crate::RaftTuning { multiplier: 1, snapshot_threshold: 50, trailing_logs: 10 },
+        ..Options::for_tests(Some(directory.path()))
+    };
     let server = Arc::new(Server::start(options).await.unwrap());
     let writer = {
         let server = server.clone();

@@ -26,7 +26,10 @@ pub(super) fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 /// Creates a directory with `nodes` registrations and a snapshot after every 20.
 async fn written(nodes: u64) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let options = Options { snapshot_threshold: 20, trailing_logs: 5, ..Options::for_tests(Some(directory.path())) };
+    let options = Options {
+        tuning: crate::RaftTuning { multiplier: 1, snapshot_threshold: 20, trailing_logs: 5 },
+        ..Options::for_tests(Some(directory.path()))
+    };
     let server = Server::start(options).await.unwrap();
     server.register_all(0..nodes).await;
     server.consensus.shutdown().await;
@@ -70,7 +73,10 @@ async fn everything_or_nothing(directory: &Path, nodes: u64, case: &str) -> Opti
 /// The same, of a killed server.
 async fn written_and_killed(nodes: u64) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let options = Options { snapshot_threshold: 20, trailing_logs: 5, ..Options::for_tests(Some(directory.path())) };
+    let options = Options {
+        tuning: crate::RaftTuning { multiplier: 1, snapshot_threshold: 20, trailing_logs: 5 },
+        ..Options::for_tests(Some(directory.path()))
+    };
     let server = Server::start(options).await.unwrap();
     server.register_all(0..nodes).await;
     server.consensus.snapshot().await.unwrap();

@@ -58,8 +58,10 @@ async fn the_configuration_follows_the_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_keeps_the_state_and_the_trailing_logs() {
     let directory = tempfile::tempdir().unwrap();
-    let options =
-        || Options { snapshot_threshold: 50, trailing_logs: 20, ..Options::for_tests(Some(directory.path())) };
+    let options = || Options {
+        tuning: crate::RaftTuning { multiplier: 1, snapshot_threshold: 50, trailing_logs: 20 },
+        ..Options::for_tests(Some(directory.path()))
+    };
     let server = Server::start(options()).await.unwrap();
     server.register_all(0..500).await;
     // The metrics follow writes with a short delay, and a snapshot covers the state that the metrics show.

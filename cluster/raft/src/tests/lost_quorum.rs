@@ -15,7 +15,7 @@ fn write(directory: &Path, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_go_on_with_everything_they_have() {
     let mut cluster = Cluster::found_with(5, true, |options| {
-        (options.snapshot_threshold, options.trailing_logs) = (20, 5);
+        (options.tuning.snapshot_threshold, options.tuning.trailing_logs) = (20, 5);
     })
     .await;
     cluster.register(0..50).await;

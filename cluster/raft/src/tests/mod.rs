@@ -30,9 +30,7 @@ impl Options {
             node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
             node_name: "n1".to_owned(),
             bootstrap: true,
-            multiplier: 1,
-            snapshot_threshold: 16384,
-            trailing_logs: 10240,
+            tuning: crate::RaftTuning { multiplier: 1, ..Default::default() },
             transport: AgentTransport::default(),
         }
     }

@@ -13,7 +13,7 @@ use crate::ServerIdentity;
 async fn a_server_far_behind_gets_a_snapshot() {
     for on_disk in [true, false] {
         let mut cluster = Cluster::found_with(3, on_disk, |options| {
-            (options.snapshot_threshold, options.trailing_logs) = (50, 10);
+            (options.tuning.snapshot_threshold, options.tuning.trailing_logs) = (50, 10);
         })
         .await;
         cluster.register(0..10).await;
@@ -29,7 +29,7 @@ async fn a_server_far_behind_gets_a_snapshot() {
         let newcomer = match stopped {
             // It takes no snapshot itself, so any it has came from another server.
             Some((mut options, directory)) => {
-                options.snapshot_threshold = 1_000_000;
+                options.tuning.snapshot_threshold = 1_000_000;
                 Host::start_with(options, directory).await
             }
             None => Host::start(7, false).await,

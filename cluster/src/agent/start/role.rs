@@ -42,9 +42,7 @@ fn consensus_options(node: &NodeContext) -> usher_raft::Options {
         node_name: options.node_name.clone(),
         // With agents to join `bootstrap` joins them first, as they may know a cluster. Development mode stays alone.
         bootstrap: options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.has_no_join_targets()),
-        multiplier: options.raft_multiplier,
-        snapshot_threshold: options.snapshot_threshold,
-        trailing_logs: options.trailing_logs,
+        tuning: options.raft,
         transport: node.transport.clone(),
     }
 }

@@ -192,9 +192,7 @@ impl Served {
             node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
             node_name: "n1".to_owned(),
             bootstrap: false,
-            multiplier: 1,
-            snapshot_threshold: 16384,
-            trailing_logs: 10240,
+            tuning: usher_raft::RaftTuning { multiplier: 1, ..Default::default() },
             transport: AgentTransport::default(),
         };
         let consensus = Consensus::start(options, Arc::new(Catalog::default())).await.unwrap();

@@ -23,11 +23,7 @@ mod views;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::StatusCode;
-use usher_catalog::{
-    CatalogState, Indexed, Topic,
-    acl::AclChange,
-    command::{Command, CommandRefusal},
-};
+use usher_catalog::{CatalogState, Indexed, Topic, acl::AclChange, command::Command};
 use usher_cluster::agent::Datacenter;
 use uuid::Uuid;
 

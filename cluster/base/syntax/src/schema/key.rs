@@ -42,6 +42,8 @@ pub struct SettingKey {
     pub max: Option<i64>,
     /// The default, written as in a file; empty for an empty value, `false` and zero.
     pub default: &'static str,
+    /// In place of `default`: takes it from the options of the part that the setting belongs to (see [`default_of`]).
+    pub default_of: Option<fn() -> String>,
     /// The default with `-dev`, if it differs.
     pub dev: &'static str,
     /// Description of a default that depends on other settings.
@@ -119,6 +121,7 @@ impl SettingKey {
         min: None,
         max: None,
         default: "",
+        default_of: None,
         dev: "",
         default_text: "",
         reload: Reload::Waits,
@@ -130,6 +133,11 @@ impl SettingKey {
 
     const fn of(name: &'static str, value_type: ValueType, effect: KeyEffect) -> Self {
         Self { name, value_type, effect, ..Self::NONE }
+    }
+
+    /// The default as in a file.
+    pub fn default_value(&self) -> String {
+        self.default_of.map_or_else(|| self.default.to_owned(), |of_part| of_part())
     }
 
     /// Adds the flags that set it.
@@ -252,7 +260,7 @@ macro_rules! settings {
         #[serde(default)]
         $visible struct $name { $($visible $key: $type,)* }
 
-        #[allow(clippy::needless_update, reason = "some say everything")]
+        #[allow(clippy::needless_update, reason = "a row may give every attribute")]
         impl $crate::schema::key::SettingGroup for $name {
             const TABLE: &'static $crate::schema::key::KeyTable = &$crate::schema::key::KeyTable {
                 name: stringify!($name),
@@ -270,6 +278,43 @@ macro_rules! settings {
     };
 }
 pub use settings;
+
+/// The attribute `default_of` for a field in the `Default` of a part's options: `default_of!(DnsPolicy, soa.retry)`.
+#[macro_export]
+macro_rules! default_of {
+    ($options:ty, $($field:ident).+) => {
+        Some(|| $crate::schema::key::FileText::file_text(&<$options>::default().$($field).+))
+    };
+}
+pub use default_of;
+
+/// A value that can be written as in a file.
+pub trait FileText {
+    fn file_text(&self) -> String;
+}
+
+impl FileText for Duration {
+    /// Without the units that are zero: `72h`, not `72h0m0s`.
+    fn file_text(&self) -> String {
+        match self.as_secs() {
+            seconds if self.subsec_nanos() > 0 || seconds == 0 || seconds % 60 > 0 => duration::format(*self),
+            seconds if seconds % 3600 > 0 => format!("{}m", seconds / 60),
+            seconds => format!("{}h", seconds / 3600),
+        }
+    }
+}
+
+impl<T: FileText> FileText for Option<T> {
+    fn file_text(&self) -> String {
+        self.as_ref().map(T::file_text).unwrap_or_default()
+    }
+}
+
+macro_rules! displayed {
+    ($($type:ty),*) => { $(impl FileText for $type { fn file_text(&self) -> String { self.to_string() } })* };
+}
+
+displayed!(bool, u16, u32, u64, usize, String);
 
 macro_rules! kinds {
     ($($type:ty: $kind:ident,)*) => { $(impl Setting for $type { const VALUE_TYPE: ValueType = ValueType::$kind; })* };
