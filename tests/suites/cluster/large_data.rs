@@ -95,15 +95,18 @@ fn many_values_are_read_through_a_client() {
     assert!(through.index().is_some() && through.body == get(server, "/v1/kv/large/?recurse").body);
     let exported = client.cli_ok(&["kv", "export", "large/"]);
     assert!(exported.starts_with("[\n\t{\n\t\t\"key\": \"large/a\",") && exported.len() > 10_000_000);
-    let held = peak(client) - before;
+    let held = peak(client).saturating_sub(before);
     assert!(held < through.body.len() / 2, "the client agent has held {held} bytes");
 }
 
-/// The peak memory of a host in bytes.
+/// The peak memory of a host in bytes, without the pages of its program: a request that is new to it loads further ones.
 fn peak(host: &ClusterHost) -> usize {
     let status = fs::read_to_string(format!("/proc/{}/status", host.id())).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-    peak.and_then(|peak| peak.parse::<usize>().ok()).unwrap() * 1024
+    let kib = |name: &str| {
+        let value = status.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB"));
+        value.unwrap().parse::<usize>().unwrap()
+    };
+    (kib("VmHWM:") - kib("RssFile:")) * 1024
 }
 
 /// Another host took this one's name while it hung, so its registrations never reach the catalog.
