@@ -15,6 +15,6 @@ pub fn use_builtin_sources() {
     #[cfg(target_env = "gnu")]
     if cfg!(target_feature = "crt-static") {
         // SAFETY: both arguments are strings with static lifetime, and no other thread runs yet.
-        let _fails_without_memory = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
+        let _ = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
     }
 }

@@ -5,10 +5,12 @@
 //! sockets.
 
 use std::{
+    collections::BTreeSet,
     io,
     os::fd::{AsFd as _, BorrowedFd, FromRawFd as _, OwnedFd},
 };
 
+use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use tracing::warn;
 use usher_dns::serve::{DnsServer, InheritedSockets};
@@ -17,14 +19,18 @@ use usher_dns::serve::{DnsServer, InheritedSockets};
 const DNS: &str = "dns";
 const FORWARD: &str = "forward";
 
-/// The descriptors that the previous process has left under this name. Must be called only once for each name.
-fn inherited(name: &str) -> io::Result<Vec<OwnedFd>> {
+/// The descriptors that the previous process has left under this name. A second call returns none.
+fn inherited(name: &'static str) -> io::Result<Vec<OwnedFd>> {
+    static TAKEN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    if !TAKEN.lock().insert(name) {
+        return Ok(Vec::new());
+    }
     let named = sd_notify::listen_fds_with_names()?.filter(|(_, its)| its == name);
-    // SAFETY: the service manager has passed these descriptors to this process, and nothing else uses them.
+    // SAFETY: the service manager has passed these descriptors to this process, and each name is taken once.
     Ok(named.map(|(descriptor, _)| unsafe { OwnedFd::from_raw_fd(descriptor) }).collect())
 }
 
-/// The DNS sockets that the previous process has left. Must be called only once.
+/// The DNS sockets that the previous process has left.
 pub(crate) fn inherited_sockets() -> io::Result<InheritedSockets> {
     Ok(InheritedSockets::new(inherited(DNS)?))
 }
@@ -50,7 +56,7 @@ pub(crate) fn leave_sockets(dns: &DnsServer) {
     }
 }
 
-/// The sockets of forwards that the previous process has left. Must be called only once.
+/// The sockets of forwards that the previous process has left.
 ///
 /// The service manager closes its duplicates at once: the port of a forward that was removed must not stay in use.
 pub(crate) fn inherited_forward_sockets() -> io::Result<Vec<OwnedFd>> {

@@ -63,7 +63,7 @@ pub(super) enum ExchangeRequest {
     },
     /// Asks how the receiver is secured.
     DescribeSecurity,
-    /// Asks for the receiver's tag with this key. Members of the version before close the connection.
+    /// Asks for the receiver's tag with this key. Members older than 98b75a7 close the connection.
     ReadTag(String),
 }
 
@@ -103,7 +103,7 @@ pub(super) struct PushPullState {
     /// Records of all members, the sender's first.
     pub(super) records: Vec<Arc<MemberRecord>>,
     pub(super) events: Vec<WireEvent>,
-    /// Further items that the sender has, and does not need in the reply. Members of the version before pass over them,
+    /// Further items that the sender has, and does not need in the reply. Members older than 98b75a7 pass over them,
     /// and reply with their whole state.
     pub(super) known: Vec<Fingerprint>,
 }
@@ -147,7 +147,7 @@ impl ExchangeRequest {
                 };
                 buf.put_u8(kind);
                 put_text(&mut buf, key);
-                // Members of the version before pass over it.
+                // Members older than 98b75a7 pass over it.
                 if let Some(signature) = signature {
                     buf.put_slice(signature);
                 }
@@ -287,7 +287,7 @@ impl PushPullState {
         }
     }
 
-    /// Signatures follow all events: members of the version before pass over what they do not know there.
+    /// Signatures follow all events: members older than 98b75a7 pass over what they do not know there.
     fn put_signatures(&self, buf: &mut Vec<u8>) {
         let signed = self.events.iter().enumerate().filter_map(|(at, event)| Some((at, event.signature?)));
         let signed: Vec<(usize, ServerSignature)> = signed.collect();
@@ -498,7 +498,7 @@ mod tests {
         let unsigned = ExchangeReply::PushPull(state.clone()).encode();
         state.events[1].signature = Some([9; 64]);
         let bytes = ExchangeReply::PushPull(state.clone()).encode();
-        assert!(bytes.starts_with(&unsigned), "the rest is as members of the version before know it");
+        assert!(bytes.starts_with(&unsigned), "the rest is as members older than 98b75a7 know it");
         let signed = ExchangeRequest::Keyring { operation: KeyringOperation::List, signature: Some([9; 64]) };
         assert_eq!(ExchangeRequest::decode(&signed.encode()), Ok(signed));
         assert_eq!(ExchangeReply::decode(&bytes), Ok(ExchangeReply::PushPull(state)));

@@ -123,7 +123,7 @@ impl LogStore {
             }
             is_pending.store(false, Ordering::Release);
             // A full queue has commits that save it, and a closed one has had them.
-            let _saved_anyway = jobs.upgrade().map(|jobs| jobs.try_send(WalJob::SaveCommitted));
+            let _ = jobs.upgrade().map(|jobs| jobs.try_send(WalJob::SaveCommitted));
         });
     }
 

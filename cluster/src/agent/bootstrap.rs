@@ -181,7 +181,7 @@ impl Bootstrap {
                 datacenter: self.datacenter.clone(),
                 pristine: self.consensus.is_pristine(),
                 peers: Vec::new(),
-                lacks_room: false,
+                is_disk_full: false,
             });
         }
         match self.connections.call(server.address, &RpcRequest::Identify, ANSWER_TIME).await {

@@ -196,7 +196,7 @@ impl EventService {
         if let Some(servers) = self.servers.as_ref().filter(|_| self.has_access_control()) {
             match servers.forwarder.fire_event(event.clone(), token.into()).await {
                 Ok(Some(fired)) => return Ok(fired),
-                // Servers of the version before leave it to the agent.
+                // Servers older than 98b75a7 leave it to the agent.
                 Ok(None) => {}
                 Err(ClusterError::Denied(denied)) => return Err(denied.into()),
                 Err(error) => return Err(EventError::NotAllowed(error.to_string())),

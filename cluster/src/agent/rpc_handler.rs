@@ -94,17 +94,17 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
-            RpcRequest::Fetch { interest: key, at_least, consistent, tokens, newer_than } => {
+            RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than } => {
                 self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
-            RpcRequest::FetchRemote { datacenter, interest: key, tokens } => async move {
+            RpcRequest::FetchRemote { datacenter, key, tokens } => async move {
                 let catalog = self.server.node.router.catalog(&datacenter).ok_or(ClusterError::UnknownDatacenter)?;
                 let found = subscription::relay_once(&catalog, key, self.subscriber_acl(&tokens)).await;
                 found.map(RpcResponse::View).map_err(ClusterError::refused)
             }
             .boxed(),
             RpcRequest::Api { request, leader_only: leader } => self.api(request, leader).boxed(),
-            RpcRequest::Locate { located: entry, min_change, token } => async move {
+            RpcRequest::UpdateCoordinate { entry, min_change, token } => async move {
                 self.require(&token, &Permission::write(Resource::Node, &entry.node))?;
                 if self.agent.coordinates.add(entry, min_change) {
                     Ok(RpcResponse::Done)
@@ -212,7 +212,7 @@ impl ServerRpcHandler {
             datacenter: options.datacenter.clone(),
             pristine: self.server.consensus.is_pristine(),
             peers: self.server.consensus.status().peers.iter().map(|peer| peer.raft_id).collect(),
-            lacks_room: self.server.consensus.is_disk_full(),
+            is_disk_full: self.server.consensus.is_disk_full(),
         }
     }
 

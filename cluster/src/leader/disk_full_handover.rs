@@ -36,5 +36,5 @@ pub(super) async fn hand_over_when_disk_full(context: &LeaderContext) {
 async fn has_disk_space(context: &LeaderContext, peer: &RaftPeer) -> bool {
     let Ok(address) = peer.address.parse() else { return false };
     let answer = context.node.connections.call(address, &RpcRequest::Identify, ANSWER_TIME).await;
-    matches!(answer, Ok(RpcResponse::Identity(identity)) if !identity.lacks_room)
+    matches!(answer, Ok(RpcResponse::Identity(identity)) if !identity.is_disk_full)
 }

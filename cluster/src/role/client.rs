@@ -175,7 +175,7 @@ impl ClientRole {
         min_change: f64,
         token: String,
     ) -> Result<(), ClusterError> {
-        call_until_answered(self, &RpcRequest::Locate { located: entry, min_change, token }, Repetition::Harmless)
+        call_until_answered(self, &RpcRequest::UpdateCoordinate { entry, min_change, token }, Repetition::Harmless)
             .await
             .map(drop)
     }

@@ -47,7 +47,7 @@ const REQUESTS_KIB: usize = 64 * 1024;
 const OUTBOX: usize = 64;
 /// Time without a frame after which the connection is closed. Callers ping far more often.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Items of an update up to which it is encoded on the async thread.
+/// An update with more nodes or instances is encoded on a blocking thread.
 const MAX_INLINE_ITEMS: usize = 16;
 /// The largest window of updates granted to a subscriber.
 const MAX_WINDOW: u32 = 64;
@@ -223,7 +223,7 @@ impl CallConnection {
     async fn subscribe(&mut self, frame: &RpcFrame) -> io::Result<()> {
         let id = frame.id;
         let (window, body) = wire::split_window(&frame.body).ok_or_else(|| invalid("a subscription is too short"))?;
-        let plain = |key| SubscribeRequest { datacenter: String::new(), interest: key, tokens: Vec::new() };
+        let plain = |key| SubscribeRequest { datacenter: String::new(), key, tokens: Vec::new() };
         let request = match wire::decode(body).map(plain).or_else(|_| wire::decode::<SubscribeRequest>(body)) {
             Ok(request) => request,
             Err(reason) => {
@@ -240,7 +240,7 @@ impl CallConnection {
         };
         let is_own_datacenter = request.datacenter.is_empty();
         let subscriber =
-            is_own_datacenter.then(|| self.capacity.subscribers.register(&request.interest, self.caller, &credit));
+            is_own_datacenter.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
         let publisher =
             SubscriptionPublisher { subscriber, id, request, credit, outbox: self.outbox.clone(), _permit: permit };
         let (handler, open) = (self.handler.clone(), self.exchanges.clone());
@@ -354,7 +354,7 @@ struct SubscriptionPublisher {
 
 impl SubscriptionPublisher {
     async fn run(self, handler: &dyn RpcHandler) {
-        let SubscribeRequest { datacenter, interest: subscription_key, tokens } = self.request;
+        let SubscribeRequest { datacenter, key: subscription_key, tokens } = self.request;
         let mut updates = match datacenter.is_empty() {
             true => handler.subscribe(subscription_key, tokens),
             false => handler.subscribe_remote(&datacenter, subscription_key, tokens),

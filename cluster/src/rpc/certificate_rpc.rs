@@ -54,7 +54,7 @@ pub(crate) async fn request_certificate(
         if answer.kind == CERTIFICATE {
             return Ok(answer.body.to_vec());
         }
-        // Servers of the version before do not know this request.
+        // Servers older than 98b75a7 do not know this request.
         denied = format!(" ({})", String::from_utf8_lossy(&answer.body));
     }
     let answer = ask(transport, server, REQUEST, &request).await?;

@@ -22,7 +22,8 @@ pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
 /// The complete data of a subscription at one applied index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubscriptionUpdate {
-    pub interest: SubscriptionKey,
+    #[serde(rename = "interest")]
+    pub key: SubscriptionKey,
     /// Applied index of the server when it read the catalog.
     #[serde(rename = "as_of")]
     pub applied_index: u64,
@@ -60,7 +61,8 @@ impl SubscriptionUpdate {
 pub(crate) struct SubscribeRequest {
     /// Name of the datacenter; empty for the server's own.
     pub(crate) datacenter: String,
-    pub(crate) interest: SubscriptionKey,
+    #[serde(rename = "interest")]
+    pub(crate) key: SubscriptionKey,
     /// Secrets of the subscriber's tokens, whose permissions are combined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tokens: Vec<Secret>,
@@ -90,7 +92,7 @@ pub(crate) enum RpcRequest {
         #[serde(default)]
         token: String,
         /// The program that a client agent passes the command on for, as rate limits tell programs apart. `None` for an
-        /// agent's own registrations and check results, and from agents of the version before.
+        /// agent's own registrations and check results, and from agents of 98b75a7.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         client: Option<String>,
     },
@@ -98,7 +100,8 @@ pub(crate) enum RpcRequest {
     ReadIndex,
     /// Reads the data of a subscription once.
     Fetch {
-        interest: SubscriptionKey,
+        #[serde(rename = "interest")]
+        key: SubscriptionKey,
         /// Minimum applied index of the response.
         at_least: u64,
         /// Whether the response must include every write acknowledged before the request.
@@ -107,7 +110,7 @@ pub(crate) enum RpcRequest {
         #[serde(default)]
         tokens: Vec<Secret>,
         /// Applied index that the caller knows. The server responds once it has a later one, has lost its leader, or
-        /// after [`PROGRESS_HOLD`]. Servers of the version before respond at once.
+        /// after [`PROGRESS_HOLD`]. Servers older than 98b75a7 respond at once.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         newer_than: Option<u64>,
     },
@@ -119,9 +122,11 @@ pub(crate) enum RpcRequest {
         leader_only: bool,
     },
     /// Updates a node's network coordinate in the catalog within seconds.
-    Locate {
+    #[serde(rename = "Locate")]
+    UpdateCoordinate {
         /// The node and its coordinate.
-        located: CoordinateEntry,
+        #[serde(rename = "located")]
+        entry: CoordinateEntry,
         /// Distance from the stored coordinate, in seconds, below which the update may be skipped.
         #[serde(rename = "hair")]
         min_change: f64,
@@ -133,7 +138,8 @@ pub(crate) enum RpcRequest {
     #[serde(rename = "FetchThere")]
     FetchRemote {
         datacenter: String,
-        interest: SubscriptionKey,
+        #[serde(rename = "interest")]
+        key: SubscriptionKey,
         /// Secrets of the caller's tokens, whose permissions are combined.
         #[serde(default)]
         tokens: Vec<Secret>,
@@ -179,7 +185,7 @@ impl RpcRequest {
         match self {
             Self::Identify | Self::VoteForBootstrap { .. } | Self::ReadIndex | Self::RemoveServer { .. } => true,
             Self::Propose { forwarded, .. } => *forwarded,
-            Self::Fetch { .. } | Self::Api { .. } | Self::Locate { .. } | Self::FetchRemote { .. } => false,
+            Self::Fetch { .. } | Self::Api { .. } | Self::UpdateCoordinate { .. } | Self::FetchRemote { .. } => false,
             Self::FireEvent { .. } | Self::ServerKey | Self::ConfirmLeave { .. } | Self::DnsUpdate(_) => false,
         }
     }
@@ -230,8 +236,8 @@ pub(crate) struct Identity {
     pub(crate) pristine: bool,
     /// Raft ids of the configuration it knows.
     pub(crate) peers: Vec<u64>,
-    /// Whether its disk is full.
-    pub(crate) lacks_room: bool,
+    #[serde(rename = "lacks_room")]
+    pub(crate) is_disk_full: bool,
 }
 
 /// An HTTP API request forwarded to a server.

@@ -136,7 +136,7 @@ impl PartialCatalog {
 
     /// Publishes an update. With `force` it replaces even newer data.
     pub(super) fn apply(&self, update: SubscriptionUpdate, force: bool) -> ApplyResult {
-        let SubscriptionUpdate { interest: key, applied_index, restored, content: data, .. } = update;
+        let SubscriptionUpdate { key, applied_index, restored, content: data, .. } = update;
         let absent = data.is_absent();
         let mut content = self.content.lock();
         let SubscribedContent { state, subscriptions, updates } = &mut *content;

@@ -43,7 +43,7 @@ impl SubscriberAcl {
 
     /// Removes what the subscriber may not read.
     pub(crate) fn filter(&self, update: SubscriptionUpdate) -> SubscriptionUpdate {
-        if self.acl_resolver.is_none() || self.owns_node(&update.interest) {
+        if self.acl_resolver.is_none() || self.owns_node(&update.key) {
             return update;
         }
         let is_allowed =

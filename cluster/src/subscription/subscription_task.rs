@@ -123,7 +123,7 @@ impl SubscriptionTask {
                 Some(Err(error)) => return self.end_lost(server, had_update, Some(error)),
                 None => return self.end_lost(server, had_update, None),
             };
-            if update.interest != self.key {
+            if update.key != self.key {
                 return self.end_lost(server, had_update, None);
             }
             let leader = update.leader_presence();

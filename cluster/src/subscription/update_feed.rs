@@ -48,7 +48,7 @@ fn snapshot(state: &CatalogState, key: SubscriptionKey) -> SubscriptionUpdate {
         restored: state.min_client_index(),
         since_leader_contact: None,
         content: state.subscription_snapshot(&key),
-        interest: key,
+        key,
     }
 }
 

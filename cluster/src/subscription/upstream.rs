@@ -84,7 +84,7 @@ impl SubscriptionUpstream for RpcUpstream {
             None if tokens.is_empty() => self.connections.subscribe(server, &key),
             relayed => {
                 let datacenter = relayed.as_deref().unwrap_or_default().to_owned();
-                self.connections.subscribe(server, &SubscribeRequest { datacenter, interest: key, tokens })
+                self.connections.subscribe(server, &SubscribeRequest { datacenter, key, tokens })
             }
         };
         std::future::ready(subscription.map(updates)).boxed()
@@ -99,8 +99,8 @@ impl SubscriptionUpstream for RpcUpstream {
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
         let tokens = own_tokens(&self.acl_resolver);
         let request = match &self.relayed {
-            None => RpcRequest::Fetch { interest: key, at_least, consistent: false, tokens, newer_than: None },
-            Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), interest: key, tokens },
+            None => RpcRequest::Fetch { key, at_least, consistent: false, tokens, newer_than: None },
+            Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), key, tokens },
         };
         self.request_update(server, request, deadline).boxed()
     }
@@ -114,7 +114,7 @@ impl SubscriptionUpstream for RpcUpstream {
             return self.fetch(server, PROBE_KEY, 0, PROGRESS_DEADLINE);
         }
         let tokens = Vec::new();
-        let request = RpcRequest::Fetch { interest: PROBE_KEY, at_least: 0, consistent: false, tokens, newer_than };
+        let request = RpcRequest::Fetch { key: PROBE_KEY, at_least: 0, consistent: false, tokens, newer_than };
         let hold = newer_than.map_or(Duration::ZERO, |_| PROGRESS_HOLD);
         self.request_update(server, request, hold + PROGRESS_DEADLINE).boxed()
     }

@@ -98,7 +98,7 @@ impl UpstreamServers {
     /// Waits until gossip has a living server, at most for `limit`.
     pub(super) async fn wait_for_server(&self, limit: Duration) {
         let mut alive = self.alive.subscribe();
-        let _none_yet = tokio::time::timeout(limit, alive.wait_for(|alive| !alive.is_empty())).await;
+        let _ = tokio::time::timeout(limit, alive.wait_for(|alive| !alive.is_empty())).await;
     }
 
     /// The living servers other than `server`.

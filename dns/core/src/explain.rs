@@ -469,7 +469,7 @@ fn render_reply(message: &Message, explanation: &mut Explanation) {
     let mut first = header.response_code.to_str().to_owned();
     for (flag, set) in [("aa", header.authoritative), ("tc", header.truncation), ("ra", header.recursion_available)] {
         if set {
-            let _a_string_takes_it = write!(first, " {flag}");
+            let _ = write!(first, " {flag}");
         }
     }
     explanation.reply.push(first);

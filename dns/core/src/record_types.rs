@@ -73,7 +73,7 @@ pub(crate) enum Field {
 pub(crate) enum RecordSource {
     /// Nothing: only zone files have them.
     ZoneFile,
-    /// The entries of the catalog, each type in its own way. Any name may have such records.
+    /// Nodes and instances of the catalog, as for A and SRV. Any name may have such records.
     Catalog,
     /// The values of this metadata key, at the names of services and nodes.
     Metadata(&'static str),

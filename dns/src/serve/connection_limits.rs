@@ -131,7 +131,7 @@ impl ConnectionLimiter {
         table.closed = true;
         table.count_by_client.clear();
         for (_, entry) in table.connections.drain() {
-            let _it_may_have_left = entry.eviction.send(Eviction::Shutdown);
+            let _ = entry.eviction.send(Eviction::Shutdown);
         }
     }
 
@@ -150,7 +150,7 @@ impl ConnectionTable {
         });
         let (_, number) = idle.min()?;
         let entry = self.remove(number)?;
-        let _it_may_have_left = entry.eviction.send(Eviction::MakeRoom);
+        let _ = entry.eviction.send(Eviction::MakeRoom);
         Some(())
     }
 

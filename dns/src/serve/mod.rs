@@ -222,7 +222,7 @@ impl DnsServer {
         self.quic.halt();
         // Workers are woken by the byte in the pipe or the shutdown of their socket. They also check the flag
         // regularly.
-        let _pipe_is_full = (&self.shutdown_pipe).write(&[0]);
+        let _ = (&self.shutdown_pipe).write(&[0]);
         self.sockets.iter().for_each(|socket| udp::wake(socket));
         self.reporter.abort();
         self.failover_prefetch.abort();

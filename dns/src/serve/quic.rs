@@ -195,7 +195,7 @@ impl QuicRuntime {
     /// Waits for the tasks, but not for clients that are gone.
     async fn end(&self) {
         self.tasks.close();
-        let _all_know = timeout(DRAIN, self.tasks.wait()).await;
+        let _ = timeout(DRAIN, self.tasks.wait()).await;
         self.cancelled.cancel();
         self.tasks.wait().await;
     }
@@ -242,7 +242,7 @@ impl QuicAcceptor {
                     Ok(permit) => Some(permit),
                     Err(_) => {
                         // Fails only for addresses that are already validated, and this one is not.
-                        let _always_works = incoming.retry();
+                        let _ = incoming.retry();
                         continue;
                     }
                 },
@@ -369,7 +369,7 @@ async fn serve_stream(
     let reply = match reply {
         Ok(reply) => reply,
         Err(code) => {
-            let _it_may_be_over = sending.reset(code);
+            let _ = sending.reset(code);
             return Ok(());
         }
     };
@@ -378,7 +378,7 @@ async fn serve_stream(
     frames::push(&mut frame, &reply);
     let sent_to_client = async {
         if sending.write_chunk(frame.into()).await.is_ok() && sending.finish().is_ok() {
-            let _or_gone = sending.stopped().await;
+            let _ = sending.stopped().await;
         }
     };
     timeout(IDLE, sent_to_client).await.map_err(|_| QuicClose::NOT_TAKEN)

@@ -265,7 +265,7 @@ fn recursor(reply: fn(Vec<u8>, bool) -> Option<Vec<u8>>) -> (SocketAddr, mpsc::R
             if packet[..length].windows(8).any(|bytes| bytes == b"internal") {
                 continue;
             }
-            let _the_test_may_be_over = sender.send(false);
+            let _ = sender.send(false);
             if let Some(reply) = reply(packet[..length].to_vec(), false) {
                 udp.send_to(&reply, from).unwrap();
             }
@@ -278,7 +278,7 @@ fn recursor(reply: fn(Vec<u8>, bool) -> Option<Vec<u8>>) -> (SocketAddr, mpsc::R
             stream.read_exact(&mut length).unwrap();
             let mut packet = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut packet).unwrap();
-            let _the_test_may_be_over = tcp_sender.send(true);
+            let _ = tcp_sender.send(true);
             if let Some(reply) = reply(packet, true) {
                 stream.write_all(&u16::try_from(reply.len()).unwrap().to_be_bytes()).unwrap();
                 stream.write_all(&reply).unwrap();

@@ -165,7 +165,7 @@ fn a_registration_without_a_leader_is_kept_and_comes_later() {
     cluster.wait_until_formed();
     cluster["s1"].kill();
     // The registration is kept whether the request succeeds or fails.
-    let _either = cluster["c1"].try_put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80}));
+    let _ = cluster["c1"].try_put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80}));
     let services = cluster["c1"].json("/v1/agent/services");
     assert!(services.get("web").is_some(), "{services}");
     cluster["s1"].start();

@@ -292,16 +292,16 @@ async fn garbage_changes_nothing() {
     for (port, protocol) in [(ports.tls, &b"dot"[..]), (ports.https, b"h2")] {
         for _ in 0..50 {
             let mut plain = TcpStream::connect(local(port)).await.unwrap();
-            let _it_may_have_hung_up = plain.write_all(&noise(4000)).await;
+            let _ = plain.write_all(&noise(4000)).await;
             let mut within = connect(port, &authority, &[protocol]).await.unwrap();
-            let _it_may_have_hung_up = within.write_all(&noise(4000)).await;
-            let _it_may_have_hung_up = within.flush().await;
+            let _ = within.write_all(&noise(4000)).await;
+            let _ = within.flush().await;
             open.push((plain, within));
         }
     }
     let socket = UdpSocket::bind(local(0)).await.unwrap();
     for _ in 0..2000 {
-        let _its_queue_may_be_full = socket.send_to(&noise(1400), local(ports.quic)).await;
+        let _ = socket.send_to(&noise(1400), local(ports.quic)).await;
     }
     let packet = question("web.service.consul SRV", 0);
     checked(&Dot::connect(ports.tls, &authority).await.unwrap().ask(std::slice::from_ref(&packet)).await[0]);

@@ -399,7 +399,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn no_text_makes_it_panic(text in "(\\{\\{|\\}\\}|[-|()\"`./* ]|attr|math|offset|GetAllInterfaces|[0-9]){0,20}") {
-            let _either = expand(&text, &test_interfaces(&[("eth0", "10.0.0.5/24"), ("eth0", "::5/0")]));
+            let _ = expand(&text, &test_interfaces(&[("eth0", "10.0.0.5/24"), ("eth0", "::5/0")]));
         }
     }
 }

@@ -672,7 +672,7 @@ proptest! {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(if json { "a.json" } else { "a.hcl" });
         fs::write(&path, bytes).unwrap();
-        let _either = load_with_interfaces(&files(&[path]), &host());
+        let _ = load_with_interfaces(&files(&[path]), &host());
     }
 
     #[test]
@@ -681,6 +681,6 @@ proptest! {
     ) {
         let object: Map<String, Value> = pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let text = Value::Object(object).to_string();
-        let _either = load_with_interfaces(&hcl(&["data_dir = \"/x\"", &text]), &host());
+        let _ = load_with_interfaces(&hcl(&["data_dir = \"/x\"", &text]), &host());
     }
 }

@@ -109,7 +109,7 @@ impl GrantedAccess {
             if self.verify().await.is_err() {
                 return;
             }
-            let _whichever = timeout(RECHECK_INTERVAL, changes.changed()).await;
+            let _ = timeout(RECHECK_INTERVAL, changes.changed()).await;
         }
     }
 }

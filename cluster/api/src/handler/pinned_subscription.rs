@@ -39,6 +39,6 @@ impl PinnedSubscription {
 
 impl fmt::Debug for PinnedSubscription {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("View").field("interest", &self.key).field("hit", &self.was_cached).finish()
+        formatter.debug_struct("PinnedSubscription").field("key", &self.key).field("hit", &self.was_cached).finish()
     }
 }

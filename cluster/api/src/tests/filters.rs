@@ -358,7 +358,7 @@ proptest! {
 
     #[test]
     fn no_text_causes_a_panic(text in "[ a-c().=!\"`'\\[\\]0-9notis{\\\\}-]{0,40}") {
-        let _either = Filter::compile(&text, selectors::HEALTH);
+        let _ = Filter::compile(&text, selectors::HEALTH);
     }
 }
 

@@ -36,12 +36,12 @@ async fn list(
     cx: &RequestContext,
     read: impl Fn(&CatalogState) -> Indexed<Vec<Arc<CoordinateEntry>>>,
 ) -> Result<(Reply, usize), ApiError> {
-    let (mut located, meta) = query::read(cx, Topic::Coordinates, read).await?;
+    let (mut entries, meta) = query::read(cx, Topic::Coordinates, read).await?;
     if cx.params.has("segment") {
-        located.retain(|located| located.segment == cx.params.value("segment"));
+        entries.retain(|entry| entry.segment == cx.params.value("segment"));
     }
-    cx.retain_readable(&mut located, |located| ItemPermission::node(&located.node));
-    let views: Vec<_> = located.iter().map(|located| node_coordinate(located)).collect();
+    cx.retain_readable(&mut entries, |entry| ItemPermission::node(&entry.node));
+    let views: Vec<_> = entries.iter().map(|entry| node_coordinate(entry)).collect();
     Ok((Reply::json(&views)?.with_meta(meta.without_cache()), views.len()))
 }
 

@@ -166,7 +166,7 @@ fn write_all(commands: &mpsc::Receiver<WriterCommand>, mut files: Vec<AuditFile>
             file.write(&lines, SystemTime::now());
         }
         for done in flushes {
-            let _nobody_waits = done.send(());
+            let _ = done.send(());
         }
     }
 }

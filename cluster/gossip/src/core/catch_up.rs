@@ -34,7 +34,7 @@ const MAX_PULL_INTERVALS: f64 = 4.0;
 /// Pulls of all members together that go to servers in one interval. Servers hear of new members first, since these join
 /// them. Each round of pulls doubles the members that have an item, so this saves seven rounds, at a fixed cost.
 const SERVER_PULLS: f64 = 128.0;
-/// Pulls after the last sign of much news. Each doubles the pause before the next one.
+/// Number of pulls that follow the last one that brought many new items. Each doubles the pause before the next.
 const CALM_PULLS: u32 = 4;
 
 /// Schedule of the pulls.

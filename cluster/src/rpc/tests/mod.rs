@@ -146,7 +146,7 @@ impl RpcHandler for Echo {
                 let content = SubscriptionSnapshot::Address { nodes: Vec::new(), services: Vec::new() };
                 Some((
                     SubscriptionUpdate {
-                        interest: subscription_key,
+                        key: subscription_key,
                         applied_index,
                         restored: 0,
                         since_leader_contact: None,
@@ -322,7 +322,7 @@ async fn an_update_of_any_size_arrives() {
     let connections = ServerConnections::default();
     let subscription_key = SubscriptionKey::Service("x".repeat(3_000_000));
     let mut subscription = connections.subscribe(served.address, &subscription_key).unwrap();
-    assert!(subscription.next().await.unwrap().interest == subscription_key);
+    assert!(subscription.next().await.unwrap().key == subscription_key);
     served.echo.state.send_replace(7);
     assert_eq!(subscription.next().await.unwrap().applied_index, 7);
     served.stop().await;
@@ -383,7 +383,7 @@ async fn a_subscriber_gets_the_newest_state_and_no_pile_of_old_ones() {
     let subscription_key = SubscriptionKey::Service("web".to_owned());
     let mut subscription = connections.subscribe(served.address, &subscription_key).unwrap();
     let first = subscription.next().await.unwrap();
-    assert_eq!((first.applied_index, &first.interest), (0, &subscription_key));
+    assert_eq!((first.applied_index, &first.key), (0, &subscription_key));
 
     // Without a reader the server sends one window of updates, then stops reading the state.
     let produced = served.echo.produced.clone();

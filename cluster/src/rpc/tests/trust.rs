@@ -74,8 +74,8 @@ async fn try_call(served: &Served, caller: &AgentTransport, request: &RpcRequest
 }
 
 fn client_request() -> RpcRequest {
-    let interest = SubscriptionKey::Node("n".to_owned());
-    RpcRequest::Fetch { interest, at_least: 0, consistent: false, tokens: Vec::new(), newer_than: None }
+    let key = SubscriptionKey::Node("n".to_owned());
+    RpcRequest::Fetch { key, at_least: 0, consistent: false, tokens: Vec::new(), newer_than: None }
 }
 
 #[tokio::test(flavor = "multi_thread")]

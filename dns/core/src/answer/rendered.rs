@@ -161,7 +161,7 @@ impl<T> RenderCache<T> {
 /// Not `get_or_init`: a concurrent reader renders its own copy instead of waiting.
 fn get_or_set<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> Option<&T> {
     if cell.get().is_none() {
-        let _lost_to_another_reader = cell.set(make());
+        let _ = cell.set(make());
     }
     cell.get()
 }
@@ -467,7 +467,7 @@ fn get_or_cache<T: Any + Send + Sync>(cache: &ReaderCache, make: impl FnOnce() -
     if cache.get().is_none() {
         // Not `get_or_init`: a concurrent reader creates its own value instead of waiting.
         let value: Arc<dyn Any + Send + Sync> = Arc::new(make());
-        let _lost_to_another_reader = cache.set(value);
+        let _ = cache.set(value);
     }
     cache.get().and_then(|value| (**value).downcast_ref())
 }

@@ -170,7 +170,7 @@ async fn body(mut body: RecvStream, buffered: &mut BufferedBytes) -> Result<Vec<
             return Err(StatusCode::SERVICE_UNAVAILABLE);
         }
         message.extend_from_slice(&part);
-        let _the_stream_may_be_over = body.flow_control().release_capacity(part.len());
+        let _ = body.flow_control().release_capacity(part.len());
     }
     Ok(message)
 }

@@ -60,7 +60,7 @@ pub(super) async fn serve(
     let mut connection = StreamConnection::new(stream, client, state, permit);
     let result = connection.run().await;
     // Tried once, without waiting for a client that does not read.
-    let _it_may_be_gone = poll_fn(|cx| Ready(Pin::new(&mut connection.stream).poll_shutdown(cx))).await;
+    let _ = poll_fn(|cx| Ready(Pin::new(&mut connection.stream).poll_shutdown(cx))).await;
     result
 }
 

@@ -29,7 +29,7 @@ pub(in crate::serve) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     }
     socket.set_reuse_port(true)?;
     // A smaller buffer than requested is no reason to fail.
-    let _as_much_as_allowed = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+    let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
     socket.set_read_timeout(Some(LOOK_UP))?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from(socket);
@@ -37,7 +37,7 @@ pub(in crate::serve) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
         request_local_address(&socket, address)?;
     }
     // No datagram has arrived yet. The call makes the system record arrival times from here on.
-    let _none_yet = last_arrival(&socket);
+    let _ = last_arrival(&socket);
     Ok(socket)
 }
 
@@ -45,7 +45,7 @@ pub(in crate::serve) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
 pub(in crate::serve) fn wake(socket: &UdpSocket) {
     // SAFETY: no memory is involved. On an unconnected UDP socket the call reports ENOTCONN, but Linux marks the socket
     // as shut down all the same and wakes its readers.
-    let _enotconn = unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RD) };
+    let _ = unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RD) };
 }
 
 /// Time since an arrival. If the wall clock was set back it is zero. If it was set forward, one batch may be dropped.

@@ -401,7 +401,7 @@ impl UringEngine {
     fn close(&mut self) {
         let stopped = self.stop_receiving();
         if let Some(ring) = self.ring.take() {
-            let _closing_does_it_too = ring.submitter().unregister_files();
+            let _ = ring.submitter().unregister_files();
         }
         if stopped.is_err() || self.armed {
             // The kernel may still use the memory.

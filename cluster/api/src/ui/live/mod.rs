@@ -93,7 +93,7 @@ async fn keep_rendering(cx: AgentContext, key: PageKey, sender: Arc<watch::Sende
         });
         let change = async {
             tokio::time::sleep(pause).await;
-            let _whichever = tokio::time::timeout(MAX_RENDER_INTERVAL, catalog.wait_for_index(applied_index + 1)).await;
+            let _ = tokio::time::timeout(MAX_RENDER_INTERVAL, catalog.wait_for_index(applied_index + 1)).await;
         };
         tokio::select! {
             () = change => {}

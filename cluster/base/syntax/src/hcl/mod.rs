@@ -336,12 +336,12 @@ mod tests {
     proptest! {
         #[test]
         fn no_text_panics(text in any::<String>()) {
-            let _either = parse(&text);
+            let _ = parse(&text);
         }
 
         #[test]
         fn no_combination_of_fragments_panics(text in fragments()) {
-            let _either = parse(&text);
+            let _ = parse(&text);
         }
     }
 }

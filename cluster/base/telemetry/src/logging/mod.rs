@@ -340,7 +340,7 @@ fn write_all(commands: &std_mpsc::Receiver<WriterCommand>, mut sinks: Vec<LogSin
             }
             WriterCommand::Flush(done) => {
                 let _closed = out.flush();
-                let _nobody_waits = done.send(());
+                let _ = done.send(());
             }
             WriterCommand::Line(rank, line) => {
                 sinks

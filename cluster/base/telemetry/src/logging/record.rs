@@ -65,7 +65,7 @@ impl LogRecord {
             match value {
                 Value::String(text) => quote(&mut line, text),
                 other => {
-                    let _infallible = write!(line, "{other}");
+                    let _ = write!(line, "{other}");
                 }
             }
         }
@@ -108,7 +108,7 @@ fn escape(line: &mut String, text: &str) {
             '\t' => line.push_str("\\t"),
             '\r' => line.push_str("\\r"),
             c if c.is_control() => {
-                let _infallible = write!(line, "\\u{:04x}", u32::from(c));
+                let _ = write!(line, "\\u{:04x}", u32::from(c));
             }
             c => line.push(c),
         }
