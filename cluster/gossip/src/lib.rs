@@ -90,6 +90,7 @@ use crate::{
 };
 use usher_platform::{
     backoff::Backoff,
+    clock,
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
 };
@@ -581,6 +582,6 @@ fn rng() -> StdRng {
 }
 
 fn now_in_microseconds() -> u64 {
-    let now = usher_platform::clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = clock::unix_time();
     u64::try_from(now.as_micros()).unwrap_or(u64::MAX)
 }

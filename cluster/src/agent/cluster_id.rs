@@ -13,7 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use tokio::{sync::watch, time::Instant};
@@ -23,7 +23,7 @@ use usher_gossip::{
     Gossip,
     membership::{Member, MemberList, MemberStatus},
 };
-use usher_platform::datadir::write_atomically;
+use usher_platform::{clock, datadir::write_atomically};
 use usher_raft::{Consensus, RaftStatus};
 
 /// Gossip tag that carries the cluster id.
@@ -246,8 +246,7 @@ fn client_cluster_id(known: Option<&str>, members: &[Member]) -> Option<String> 
 
 /// A UUIDv7, so that ids sort by age.
 fn new_cluster_id() -> String {
-    let now = usher_platform::clock::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    let now = clock::unix_millis();
     Builder::from_unix_timestamp_millis(now, &rand::random()).into_uuid().to_string()
 }
 

@@ -5,11 +5,7 @@
 //!                        └─ deleted ─► the certificate is refused, and its connections end
 //! ```
 
-use std::{
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::Mutex;
@@ -72,8 +68,7 @@ impl HostAdmission for ServerAdmission {
             let _one_at_a_time = self.admitting.lock().await;
             // A ticket may have been used or deleted a moment ago.
             self.server.linearize().await?;
-            let now = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+            let now = clock::unix_millis();
             let options = &self.server.node.options;
             let admission = exchange_ticket(&self.server.node.catalog.load(), &request, &options.datacenter, now)
                 .map_err(ClusterError::Refused)?;

@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeSet,
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime},
 };
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
@@ -77,7 +77,7 @@ fn settings(acl: &AclSettings, transport: &AgentTransport, keyring: &Keyring) ->
         ("verify_incoming", options.verify_incoming),
     ];
     let authorities: BTreeSet<&[u8]> = tls.authorities().iter().map(AsRef::as_ref).collect();
-    let since_1970 = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since_1970 = |time: SystemTime| clock::since_1970(time);
     SecuritySettings {
         access_control: access_control(acl),
         tls: switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| name.to_owned()).collect(),
@@ -130,7 +130,7 @@ impl Agent {
                     MemberStatus::Failed => Err("it is down".to_owned()),
                     _ => self.inner.lan.describe_security(&member).await,
                 };
-                let before = milliseconds(begin.duration_since(UNIX_EPOCH).unwrap_or_default());
+                let before = milliseconds(clock::since_1970(begin));
                 let after = before.saturating_add(milliseconds(started.elapsed()));
                 let settings = answer.and_then(|json| {
                     serde_json::from_slice::<SecuritySettings>(&json).map_err(|error| error.to_string())

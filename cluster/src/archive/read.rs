@@ -167,7 +167,7 @@ fn walk(
         if found.contains_key(&name) {
             return Err(ArchiveError::Unexpected(name));
         }
-        let sum: String = hashing.sum.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        let sum: String = usher_syntax::hex(&hashing.sum.finalize());
         found.insert(name, sum);
     }
     // Reads to the end of the gzip data, which verifies its own checksum.

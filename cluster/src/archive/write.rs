@@ -12,6 +12,7 @@ use tar::Header;
 
 use super::{ArchiveInfo, META, STATE, SUMS};
 use usher_catalog::CatalogState;
+use usher_platform::clock;
 use usher_raft::{RaftPeer, write_portable_state};
 
 /// Version of Usher's state format: far above any that Consul's servers know.
@@ -104,7 +105,7 @@ impl Archive {
     }
 
     fn since_1970(&self) -> std::time::Duration {
-        self.taken.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
+        clock::since_1970(self.taken)
     }
 
     fn meta(&self, index: u64, size: u64) -> MetaFile<'_> {

@@ -55,8 +55,7 @@ pub(super) async fn maintain_acl(context: &LeaderContext) {
 
 /// The time in milliseconds since 1970.
 fn now() -> u64 {
-    let since = clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    clock::unix_millis()
 }
 
 /// Writes the default records once every server knows ACL commands, and again after a snapshot was restored.

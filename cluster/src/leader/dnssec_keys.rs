@@ -83,7 +83,7 @@ pub(super) async fn roll_over_keys(context: &LeaderContext) {
 
 /// The change to write; `None` if there is none.
 fn next_change(context: &LeaderContext, known: &SigningKeys, remote_keys: &RemoteKeys) -> Option<SigningChange> {
-    let now = clock::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = clock::unix_time().as_secs();
     let keys = next_keys(context, &known.keys, remote_keys, now);
     let signs_transfers = context.node.options.dnssec.signs_transfers;
     let is_time_old = now.abs_diff(known.transfers_signed_at) >= TRANSFER_SIGNING_INTERVAL;

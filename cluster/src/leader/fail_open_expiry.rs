@@ -1,10 +1,11 @@
 //! Removes fail-open rules whose time is over. Agents ignore them by their own clocks; the removal changes the zones of
 //! secondaries, too.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use super::LeaderContext;
 use usher_catalog::{Topic, command::Command, fail_open::FailOpenChange};
+use usher_platform::clock;
 
 /// Longest sleep while a rule has an end, since the clock may jump. Also the pause after a failed removal.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
@@ -17,7 +18,7 @@ pub(super) async fn remove_ended_rules(context: &LeaderContext) {
             rules.changed().await;
             continue;
         };
-        let now = usher_platform::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = clock::unix_time();
         let left = Duration::from_secs(end).saturating_sub(now);
         if left.is_zero()
             && let Err(error) = context.proposer.propose(Command::FailOpen(FailOpenChange::Expire(now.as_secs()))).await

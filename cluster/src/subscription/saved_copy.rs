@@ -12,7 +12,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use serde::{Deserialize, Serialize};
@@ -217,7 +217,7 @@ fn tokens_of(acl_resolver: &AclResolver) -> Vec<Secret> {
 }
 
 fn seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    clock::since_1970(time).as_secs()
 }
 
 fn read(path: &Path) -> io::Result<SavedCopy> {

@@ -279,7 +279,7 @@ fn format_value(field: &str, value: &Value) -> String {
 /// Converts base64, which JSON has for bytes.
 fn hexadecimal(text: &str) -> String {
     match BASE64_STANDARD.decode(text) {
-        Ok(bytes) => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Ok(bytes) => usher_syntax::hex(&bytes),
         Err(_) => text.to_owned(),
     }
 }

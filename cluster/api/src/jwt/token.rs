@@ -6,6 +6,7 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, crypto};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
+use usher_platform::clock;
 
 use super::{Claims, JwtError, KeySet, config::JwtConfig};
 
@@ -32,7 +33,7 @@ pub(super) fn verify(
         return Err("missing jwt".to_owned().into());
     }
     let claims = verify_signature(config, published, token)?;
-    check_times(config, &claims, seconds(now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))?;
+    check_times(config, &claims, seconds(clock::since_1970(now)))?;
     let discovered = config.key_server.as_ref().filter(|server| server.is_issuer).map(|server| &server.url);
     let mut issuers = discovered.into_iter().chain([&config.issuer]).filter(|issuer| !issuer.is_empty());
     if issuers.any(|issuer| claims.get("iss").and_then(Value::as_str) != Some(issuer)) {

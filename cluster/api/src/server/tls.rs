@@ -82,7 +82,7 @@ fn is_about_certificate(error: &io::Error) -> bool {
 /// Names a client's certificate for the audit log.
 fn describe_certificate(certificate: &CertificateDer<'_>) -> ClientCertificate {
     let names = certificate::dns_names(certificate).join(", ");
-    let fingerprint: String = Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect();
+    let fingerprint: String = usher_syntax::hex(&Sha256::digest(certificate));
     ClientCertificate(format!("{names} (sha256 {fingerprint})").trim_start().into())
 }
 

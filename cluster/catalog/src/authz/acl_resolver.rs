@@ -1,14 +1,11 @@
 //! Resolves tokens to permissions on one agent, for HTTP, DNS and RPC.
 
-use std::{
-    fmt,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fmt, sync::Arc};
 
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
 use usher_model::permission::{AccessLevel, AclRule, Permission, PermissionDenied, Resource};
+use usher_platform::clock;
 use uuid::Uuid;
 
 use super::{
@@ -343,8 +340,7 @@ impl AclResolver {
 }
 
 fn unix_millis() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+    clock::unix_millis()
 }
 
 /// Result of a token lookup.

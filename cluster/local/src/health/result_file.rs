@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::HealthShared;
 use usher_model::HealthStatus;
-use usher_platform::datadir::StagedFile;
+use usher_platform::{clock, datadir::StagedFile};
 
 /// File name.
 const FILE: &str = "check-results";
@@ -331,7 +331,7 @@ fn result(check: String, known: Option<(HealthStatus, String)>) -> ResultLine {
 }
 
 fn heard_now() -> ResultLine {
-    let since = usher_platform::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = clock::unix_time();
     ResultLine::Heard(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 

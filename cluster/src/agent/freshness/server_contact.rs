@@ -3,7 +3,7 @@
 
 use std::{
     path::PathBuf,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use tokio::time::Instant;
@@ -62,7 +62,7 @@ impl ServerContact {
     pub(super) async fn save(&mut self) {
         let Some(path) = self.path.clone().filter(|_| std::mem::take(&mut self.has_news)) else { return };
         self.saved = Some(Instant::now());
-        let time = clock::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().saturating_sub(self.age());
+        let time = clock::unix_time().saturating_sub(self.age());
         let write = move || StagedFile::write_unsynced(&path, time.as_secs().to_string().as_bytes())?.publish();
         // A disk that hangs must not hold up the looks. Without the file the data only seems older.
         let _unwritten = tokio::time::timeout(super::DOUBT_INTERVAL, blocking::run(write)).await;

@@ -4,6 +4,7 @@ mod released_messages;
 mod trust;
 
 use std::{
+    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},

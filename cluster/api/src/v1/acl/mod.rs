@@ -20,11 +20,12 @@ mod tickets;
 mod tokens;
 mod views;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use http::StatusCode;
 use usher_catalog::{CatalogState, Indexed, Topic, acl::AclChange, command::Command};
 use usher_cluster::agent::Datacenter;
+use usher_platform::clock;
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -104,7 +105,7 @@ fn not_found(kind: &str, name: &str) -> ApiError {
 
 /// The current time in milliseconds since 1970.
 pub(crate) fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = clock::unix_time();
     milliseconds(since)
 }
 

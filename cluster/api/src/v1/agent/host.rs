@@ -4,9 +4,10 @@
 //! One blocking task reads the files; parsing them is pure. A file that cannot be read leaves its section empty and is
 //! named in `Errors`.
 
-use std::{collections::BTreeMap, path::Path, time::SystemTime};
+use std::{collections::BTreeMap, path::Path};
 
 use serde_json::{Map, Value, json};
+use usher_platform::clock;
 
 use crate::handler::{
     context::AgentContext,
@@ -40,7 +41,7 @@ fn collect(disk_path: &Path) -> Value {
         errors.push(format!("{}: {error}", disk_path.display()));
         Value::Null
     });
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let now = clock::unix_time();
     json!({
         "Memory": memory,
         "CPU": cpu,

@@ -1,6 +1,6 @@
 //! `/v1/catalog/fail-open`: the rules by which DNS returns failing instances. Consul has no such endpoint.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use usher_catalog::{
     CatalogState, ServiceEntry,
@@ -11,6 +11,7 @@ use usher_model::{
     HealthStatus,
     api::{FailOpenView, format_time},
 };
+use usher_platform::clock;
 use usher_syntax::duration;
 
 use crate::handler::{
@@ -97,5 +98,5 @@ fn decode_rule(bytes: &[u8]) -> Result<(i64, i64), BodyError> {
 }
 
 fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    clock::unix_time().as_secs()
 }
