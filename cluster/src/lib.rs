@@ -1,13 +1,14 @@
-//! The running agent: everything that keeps the catalog (`usher_catalog`) correct, on top of Raft and gossip.
+//! A node of the cluster: everything that keeps the catalog (`usher_catalog`) correct, on top of Raft and gossip.
 //!
 //! ```text
-//!   agent ──► local ──► agent::leader_forwarder ──► usher_raft ──► usher_catalog ──► subscription (pushed to clients)
-//!     │                      │  ▲                      ▲
-//!     │                      └ rpc ────────────────────┤ entries, votes, snapshots between servers
-//!     └──► usher_gossip ──► leader ────────────────────┘
+//!   agent ──► usher_local ──► role ──► usher_raft ──► usher_catalog ──► subscription (pushed to clients)
+//!     │                        │  ▲        ▲
+//!     │                        └ rpc ──────┤ entries, votes, snapshots between servers
+//!     └──► usher_gossip ──► leader ────────┘
 //! ```
 //!
-//! - [`agent`]: the handle of a running agent, and the wiring of its parts.
+//! - [`agent`]: the handle of a running agent. `context` and `options`: what all its parts share.
+//! - `role`: the way of a server and of a client agent to the leader.
 //! - [`rpc`]: RPCs between agents, on one port.
 //! - [`subscription`]: the parts of the catalog that a client agent keeps.
 //! - [`history`]: status changes of service instances in the last hour.

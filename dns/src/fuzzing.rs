@@ -1,8 +1,9 @@
 //! Entry points that fuzz private modules. Compiled for tests and for `dns/fuzz`.
 //!
-//! Those for public modules are in `tests/common/fuzzing`. Inputs are kept in `testdata/fuzz`.
+//! Those for public modules are in `dns/tests/common/fuzzing`. Inputs are kept in `testdata/fuzz`.
 
-pub use crate::{recurse::fuzzing::run as recursor_reply, serve::fuzzed_frames as frames};
 pub use usher_dns_core::{
     answer::metadata::fuzzing::run as metadata, update::fuzzed as update, zone_transfer::fuzzed as transfer,
 };
+
+pub use crate::{recurse::fuzzing::run as recursor_reply, serve::fuzzed_frames as frames};

@@ -1,24 +1,28 @@
 //! Starts an agent for a test, on free ports and in a temporary folder. It ends on drop; a failed test prints the end
 //! of its log.
 
-use std::fmt;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
-use std::thread;
-use std::time::Duration;
+use std::{
+    fmt, fs,
+    path::{Path, PathBuf},
+    process::{Command, ExitStatus},
+    thread,
+    time::Duration,
+};
 
 use hickory_proto::op::Message;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::command::{self, Finished, RunOptions};
-use crate::http::{HttpClient, Request, Response};
-use crate::poll::{MAX_WAIT, eventually, within};
-use crate::ports::{Ports, is_free};
-use crate::process::ChildProcess;
-use crate::{binary, dns};
+use crate::{
+    binary,
+    command::{self, Finished, RunOptions},
+    dns,
+    http::{HttpClient, Request, Response},
+    poll::{MAX_WAIT, eventually, within},
+    ports::{Ports, is_free},
+    process::ChildProcess,
+};
 
 /// Attempts to start an agent if another program takes one of its ports.
 const TRIES: usize = 3;

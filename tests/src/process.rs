@@ -3,13 +3,17 @@
 //! Dropping kills the whole group. If the test itself is killed, the kernel kills the process. That signal is tied to
 //! the thread that started the process, so start long-lived processes from the test's main thread.
 
-use std::fs::{self, File};
-use std::io::{self, PipeReader, PipeWriter};
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::{
+    fs::{self, File},
+    io::{self, PipeReader, PipeWriter},
+    os::unix::{
+        fs::PermissionsExt as _,
+        process::{CommandExt as _, ExitStatusExt as _},
+    },
+    path::{Path, PathBuf},
+    process::{Child, Command, ExitStatus, Stdio},
+    time::Duration,
+};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, set_parent_process_death_signal};
 

@@ -30,14 +30,14 @@ mod startup_hints;
 
 use std::{io::Write as _, process::ExitCode};
 
-use usher_net::tls::TlsError;
-
-use self::{listeners::BindError, running_agent::RunningAgent};
 use usher_config::{self as config, AgentFlags, Config, ConfigError, ConfigFiles};
+use usher_net::tls::TlsError;
 use usher_telemetry::{
     audit::{AuditError, AuditLog},
     logging::LogHub,
 };
+
+use self::{listeners::BindError, running_agent::RunningAgent};
 
 /// Reason why the agent did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]

@@ -11,10 +11,10 @@ use std::{fs, io, path::Path};
 use serde_json::Value;
 use usher_api::{ClusterSecrets, SecretsStep};
 use usher_catalog::acl::Secret;
+use usher_net::tls::issuing::{self, IssuedCertificate};
 use uuid::Uuid;
 
 use super::{private_file, secure_error::SecureError};
-use usher_net::tls::issuing::{self, IssuedCertificate};
 
 /// The secrets of an unfinished renewal.
 const RENEWAL_FILE: &str = "renewal.json";
@@ -69,7 +69,7 @@ fn make(folder: &Path) -> Result<ClusterSecrets, SecureError> {
     Ok(ClusterSecrets {
         ca: successor.certificate,
         ca_key: Secret::new(successor.key),
-        cross_certificate: cross_certificate,
+        cross_certificate,
         former_ca,
         management,
         agents,

@@ -7,6 +7,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use serde_json::{Map, Value};
 use usher_cluster::agent::{Options, RaftTuning};
 use usher_model::check::CheckSpec;
+use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
 use super::{
     Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
@@ -14,9 +15,8 @@ use super::{
     audit, cluster, definitions, dns, forward, health, http, identity, invalid,
     keys::{Ports, Settings},
     listen::{self, ListenAddresses, enabled_port},
-    log,
     sources::{self, MergedConfig},
-    telemetry, tls, unbuilt_protection, watches,
+    telemetry, tls, watches,
 };
 
 /// Period over which a server gathers coordinates before it writes them, as in Consul.
@@ -72,7 +72,7 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
             metrics: telemetry::metrics_filter(&settings.telemetry, &mut warnings),
         },
         tls: internal_rpc,
-        log: log::log_options(&settings)?,
+        log: log_options(&settings)?,
         audit: audit::audit_options(&settings.audit, &mut warnings)?,
         process: process_settings(&settings),
         watches: watches::watches(&settings.watches)?,
@@ -93,7 +93,7 @@ fn parse_settings(values: &mut Map<String, Value>, host: &[Interface]) -> Result
     expand_address_lists(values, host)?;
     acl::apply_legacy_keys(values);
     let settings = sources::parse_settings(values)?;
-    let unbuilt = unbuilt_protection::find_unbuilt(values);
+    let unbuilt = find_unbuilt(values);
     if !unbuilt.is_empty() && !settings.run_unprotected {
         return Err(ConfigError::Unprotected(unbuilt));
     }
@@ -232,4 +232,60 @@ fn expand_address_lists(values: &mut Map<String, Value>, host: &[Interface]) -> 
         *list = expanded.into_iter().map(Value::from).collect();
     }
     Ok(())
+}
+
+/// Rotation age of log files if the configured one is not positive.
+const LOG_ROTATE_AGE: Duration = Duration::from_secs(24 * 3600);
+
+/// Options of the log from the settings.
+fn log_options(settings: &Settings) -> Result<logging::Options, ConfigError> {
+    let level = level_by_name(&settings.log_level).ok_or_else(|| {
+        invalid(format!("Invalid log level: {}. Valid log levels are: [TRACE DEBUG INFO WARN ERR]", settings.log_level))
+    })?;
+    let file = (!settings.log_file.is_empty()).then(|| LogRotation {
+        path: settings.log_file.clone(),
+        max_bytes: u64::try_from(settings.log_rotate_bytes).unwrap_or(0),
+        max_age: settings.log_rotate_duration.positive().unwrap_or(LOG_ROTATE_AGE),
+        max_files: settings.log_rotate_max_files,
+    });
+    let facility = &settings.syslog_facility;
+    let known =
+        || SyslogTarget::for_facility(facility).ok_or_else(|| invalid(format!("invalid syslog facility: {facility}")));
+    let syslog = settings.enable_syslog.then(known).transpose()?;
+    Ok(logging::Options { level, json: settings.log_json, file, syslog })
+}
+
+// Detects settings for protection that is not built. An agent does not start if it would be open where its operator
+// expects it to be closed, unless `run_unprotected` accepts that.
+//
+// Pure: the merged configuration in, a list of problems out. Settings whose protection exists (`acl`, `encrypt`,
+// `verify_incoming`) pass.
+
+/// Settings for protection that is not built, each with what stays open without it.
+fn find_unbuilt(merged: &Map<String, Value>) -> Vec<String> {
+    let enabled = merged.get("auto_config").and_then(|table| table.get("enabled"));
+    let requested = enabled == Some(&Value::Bool(true));
+    requested
+        .then(|| "auto_config.enabled = true (servers do not send any configuration)".to_owned())
+        .into_iter()
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unbuilt_protection_is_detected() {
+        for (config, expected) in [
+            (json!({"auto_config": {"enabled": true}}), true),
+            (json!({"auto_config": {"enabled": false}}), false),
+            (json!({"verify_incoming": true, "tls": {"defaults": {"verify_incoming": true}}}), false),
+            (json!({"auto_encrypt": {"tls": true, "allow_tls": true}, "encrypt_verify_incoming": true}), false),
+        ] {
+            assert_eq!(!find_unbuilt(config.as_object().unwrap()).is_empty(), expected, "{config}");
+        }
+    }
 }

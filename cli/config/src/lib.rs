@@ -26,7 +26,6 @@ mod http;
 mod identity;
 mod keys;
 mod listen;
-mod log;
 pub mod reload;
 mod repeated_keys;
 mod secure;
@@ -35,7 +34,6 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod unbuilt_protection;
 mod watches;
 
 use std::{
@@ -46,11 +44,14 @@ use std::{
 };
 
 use serde_json::{Map, Value};
+pub use usher_client::address::HttpListenAddr;
+use usher_client::watch::agent::ConfiguredWatch;
 use usher_dns_core::policy::DnsPolicy;
 use usher_syntax::{
     TextDecodeError,
     schema::{self, key},
 };
+use usher_telemetry::logging;
 
 #[cfg(test)]
 pub(crate) use self::keys::AGENT_TABLE;
@@ -63,9 +64,6 @@ pub use self::{
     secure::{SecureSettings, secure_settings},
     sources::{MergedConfig, SourceContent, load_services, merge},
 };
-pub use usher_client::address::HttpListenAddr;
-use usher_client::watch::agent::ConfiguredWatch;
-use usher_telemetry::logging;
 
 /// Version of Usher, as shown to users and sent to other agents.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -2,6 +2,13 @@
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
+use usher_agent::{
+    forward_sockets::{ForwardSockets, InheritedForwardSockets},
+    forwards::instance_set,
+    open_files,
+};
+use usher_client::{ApiClient, flags::HttpFlags, subprocess::CommandSignals};
+use usher_config::SocketPermissions;
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
 use usher_model::api::{ForwardClient, ForwardReport, InstanceList};
 
@@ -10,13 +17,6 @@ use super::{
     format::FormatFlags,
 };
 use crate::output::{Output, columns::columns};
-use usher_agent::{
-    forward_sockets::{ForwardSockets, InheritedForwardSockets},
-    forwards::instance_set,
-    open_files,
-};
-use usher_client::{ApiClient, flags::HttpFlags, subprocess::CommandSignals};
-use usher_config::SocketPermissions;
 
 /// Time between looks at the instances.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -22,6 +22,8 @@
 
 use std::collections::BTreeSet;
 
+use usher_model::{Check, Node, Service};
+
 use super::{
     command::Command,
     folded_name::fold_case,
@@ -29,7 +31,6 @@ use super::{
     state::CatalogState,
     transaction::{CatalogVerb, TxnOp},
 };
-use usher_model::{Check, Node, Service};
 
 /// Data that a command rests on without changing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +43,7 @@ pub enum Condition<'a> {
 
 impl CatalogState {
     /// The command that carries out `operations`, which were derived from this state. It is refused
-    /// ([`CommandRefusal::is_stale`]) unless everything that registrations and removals among them change is still as in
+    /// (`CommandRefusal::is_stale`) unless everything that registrations and removals among them change is still as in
     /// this state, and the data of `conditions`, too.
     ///
     /// The state has to be a complete one. Operations on keys and those with an index of their own stay as they are. What

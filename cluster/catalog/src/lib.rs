@@ -72,7 +72,6 @@ mod state_diff;
 mod subscription;
 mod subscription_usage;
 mod table_indexes;
-mod tag_counts;
 #[cfg(test)]
 mod tests;
 mod tombstones;
@@ -80,9 +79,17 @@ pub mod transaction;
 pub mod virtual_node;
 mod watch;
 
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use arc_swap::{ArcSwap, Guard};
 pub use change_feed::{ChangedServices, ServiceChangeFeed};
 pub use entry::{HostAddress, InstanceSubset, NodeEntry, ReaderCache, ServiceEntry, ServiceInstance, SortedList};
+use futures_util::future::BoxFuture;
 pub use node_coordinates::{CoordinateEntry, MAX_COORDINATES_PER_COMMAND, Origin};
+use parking_lot::Mutex;
 pub use query::{AclVersion, Indexed, NodeDistances};
 pub use remote_datacenters::{PinnedState, RemoteCatalog, RemoteDatacenters};
 pub use revision_feed::{Revision, RevisionFeed};
@@ -92,17 +99,8 @@ pub use state_diff::StateDiff;
 pub use subscription::{SubscriptionKey, SubscriptionSnapshot};
 pub use subscription_usage::{SubscriptionPin, SubscriptionUsage};
 pub use table_indexes::TableIndexes;
-pub use watch::{ChangeSet, Topic, TopicWatch};
-
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
-
-use arc_swap::{ArcSwap, Guard};
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::sync::watch::{Receiver, Sender};
+pub use watch::{ChangeSet, Topic, TopicWatch};
 
 use self::watch::WatchRegistry;
 

@@ -12,7 +12,7 @@
 //! - `types`: the types openraft is instantiated with. `codec`: records on disk. `openraft_config`, `tick_gate`:
 //!   timing.
 //! - `directory`, `commit_mark`, `segment`, `disk_space`, `entry_locations`, `wal`: the log on disk.
-//! - `log_store`, `wal_writer`, `shared_log`, `log_cache`, `log_tail`: the log as openraft sees it.
+//! - `log_store`, `wal_writer`, `shared_log`, `log_cache`: the log as openraft sees it.
 //! - `state_machine`, `snapshot`, `snapshot_format`, `compaction`: the catalog's side.
 //! - `network`, `server_lookup`, `snapshot_transfer`, `inbound`, `wire`: requests to and from other servers, and their
 //!   encoding.
@@ -35,7 +35,6 @@ mod leader_contact;
 mod leadership;
 mod log_cache;
 mod log_store;
-mod log_tail;
 mod network;
 mod openraft_config;
 mod quorum_recovery;
@@ -66,6 +65,8 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use openraft::{ServerState, async_runtime::watch::WatchReceiver as _, errors::Fatal};
 use tokio::sync::watch;
+use usher_catalog::{Catalog, proposal::ClusterError};
+use usher_net::transport::{AgentTransport, frame::MemoryBudget};
 
 pub use self::{
     bootstrap::BootstrapError,
@@ -85,8 +86,6 @@ use self::{
     state_machine::StateMachine,
     types::{TypeConfig, term_of},
 };
-use usher_catalog::{Catalog, proposal::ClusterError};
-use usher_net::transport::{AgentTransport, frame::MemoryBudget};
 
 /// Options of this server's Raft node.
 #[derive(Clone, Debug)]

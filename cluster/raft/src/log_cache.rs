@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 
 use super::{
     entry_locations::EntryRecord,
-    log_tail::LogTail,
     types::{LogEntry, LogId, Vote},
     wal::RecoveredLog,
 };
@@ -228,6 +227,64 @@ impl LogCacheState {
             && self.records.start(self.end()) < self.durable_end
         {
             self.records.remove_oldest();
+        }
+    }
+}
+
+/// The run of entries. It knows their number but not their indexes: methods that need these take the log's `end`, the
+/// index after its last entry.
+struct LogTail<T> {
+    entries: VecDeque<T>,
+    bytes: usize,
+    size_of: fn(&T) -> usize,
+}
+
+impl<T> LogTail<T> {
+    /// An empty run. `size_of` returns the bytes of an entry.
+    fn new(size_of: fn(&T) -> usize) -> Self {
+        Self { entries: VecDeque::new(), bytes: 0, size_of }
+    }
+
+    /// Index of the first entry.
+    fn start(&self, end: u64) -> u64 {
+        end.saturating_sub(self.entries.len() as u64)
+    }
+
+    /// The entries of `range`, whose start must not be before [`Self::start`].
+    fn range(&self, end: u64, range: Range<u64>) -> impl Iterator<Item = &T> {
+        let count = |from: u64, to: u64| usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX);
+        self.entries.iter().skip(count(self.start(end), range.start)).take(count(range.start, range.end))
+    }
+
+    /// Whether there are more entries, or more bytes, than that.
+    fn exceeds(&self, entries: usize, bytes: usize) -> bool {
+        self.entries.len() > entries || self.bytes > bytes
+    }
+
+    /// Appends the log's new last entry.
+    fn push(&mut self, entry: T) {
+        self.bytes += (self.size_of)(&entry);
+        self.entries.push_back(entry);
+    }
+
+    /// Removes the oldest entry.
+    fn remove_oldest(&mut self) {
+        if let Some(entry) = self.entries.pop_front() {
+            self.bytes -= (self.size_of)(&entry);
+        }
+    }
+
+    /// Removes the newest entries, because the log was truncated.
+    fn remove_newest(&mut self, count: usize) {
+        for entry in self.entries.drain(self.entries.len().saturating_sub(count)..) {
+            self.bytes -= (self.size_of)(&entry);
+        }
+    }
+
+    /// Removes all but the newest entries, because the log was purged.
+    fn keep_newest(&mut self, count: usize) {
+        while self.entries.len() > count {
+            self.remove_oldest();
         }
     }
 }

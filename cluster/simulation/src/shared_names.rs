@@ -1,12 +1,9 @@
-//! Names that several writers change at once, by the commands that DNS updates (`dns/src/update`) and Eureka's clients
-//! (`cluster/api/src/http/eureka`) cause. Each writer adds entries of its own, and removes some of them later.
+//! Names that several writers change at once, by the commands that DNS updates (`dns/core/src/update`) and Eureka's clients
+//! (`cluster/api/src/eureka`) cause. Each writer adds entries of its own, and removes some of them later.
 
 use std::{net::Ipv4Addr, time::Duration};
 
 use serde::{Deserialize, Serialize};
-
-use super::board::SimulationBoard;
-use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     CatalogState,
     command::{Command, Deregistration, Registration},
@@ -18,6 +15,9 @@ use usher_catalog::{
 };
 use usher_cluster::agent::Agent;
 use usher_model::{Check, HealthStatus, Service};
+
+use super::board::SimulationBoard;
+use crate::closed_cluster::AsManagement as _;
 
 /// A name with entries of several writers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -17,7 +17,6 @@ mod auto_encrypt;
 mod auto_join;
 mod bootstrap;
 mod cluster_id;
-mod conditional_write;
 mod coordinate_updates;
 mod datacenter;
 mod events;
@@ -44,29 +43,6 @@ use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
-
-use self::{coordinate_updates::CoordinateBatch, events::EventService, snapshot_service::SnapshotService};
-pub use self::{
-    datacenter::Datacenter,
-    rpc_handler::ServerPort,
-    snapshot_service::{SnapshotError, SnapshotRestoreError},
-};
-pub use crate::outage::hold_back::HoldBackOptions;
-use crate::{
-    context::NodeContext,
-    history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService},
-    role::AgentRole,
-    rpc::{
-        self, SubscriberRegistry,
-        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
-    },
-    server_member::ServerMember,
-};
-pub use crate::{
-    leader::{AclReplicationStatus, ClusterHealth, ServerHealth},
-    options::{DnssecAlgorithm, DnssecOptions, Options},
-};
 use usher_catalog::{
     Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
     proposal::ClusterError,
@@ -82,6 +58,29 @@ use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSp
 use usher_platform::datadir::{DataDir, DataDirError};
 pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
+
+use self::{coordinate_updates::CoordinateBatch, events::EventService, snapshot_service::SnapshotService};
+pub use self::{
+    datacenter::Datacenter,
+    rpc_handler::ServerPort,
+    snapshot_service::{SnapshotError, SnapshotRestoreError},
+};
+use crate::{
+    context::NodeContext,
+    history::History,
+    leader::{AclReplicationReport, HealthReport, RenewalService},
+    role::AgentRole,
+    rpc::{
+        self, SubscriberRegistry,
+        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
+    },
+    server_member::ServerMember,
+};
+pub use crate::{
+    leader::{AclReplicationStatus, ClusterHealth, ServerHealth},
+    options::{DnssecAlgorithm, DnssecOptions, Options},
+    outage::hold_back::HoldBackOptions,
+};
 
 /// How long a reload waits until the catalog has its changes.
 const RELOAD_TIME: Duration = Duration::from_secs(2);

@@ -10,7 +10,6 @@
 //! All calls block.
 
 mod consul;
-mod dumped_record;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -20,8 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     consul::SkippedRecords,
-    dumped_record::DumpedRecord,
-    read::{ArchiveError, check, dump, inspect},
+    read::{ArchiveError, DumpedRecord, check, dump, inspect},
     write::Archive,
 };
 pub(crate) use self::{consul::resolve_data_dir, read::read_pieces};

@@ -1,24 +1,26 @@
 //! Reads an archive. All errors are found before anything is restored.
 
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     io::{self, BufRead, BufReader, Read},
     sync::Arc,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use flate2::bufread::GzDecoder;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-
-use super::{
-    ArchiveInfo, META, STATE, SUMS,
-    consul::{self, SkippedRecords},
-    dumped_record::DumpedRecord,
-};
 use usher_catalog::{
     SnapshotRecord,
     restore::{PIECE_BYTES, SnapshotPiece},
 };
 use usher_raft::{is_portable_state, read_portable_state};
+
+use super::{
+    ArchiveInfo, META, STATE, SUMS,
+    consul::{self, ConsulRecord, SkippedRecords},
+};
 
 /// Maximum size of `meta.json` and `SHA256SUMS` in bytes.
 const SMALL: u64 = 1024 * 1024;
@@ -227,5 +229,65 @@ impl<R: Read> Read for HashingReader<R> {
         let read = self.input.read(buffer)?;
         self.sum.update(buffer.get(..read).unwrap_or_default());
         Ok(read)
+    }
+}
+
+/// One record as it is in the file.
+pub struct DumpedRecord<'a> {
+    /// Bytes in the file.
+    pub length: u64,
+    source: RecordSource<'a>,
+}
+
+enum RecordSource<'a> {
+    Ours(&'a SnapshotRecord),
+    Consul(&'a ConsulRecord),
+}
+
+impl<'a> DumpedRecord<'a> {
+    fn ours(record: &'a SnapshotRecord, length: u64) -> Self {
+        Self { length, source: RecordSource::Ours(record) }
+    }
+
+    fn of_consul(record: &'a ConsulRecord) -> Self {
+        Self { length: record.length, source: RecordSource::Consul(record) }
+    }
+
+    /// Name of its type.
+    pub fn kind(&self) -> Cow<'static, str> {
+        match self.source {
+            RecordSource::Ours(record) => record.type_name().into(),
+            RecordSource::Consul(record) => record.name().into(),
+        }
+    }
+
+    /// The key, if this is a key-value pair.
+    pub fn key(&self) -> Option<Cow<'a, str>> {
+        match self.source {
+            RecordSource::Ours(SnapshotRecord::Key(pair)) => Some((&*pair.key).into()),
+            RecordSource::Ours(_) => None,
+            RecordSource::Consul(record) => record.key(),
+        }
+    }
+
+    /// The whole record.
+    pub fn json(&self) -> Value {
+        match self.source {
+            RecordSource::Ours(record) => {
+                // Serde writes an enum as an object with one field, named after the variant.
+                let outer = serde_json::to_value(record).unwrap_or_default();
+                let mut inner = match outer {
+                    Value::Object(fields) => fields.into_iter().next().map(|(_, inner)| inner).unwrap_or_default(),
+                    other => other,
+                };
+                if let SnapshotRecord::Key(pair) = record
+                    && let Some(value) = inner.get_mut("value")
+                {
+                    *value = json!(STANDARD.encode(&pair.value));
+                }
+                inner
+            }
+            RecordSource::Consul(record) => record.json(),
+        }
     }
 }

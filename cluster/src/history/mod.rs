@@ -5,20 +5,19 @@
 //!   catalog ─► journal: changed services ─► transition: compares the two states ─► change_log, kept in memory
 //! ```
 
-mod change_log;
 mod transition;
 
 use std::{
+    collections::{HashMap, VecDeque},
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use parking_lot::Mutex;
 use usher_catalog::Catalog;
-
-use self::change_log::ChangeLog;
-pub use self::transition::InstanceTransition;
 use usher_platform::clock;
+
+pub use self::transition::InstanceTransition;
 
 /// Interval at which changes are read. Shorter changes may be missed.
 const LOOK: Duration = Duration::from_millis(100);
@@ -63,5 +62,113 @@ impl History {
             before = after;
             tokio::time::sleep(LOOK).await;
         }
+    }
+}
+
+/// Time for which a change is kept.
+const HOUR: Duration = Duration::from_secs(3600);
+/// Changes kept per service.
+const MAX_SERVICE_CHANGES: usize = 200;
+/// Changes kept in all. Above it, the services that changed longest ago are dropped.
+const MAX_CHANGES: usize = 10_000;
+
+/// Changes kept in memory.
+#[derive(Debug, Default)]
+struct ChangeLog {
+    by_service: HashMap<Arc<str>, VecDeque<InstanceTransition>>,
+    count: usize,
+}
+
+impl ChangeLog {
+    /// Adds changes of a service that were seen at `now`.
+    fn add(&mut self, service: &Arc<str>, changes: Vec<InstanceTransition>, now: SystemTime) {
+        if changes.is_empty() {
+            return;
+        }
+        let known = self.by_service.entry(service.clone()).or_default();
+        let before = known.len();
+        known.extend(changes);
+        let surplus = known.len().saturating_sub(MAX_SERVICE_CHANGES);
+        known.drain(..surplus);
+        self.count = self.count + known.len() - before;
+        if self.count > MAX_CHANGES {
+            self.sweep(now);
+        }
+    }
+
+    /// Changes of a service in the last hour, the newest first.
+    fn of(&self, service: &str, now: SystemTime) -> Vec<InstanceTransition> {
+        let known = self.by_service.get(service.to_ascii_lowercase().as_str());
+        known.into_iter().flatten().rev().filter(|change| is_fresh(change, now)).cloned().collect()
+    }
+
+    /// Drops changes older than an hour, and then whole services until a tenth of the limit is free, so that the next
+    /// sweep is not needed at once.
+    fn sweep(&mut self, now: SystemTime) {
+        self.by_service.retain(|_, changes| {
+            changes.retain(|change| is_fresh(change, now));
+            !changes.is_empty()
+        });
+        let mut by_age: Vec<(SystemTime, Arc<str>, usize)> = self
+            .by_service
+            .iter()
+            .filter_map(|(service, changes)| Some((changes.back()?.at, service.clone(), changes.len())))
+            .collect();
+        by_age.sort_unstable();
+        self.count = by_age.iter().map(|(_, _, count)| count).sum();
+        for (_, service, count) in by_age {
+            if self.count <= MAX_CHANGES / 10 * 9 {
+                break;
+            }
+            self.by_service.remove(&service);
+            self.count -= count;
+        }
+    }
+}
+
+fn is_fresh(change: &InstanceTransition, now: SystemTime) -> bool {
+    now.duration_since(change.at).is_ok_and(|age| age < HOUR) || change.at > now
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(at: SystemTime, id: &str) -> InstanceTransition {
+        InstanceTransition { at, id: id.to_owned(), ..InstanceTransition::at(at) }
+    }
+
+    #[test]
+    fn an_hour_is_remembered() {
+        let mut log = ChangeLog::default();
+        let start = SystemTime::UNIX_EPOCH + HOUR;
+        let web = Arc::from("web");
+        for minute in 0..60 {
+            let at = start + Duration::from_secs(minute * 60);
+            log.add(&web, vec![change(at, &minute.to_string())], at);
+        }
+        let ids = |now| log.of("Web", now).into_iter().map(|change| change.id).collect::<Vec<_>>();
+        let all = ids(start + Duration::from_secs(59 * 60));
+        assert_eq!((all.len(), all[0].as_str()), (60, "59"));
+        assert_eq!(ids(start + HOUR + Duration::from_secs(58 * 60)), ["59"]);
+        assert!(log.of("db", start).is_empty());
+    }
+
+    #[test]
+    fn there_are_so_many_changes_at_most() {
+        let mut log = ChangeLog::default();
+        let now = SystemTime::now();
+        for _ in 0..30_000 {
+            log.add(&Arc::from("flaps"), vec![change(now, "")], now);
+        }
+        assert_eq!((log.count, log.of("flaps", now).len()), (MAX_SERVICE_CHANGES, MAX_SERVICE_CHANGES));
+        for number in 0..30_000_u32 {
+            let at = now + Duration::from_millis(number.into());
+            log.add(&Arc::from(format!("s{number}")), vec![change(at, "")], at);
+        }
+        assert!(log.count <= MAX_CHANGES, "{}", log.count);
+        assert_eq!(log.count, log.by_service.values().map(VecDeque::len).sum::<usize>());
+        assert_eq!(log.of("s29999", now + Duration::from_secs(30)).len(), 1);
+        assert_eq!(log.of("s0", now + Duration::from_secs(30)).len(), 0);
     }
 }

@@ -1,12 +1,20 @@
 //! Main loop of the leader's duties: waits for leadership, and runs them while it lasts.
 
-use tokio::sync::watch;
+use std::time::Duration;
+
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::{Topic, command::Command, fail_open::FailOpenChange, restore::RestoreStep};
+use usher_platform::clock;
+use usher_raft::RaftPeer;
 
 use super::{
-    LeaderContext, acl, autopilot_loop, catalog_maintenance, disk_full_handover, dnssec_keys, fail_open_expiry,
-    host_census::HELD_BACK_GAUGE, sessions, stale_restores,
+    LeaderContext, acl, autopilot_loop, catalog_maintenance, dnssec_keys, host_census::HELD_BACK_GAUGE, sessions,
 };
+use crate::rpc::message::{RpcRequest, RpcResponse};
 
 /// Runs the duties whenever this server is the leader, until `stop`.
 pub(crate) async fn run(context: LeaderContext, stop: CancellationToken) {
@@ -36,12 +44,98 @@ async fn lead(context: &LeaderContext) {
     let (holds_back, is_holding) = watch::channel(false);
     tokio::join!(
         catalog_maintenance::maintain_catalog(context, holds_back),
-        fail_open_expiry::remove_ended_rules(context),
+        remove_ended_rules(context),
         autopilot_loop::run_autopilot(context),
         sessions::expire_sessions(context, is_holding),
-        stale_restores::abandon_stale_restores(context),
-        disk_full_handover::hand_over_when_disk_full(context),
+        abandon_stale_restores(context),
+        hand_over_when_disk_full(context),
         acl::maintain_acl(context),
         dnssec_keys::roll_over_keys(context)
     );
+}
+
+// A leader with a full disk transfers leadership to a server that has space. If there is none, it stays the leader:
+// check results and removals are still written, and commands that add data are refused with the reason.
+
+/// Deadline for another server to report its disk space.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Interval at which a server with space is searched for.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Transfers leadership whenever the disk is full, until it is dropped.
+async fn hand_over_when_disk_full(context: &LeaderContext) {
+    loop {
+        context.consensus.wait_until_disk_full().await;
+        let mut targets = Vec::new();
+        for peer in context.consensus.status().peers.iter().filter(|peer| peer.voter && !peer.leader) {
+            if has_disk_space(context, peer).await {
+                targets.push(peer.raft_id);
+            }
+        }
+        if !targets.is_empty() {
+            tracing::warn!(
+                target: "agent.server",
+                "this leader's disk is full: transferring leadership to a server with free space"
+            );
+            context.consensus.transfer_leadership_to(&targets).await;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn has_disk_space(context: &LeaderContext, peer: &RaftPeer) -> bool {
+    let Ok(address) = peer.address.parse() else { return false };
+    let answer = context.node.connections.call(address, &RpcRequest::Identify, ANSWER_TIME).await;
+    matches!(answer, Ok(RpcResponse::Identity(identity)) if !identity.is_disk_full)
+}
+
+// Removes fail-open rules whose time is over. Agents ignore them by their own clocks; the removal changes the zones of
+// secondaries, too.
+
+/// Longest sleep while a rule has an end, since the clock may jump. Also the pause after a failed removal.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+
+/// Runs until it is dropped.
+async fn remove_ended_rules(context: &LeaderContext) {
+    let mut rules = context.node.catalog.watch(Topic::FailOpen);
+    loop {
+        let Some(end) = context.node.catalog.state().fail_open_rules().filter_map(|rule| rule.until).min() else {
+            rules.changed().await;
+            continue;
+        };
+        let now = clock::unix_time();
+        let left = Duration::from_secs(end).saturating_sub(now);
+        if left.is_zero()
+            && let Err(error) = context.proposer.propose(Command::FailOpen(FailOpenChange::Expire(now.as_secs()))).await
+        {
+            tracing::warn!(target: "agent.server", %error, "cannot remove ended fail-open rules yet, retrying");
+        }
+        let pause = if left.is_zero() { MAX_SLEEP } else { left.min(MAX_SLEEP) };
+        let _unchanged = tokio::time::timeout(pause, rules.changed()).await;
+    }
+}
+
+/// Interval at which the progress is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Time without progress after which a restore is abandoned. A client gives up long before.
+const GIVEN_UP: Duration = Duration::from_secs(120);
+
+/// Abandons stale restores until it is dropped.
+async fn abandon_stale_restores(context: &LeaderContext) {
+    let mut observed = None;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let progress = context.node.catalog.load().restore_progress();
+        let (previous, since) = *observed.get_or_insert((progress, Instant::now()));
+        if progress != previous {
+            observed = None;
+            continue;
+        }
+        let Some(stuck) = progress.filter(|_| since.elapsed() >= GIVEN_UP) else { continue };
+        tracing::warn!(target: "agent.server", pieces = stuck.pieces, "Aborted an unfinished restore of a snapshot");
+        let command = Command::Restore(RestoreStep::Abandon { restore: stuck.restore });
+        if let Err(error) = context.proposer.propose(command).await {
+            tracing::warn!(target: "agent.server", %error, "cannot abort an unfinished restore yet, retrying");
+        }
+    }
 }

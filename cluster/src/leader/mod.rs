@@ -18,11 +18,9 @@ mod acl;
 pub(crate) mod autopilot;
 mod autopilot_loop;
 mod catalog_maintenance;
-mod disk_full_handover;
 mod dnssec_keys;
 mod dnssec_rollover;
 mod expiration_timers;
-mod fail_open_expiry;
 mod first_seen;
 mod health_report;
 mod host_census;
@@ -31,21 +29,22 @@ pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod serf_health;
 mod sessions;
-mod stale_restores;
-
-pub use self::acl::AclReplicationStatus;
-pub use self::health_report::{ClusterHealth, ServerHealth};
-pub(crate) use self::{
-    acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, sessions::RenewalService,
-};
 
 use std::{sync::Arc, time::Duration};
 
-use crate::context::NodeContext;
 use usher_gossip::Gossip;
 use usher_local::{LocalRegistry, Proposer};
 use usher_platform::backoff::Backoff;
 use usher_raft::Consensus;
+
+pub(crate) use self::{
+    acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, sessions::RenewalService,
+};
+pub use self::{
+    acl::AclReplicationStatus,
+    health_report::{ClusterHealth, ServerHealth},
+};
+use crate::context::NodeContext;
 
 /// Pauses of a duty between failed attempts.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));

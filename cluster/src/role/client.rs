@@ -3,21 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::StreamExt as _;
-
-use super::{
-    CommandCaller,
-    attempt::{Attempts, NO_SERVER, Repetition, RequestRoute, call_until_answered, propose_at, unexpected},
-    pending_writes::{PendingWrites, STALL_TIME},
-};
-use crate::{
-    archive::SnapshotStream,
-    context::NodeContext,
-    rpc::{
-        self,
-        message::{RpcRequest, RpcResponse},
-    },
-    subscription::{SubscriptionCache, server_selector::ServerSelector as _},
-};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use usher_catalog::{
     CoordinateEntry,
     acl::Secret,
@@ -27,6 +14,20 @@ use usher_catalog::{
 use usher_gossip::{
     ServerKey,
     event::{NewEvent, ServerSignature, UserEvent},
+};
+
+use super::{
+    CommandCaller,
+    attempt::{Attempts, NO_SERVER, Repetition, RequestRoute, call_until_answered, propose_at, unexpected},
+};
+use crate::{
+    archive::SnapshotStream,
+    context::NodeContext,
+    rpc::{
+        self,
+        message::{RpcRequest, RpcResponse},
+    },
+    subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
 
 /// A client agent: it has servers do what it cannot do itself.
@@ -197,5 +198,34 @@ impl ClientRole {
             }
             attempts.after(error, self).await?;
         }
+    }
+}
+
+/// Time without the end of any write, after which waiting ones are stalled.
+const STALL_TIME: Duration = Duration::from_secs(2);
+
+/// The number of waiting writes, and the time at which the first began or the last ended.
+#[derive(Debug, Default)]
+pub(crate) struct PendingWrites(Mutex<Option<(usize, Instant)>>);
+
+/// A write that waits, until it is dropped.
+struct PendingWrite<'p>(&'p PendingWrites);
+
+impl PendingWrites {
+    fn begin(&self) -> PendingWrite<'_> {
+        self.0.lock().get_or_insert_with(|| (0, Instant::now())).0 += 1;
+        PendingWrite(self)
+    }
+
+    /// Whether writes wait, and none has ended for a while.
+    pub(crate) fn are_stalled(&self) -> bool {
+        self.0.lock().is_some_and(|(_, progress)| progress.elapsed() >= STALL_TIME)
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        let mut pending = self.0.0.lock();
+        *pending = pending.filter(|(count, _)| *count > 1).map(|(count, _)| (count - 1, Instant::now()));
     }
 }

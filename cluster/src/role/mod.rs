@@ -12,18 +12,11 @@
 
 mod attempt;
 mod client;
-mod pending_writes;
 mod server;
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-
-pub(crate) use self::{client::ClientRole, pending_writes::PendingWrites, server::ServerRole};
-use crate::{
-    context::NodeContext,
-    rpc::message::{ApiRequest, ApiResponse},
-};
 use usher_catalog::{
     Catalog, SubscriptionSource,
     command::Command,
@@ -31,6 +24,15 @@ use usher_catalog::{
 };
 use usher_local::Proposer;
 use usher_raft::Consensus;
+
+pub(crate) use self::{
+    client::{ClientRole, PendingWrites},
+    server::ServerRole,
+};
+use crate::{
+    context::NodeContext,
+    rpc::message::{ApiRequest, ApiResponse},
+};
 
 /// Role of an agent in its cluster, with the parts that only this role has.
 #[derive(Clone)]

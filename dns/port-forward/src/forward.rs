@@ -1,6 +1,7 @@
 //! One forward: admits connections within the limits, and finds an instance for each.
 
 use std::{
+    cmp::Reverse,
     collections::{HashMap, HashSet},
     io,
     net::{IpAddr, SocketAddr},
@@ -12,18 +13,17 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
+use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::{
-    ForwardOptions, ForwardSpec, ForwardStatus, Instance, InstanceSet, ListenAddress, ProxyVersion,
+    ClientStatus, ForwardOptions, ForwardSpec, ForwardStatus, Instance, InstanceSet, ListenAddress, ProxyVersion,
+    Traffic,
     balancer::Balancer,
-    clients::ClientCounts,
     connections::{Connection, ConnectionTable},
     connector::{is_own_address, is_own_error},
-    forward_metrics::ForwardMetrics,
-    refusal_log::RefusalLog,
 };
 
 /// Maximum number of instances that are tried for one connection.
@@ -350,5 +350,137 @@ impl Drop for InstanceUsage<'_> {
     fn drop(&mut self) {
         let mut balancer = self.forward.balancer.lock();
         balancer.release(&self.instance, self.connection.traffic.take());
+    }
+}
+
+/// Maximum number of clients that are counted. Then the half with the fewest connections is forgotten.
+const MAX_COUNTED: usize = 1024;
+/// Maximum number of clients in the status.
+const MAX_LISTED: usize = 16;
+
+/// Connections by the address of their client, which is `None` over a unix socket.
+#[derive(Clone, Default)]
+struct ClientCounts(HashMap<Option<IpAddr>, u64>);
+
+impl ClientCounts {
+    /// Counts a new connection.
+    fn count(&mut self, client: Option<IpAddr>) {
+        if self.0.len() >= MAX_COUNTED && !self.0.contains_key(&client) {
+            let mut all: Vec<_> = self.0.drain().collect();
+            all.sort_unstable_by_key(|(_, count)| Reverse(*count));
+            self.0.extend(all.into_iter().take(MAX_COUNTED / 2));
+        }
+        *self.0.entry(client).or_default() += 1;
+    }
+
+    /// The clients with the most `open` connections, and among equals with the most in all.
+    fn status(&self, mut open: HashMap<Option<IpAddr>, u64>) -> Vec<ClientStatus> {
+        self.0.keys().for_each(|client| _ = open.entry(*client).or_default());
+        let total = |client, open: u64| self.0.get(&client).map_or(open, |total| open.max(*total));
+        let mut all: Vec<_> = open.into_iter().map(|(client, open)| (client, open, total(client, open))).collect();
+        all.sort_unstable_by_key(|(client, open, total)| (Reverse((*open, *total)), *client));
+        let status = |(address, open, connections)| ClientStatus { address, open, connections };
+        all.into_iter().take(MAX_LISTED).map(status).collect()
+    }
+}
+
+/// The metrics of one forward.
+struct ForwardMetrics {
+    open: Gauge,
+    /// Connections made to instances.
+    opened: Counter,
+    refused: Counter,
+    /// Attempts to connect to an instance that failed.
+    errors: Counter,
+    bytes: Counter,
+    reported: Mutex<u64>,
+}
+
+impl ForwardMetrics {
+    fn new(listen: &str) -> Self {
+        let label = || listen.to_owned();
+        Self {
+            open: gauge!("forward.connections", "forward" => label()),
+            opened: counter!("forward.opened", "forward" => label()),
+            refused: counter!("forward.refused", "forward" => label()),
+            errors: counter!("forward.errors", "forward" => label()),
+            bytes: counter!("forward.bytes", "forward" => label()),
+            reported: Mutex::default(),
+        }
+    }
+
+    /// Reports the number of open connections, and the traffic of all since the start.
+    fn report(&self, open: u32, traffic: Traffic) {
+        self.open.set(f64::from(open));
+        let total = traffic.to_instance + traffic.to_client;
+        let mut reported = self.reported.lock();
+        self.bytes.increment(total.saturating_sub(*reported));
+        *reported = total.max(*reported);
+    }
+}
+
+/// Minimum time between two lines about the same forward.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Counts refused connections, and decides when there is a line about them.
+#[derive(Debug, Default)]
+struct RefusalLog {
+    last_line: Option<Instant>,
+    refused: u64,
+    last_reason: String,
+    /// Refused connections since the last line.
+    unlogged: u64,
+}
+
+impl RefusalLog {
+    /// Counts a refused connection. Returns how many there were since the last line, if there is one now.
+    fn count(&mut self, reason: &str, now: Instant) -> Option<u64> {
+        reason.clone_into(&mut self.last_reason);
+        self.refused += 1;
+        self.unlogged += 1;
+        if self.last_line.is_some_and(|last| now < last + LINE_INTERVAL) {
+            return None;
+        }
+        self.last_line = Some(now);
+        Some(std::mem::take(&mut self.unlogged))
+    }
+
+    /// Why the last connection was refused; empty if none was.
+    fn last_reason(&self) -> &str {
+        &self.last_reason
+    }
+
+    /// All refused connections.
+    fn refused(&self) -> u64 {
+        self.refused
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn frequent_clients_and_those_with_open_connections_are_listed_among_many() {
+        let client = |number| Some(IpAddr::V4(Ipv4Addr::from_bits(number)));
+        let mut counts = ClientCounts::default();
+        (0..3).for_each(|_| counts.count(None));
+        (0..10_000).for_each(|number| counts.count(client(number)));
+        assert!(counts.0.len() <= MAX_COUNTED);
+        let listed = counts.status([(client(7), 1)].into());
+        let first: Vec<_> = listed.iter().take(2).map(|it| (it.address, it.open, it.connections)).collect();
+        assert_eq!((first, listed.len()), (vec![(client(7), 1, 1), (None, 0, 3)], MAX_LISTED));
+    }
+
+    #[test]
+    fn there_is_a_line_at_once_and_then_one_for_many() {
+        let (mut log, start) = (RefusalLog::default(), Instant::now());
+        assert_eq!(log.count("full", start), Some(1));
+        assert_eq!(log.count("full", start), None);
+        assert_eq!(log.count("full", start + LINE_INTERVAL / 2), None);
+        assert_eq!(log.count("full", start + LINE_INTERVAL), Some(3));
+        assert_eq!((log.refused(), log.last_reason()), (4, "full"));
     }
 }

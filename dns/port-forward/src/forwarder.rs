@@ -17,14 +17,16 @@ use tokio::{
     task::JoinHandle,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::debug;
 
 use crate::{
     ForwardOptions, ForwardSpec, ForwardStatus, InstanceSet, ListenAddress,
+    connections::Connection,
+    connector::connect,
     datagrams::{self, DatagramListener},
-    forward::{Forward, SharedState},
-    open_files::FileBudget,
-    relay::{ClientListener, set_max_pipes},
-    streams,
+    forward::{ConnectionPermit, Forward, InstanceSearch, InstanceUsage, SharedState},
+    proxy_protocol::ClientTransport,
+    relay::{ClientListener, RelaySocket, relay, set_max_pipes},
 };
 
 /// Maximum time between checks for idle connections, and between reports of the traffic.
@@ -46,9 +48,9 @@ impl ForwardListener {
     /// The future that serves its clients.
     fn serve(self, forward: Arc<Forward>) -> io::Result<Pin<Box<dyn Future<Output = ()> + Send>>> {
         Ok(match self {
-            Self::Tcp(listener) => Box::pin(streams::accept(forward, ClientListener::tcp(listener)?)),
+            Self::Tcp(listener) => Box::pin(accept(forward, ClientListener::tcp(listener)?)),
             Self::Udp(socket) => Box::pin(datagrams::receive(forward, DatagramListener::new(socket)?)),
-            Self::Unix(listener) => Box::pin(streams::accept(forward, ClientListener::unix(listener)?)),
+            Self::Unix(listener) => Box::pin(accept(forward, ClientListener::unix(listener)?)),
         })
     }
 }
@@ -193,5 +195,89 @@ async fn maintain(forwards: Weak<Mutex<RunningForwards>>, shared: Arc<SharedStat
         tokio::time::sleep(pause.clamp(MAINTENANCE_INTERVAL_MIN, MAINTENANCE_INTERVAL)).await;
         let Some(forwards) = forwards.upgrade() else { return };
         forwards.lock().values().for_each(|running| running.forward.maintain(idle_timeout));
+    }
+}
+
+/// Maximum number of pipes. Each holds up to 256 KiB, and the system shrinks a user's pipes beyond 64 MiB in all.
+const MAX_PIPES: usize = 128;
+
+/// The numbers of connections and pipes that fit. Each of them has two files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct FileBudget {
+    /// They have half of the files.
+    connections: usize,
+    /// They have up to 1/32 of the files.
+    pipes: usize,
+}
+
+impl FileBudget {
+    /// The budget for the current limit of this process.
+    fn of_process() -> Self {
+        let mut limit = libc::rlimit { rlim_cur: libc::RLIM_INFINITY, rlim_max: libc::RLIM_INFINITY };
+        // SAFETY: the call writes to `limit` alone. It fails only for an unknown resource.
+        unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) };
+        let files = usize::try_from(limit.rlim_cur).unwrap_or(usize::MAX);
+        Self { connections: files / 4, pipes: MAX_PIPES.min(files / 64) }
+    }
+}
+
+/// Pause after the system could not accept a connection, mostly because the process has too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Accepts connections until the future is dropped.
+async fn accept(forward: Arc<Forward>, listener: ClientListener) {
+    loop {
+        match listener.accept().await {
+            Ok((client, address)) => {
+                if let Some(admission) = forward.admit(address) {
+                    admission.spawn(|admission| serve(admission, client));
+                }
+            }
+            // The client has given up.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            Err(error) => {
+                forward.refuse(&format!("cannot accept a connection: {error}"));
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+#[expect(clippy::manual_async_fn, reason = "an async fn has its arguments twice, in the memory of each connection")]
+fn serve(admission: ConnectionPermit, mut client: RelaySocket) -> impl Future<Output = ()> {
+    async move {
+        let ConnectionPermit { forward, connection, .. } = &admission;
+        // Boxed, because it is larger than everything that an open connection needs.
+        let (usage, mut instance) = match Box::pin(connect_to_best(forward, connection)).await {
+            Ok(connected) => connected,
+            Err(reason) => return forward.refuse(&reason),
+        };
+        let header = forward.proxy_protocol().map_or_else(Vec::new, |version| {
+            version.header(ClientTransport::Stream, connection.client.zip(client.local_address()).map(Into::into))
+        });
+        if let Err(error) = relay(&mut client, &mut instance, header, &connection.traffic, &connection.keepalive).await
+        {
+            debug!(forward = forward.name(), instance = usage.instance.name, %error, "A connection was reset");
+        }
+    }
+}
+
+/// Connects to the best instance that accepts. The error is the reason why there is none.
+async fn connect_to_best<'f>(
+    forward: &'f Forward,
+    connection: &'f Connection,
+) -> Result<(InstanceUsage<'f>, RelaySocket), String> {
+    let mut attempts = InstanceSearch::new();
+    loop {
+        let usage = forward.next_instance(&mut attempts, connection).await?;
+        let timeout = forward.options().connect_timeout;
+        match connect(&usage.instance, timeout).await {
+            Ok((socket, address)) => {
+                usage.record_connection(address);
+                usage.record_success();
+                return Ok((usage, socket));
+            }
+            Err(error) => usage.record_error(&error, &mut attempts)?,
+        }
     }
 }

@@ -10,23 +10,18 @@
 //! that no load on these ports delays the rest of the agent.
 
 mod balancer;
-mod clients;
 mod connections;
 mod connector;
 mod datagrams;
 mod forward;
-mod forward_metrics;
 mod forwarder;
 mod instances;
 mod listen_address;
-mod open_files;
 mod options;
 mod proxy_protocol;
-mod refusal_log;
 mod relay;
 mod spec;
 mod status;
-mod streams;
 #[cfg(test)]
 mod tests;
 

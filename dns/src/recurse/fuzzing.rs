@@ -7,15 +7,6 @@ use std::time::Duration;
 
 use hickory_proto::op::Message;
 use tokio::time::Instant;
-
-use super::{
-    cache::{CacheLimits, CacheLookup, RecursorCache},
-    exchange,
-    record_frames::{FrameSection, RecordFrame, parse_frames},
-    reply_rewrite::{EdnsRewrite, ReplySizeLimit, rewrite_for},
-    upstream_query::UpstreamQuery,
-    upstream_reply::{self, CacheableReply, LIFE_MAX},
-};
 use usher_dns_core::{
     policy::CompatMode,
     wire::{
@@ -29,6 +20,15 @@ use usher_dns_core::{
     },
 };
 
+use super::{
+    cache::{CacheLimits, CacheLookup, RecursorCache},
+    exchange,
+    record_frames::{FrameSection, RecordFrame, parse_frames},
+    reply_rewrite::{EdnsRewrite, ReplySizeLimit, rewrite_for},
+    upstream_query::UpstreamQuery,
+    upstream_reply::{self, CacheableReply, LIFE_MAX},
+};
+
 /// The query's name if the reply has none.
 const NAME: &[u8] = b"\x03wWw\x07eXample\x03com";
 /// How long stale answers are served.
@@ -37,7 +37,7 @@ const STALE: Duration = Duration::from_secs(3600);
 const ID: [u8; 2] = *b"\xc1\xd2";
 
 /// The first byte selects the client's flags and EDNS, the rest is the reply.
-pub(crate) fn run(bytes: &[u8]) {
+pub fn run(bytes: &[u8]) {
     let Some((options, reply)) = bytes.split_first() else { return };
     let packet = packet(*options, reply);
     let mut request = DnsRequest::default();

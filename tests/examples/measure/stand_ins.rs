@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Kinds of frames, as in `cluster/transport/src/link.rs` and `cluster/src/rpc/wire.rs`.
+/// Kinds of frames, as in `cluster/base/net/src/transport/link.rs` and `cluster/src/rpc/wire.rs`.
 const PING: u8 = 1;
 const CALL: u8 = 16;
 const SUBSCRIBE: u8 = 17;

@@ -1,21 +1,25 @@
 //! Replays a case file step by step and reports the differences.
 
-use std::fmt;
-use std::path::Path;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::{
+    fmt,
+    path::Path,
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context as _;
 use regex::Regex;
 use serde_json::Value;
 
-use super::bindings::SavedValue;
-use super::case::{CaseStep, RecordedCase, StepAction};
-use super::compare::{compare, compare_until};
-use super::observe::{Observation, observe, observe_at};
-use super::pending::PendingSteps;
-use super::sandbox::{Sandbox, SandboxError};
-use super::text::plain;
+use super::{
+    bindings::SavedValue,
+    case::{CaseStep, RecordedCase, StepAction},
+    compare::{compare, compare_until},
+    observe::{Observation, observe, observe_at},
+    pending::PendingSteps,
+    sandbox::{Sandbox, SandboxError},
+    text::plain,
+};
 
 /// Time limit of one file.
 const FILE_BUDGET: Duration = Duration::from_secs(150);

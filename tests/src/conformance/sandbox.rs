@@ -1,26 +1,31 @@
 //! The environment of one case file: a new agent with its ports, folder, saved values and fixtures.
 
-use std::collections::{BTreeMap, HashMap};
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::{
+    collections::{BTreeMap, HashMap},
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::atomic::{AtomicUsize, Ordering},
+    time::{Duration, Instant},
+};
 
 use anyhow::Context as _;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
-use super::bindings::{Bindings, SavedValue};
-use super::case::{CaseStep, RecordedCase, StepAction};
-use super::fixture::dns_upstream::DnsUpstream;
-use super::fixture::http_target::HttpTarget;
-use super::observe::http::TOKEN;
-use crate::binary::is_ours;
-use crate::http::{HttpClient, Request};
-use crate::poll::within;
-use crate::ports::free_port;
-use crate::process::ChildProcess;
+use super::{
+    bindings::{Bindings, SavedValue},
+    case::{CaseStep, RecordedCase, StepAction},
+    fixture::{dns_upstream::DnsUpstream, http_target::HttpTarget},
+    observe::http::TOKEN,
+};
+use crate::{
+    binary::is_ours,
+    http::{HttpClient, Request},
+    poll::within,
+    ports::free_port,
+    process::ChildProcess,
+};
 
 /// The names of the ports available to cases.
 const PORTS: [&str; 9] = ["dns", "http", "https", "serf_lan", "serf_wan", "server", "target", "upstream", "closed"];

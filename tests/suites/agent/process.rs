@@ -1,20 +1,24 @@
 //! The agent process: signals, reload, configured sockets and files, and invalid configurations.
 
-use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
-use std::os::unix::{fs::PermissionsExt as _, net::UnixDatagram};
-use std::path::Path;
-use std::process::Command;
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::TcpStream,
+    os::unix::{fs::PermissionsExt as _, net::UnixDatagram},
+    path::Path,
+    process::Command,
+};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::binary::usher;
-use usher_tests::command::{RunOptions, run};
-use usher_tests::http::HttpClient;
-use usher_tests::poll::{MAX_WAIT, eventually};
-use usher_tests::process::ChildProcess;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    binary::usher,
+    command::{RunOptions, run},
+    http::HttpClient,
+    poll::{MAX_WAIT, eventually},
+    process::ChildProcess,
+};
 
 fn services(agent: &TestAgent) -> Vec<String> {
     let services = agent.get("/v1/agent/services").json();

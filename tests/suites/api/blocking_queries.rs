@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::http::{Connection, Request, Response};
-use usher_tests::open_files::require_open_files;
-use usher_tests::poll::eventually;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    http::{Connection, Request, Response},
+    open_files::require_open_files,
+    poll::eventually,
+};
 
 /// Wait time of the queries, longer than any of these tests.
 const WAIT: &str = "wait=9m";

@@ -1,15 +1,21 @@
 //! An agent that listens on `::` serves IPv4 and IPv6 clients on all ports.
 
-use std::io::{Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::{
+    io::{Read as _, Write as _},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream},
+};
 
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::backends::tls::TestCa;
-use usher_tests::dns::{self, QuestionOptions, TIMEOUT};
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    backends::tls::TestCa,
+    dns::{self, QuestionOptions, TIMEOUT},
+};
 
-use crate::dns::encrypted_clients::{Doh, Doq, Dot, Files, Secure, question, register};
-use crate::dns::io_uring::has_ring;
+use crate::dns::{
+    encrypted_clients::{Doh, Doq, Dot, Files, Secure, question, register},
+    io_uring::has_ring,
+};
 
 const V4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// An address of this host that no program selects by default. Responses must come from the address that was queried.

@@ -1,15 +1,19 @@
 //! Connection limits of DNS over TCP, TLS and QUIC: which connections are closed when there are too many.
 
-use std::io::Read as _;
-use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::{
+    io::Read as _,
+    net::TcpStream,
+    time::{Duration, Instant},
+};
 
 use serde_json::json;
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::backends::tls::TestCa;
-use usher_tests::dns::{self, QuestionOptions, TIMEOUT};
-use usher_tests::open_files::require_open_files;
-use usher_tests::poll::eventually;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    backends::tls::TestCa,
+    dns::{self, QuestionOptions, TIMEOUT},
+    open_files::require_open_files,
+    poll::eventually,
+};
 
 use crate::dns::encrypted_clients::{Doq, Dot, Secure, question, register};
 

@@ -2,19 +2,21 @@
 
 use std::net::Ipv4Addr;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hickory_proto::op::Message;
 use http::Request;
-use rand::rngs::StdRng;
-use rand::{Rng as _, RngExt as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 use rustix::process::Signal;
 use serde_json::json;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpStream, UdpSocket};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::backends::{self, tls::TestCa};
-use usher_tests::dns::{self, QuestionOptions};
+use tokio::{
+    io::AsyncWriteExt as _,
+    net::{TcpStream, UdpSocket},
+};
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    backends::{self, tls::TestCa},
+    dns::{self, QuestionOptions},
+};
 
 use crate::dns::encrypted_clients::{Doh, Doq, Dot, Files, Secure, connect, local, padded, question, register};
 

@@ -9,33 +9,31 @@
 //! - [`catalog`]: nodes with their services and checks. Copies have a mark and are never copied again, so there are no
 //!   loops. Pure.
 //! - [`keys`]: keys below a prefix, which belong to one side. Pure.
-//! - [`left_members`]: members of Consul that moved. [`side_state`]: blocking queries. [`transactions`]: writes.
+//! - [`transactions`]: writes to either side.
 //! - [`sync_status`]: how far each part is behind, and its errors.
 //!
 //! Both sides have the same API, so both directions use the same code.
 
 pub mod catalog;
 pub mod keys;
-mod left_members;
-mod side_state;
 pub mod sync_status;
 mod transactions;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use self::{
     catalog::{KnownCopies, MirroredNode},
-    side_state::SideState,
     sync_status::{PartReporter, SyncStatus},
     transactions::RefusedOperations,
 };
-use crate::{ApiClient, kv_pair::ApiKvPair};
+use crate::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair, request_target::RequestTarget};
 
 /// Maximum wait until the other side's data shows what was written.
 const ECHO: Duration = Duration::from_secs(2);
@@ -71,8 +69,8 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
     let (mut in_usher, mut in_consul) = (KnownCopies::default(), KnownCopies::default());
     let catalog = async {
         tokio::join!(
-            side_state::keep_up_to_date(consul, nodes(consul), &consul_state),
-            side_state::keep_up_to_date(usher, nodes(usher), &usher_state),
+            keep_up_to_date(consul, nodes(consul), &consul_state),
+            keep_up_to_date(usher, nodes(usher), &usher_state),
             sync_side(
                 &consul_state,
                 &usher_state,
@@ -91,7 +89,7 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
                             catalog::ORIGIN_USHER,
                             &mut in_consul
                         )),
-                        left_members::prune_left_members(consul, moved),
+                        prune_left_members(consul, moved),
                     );
                 }
             },
@@ -107,8 +105,8 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
             let below =
                 |client: &ApiClient| client.cluster_request("/v1/kv").key(prefix).with_flag("recurse").allow_missing();
             tokio::join!(
-                side_state::keep_up_to_date(from, below(from), &source),
-                side_state::keep_up_to_date(to, below(to), &target),
+                keep_up_to_date(from, below(from), &source),
+                keep_up_to_date(to, below(to), &target),
                 sync_side(&source, &target, to, part, keys::plan),
             )
         }
@@ -165,6 +163,92 @@ async fn sync_side<T>(
             _ = from.changed() => {}
             _ = to.changed() => {}
             () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {}
+        }
+    }
+}
+
+// Forgets members that left Consul and continue in Usher.
+//
+// Once a minute Consul's leader deletes the nodes of members that left from the catalog. It would also delete the copy
+// of a host that has moved. So such members are forgotten at once, before the host is copied.
+
+/// Poll interval. It is shorter than the time in which a moved host starts again.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Serf's number for the status `left`.
+const LEFT: i64 = 3;
+
+/// Makes Consul forget members that left, until it is dropped.
+async fn prune_left_members(consul: &ApiClient, part: PartReporter<'_>) {
+    loop {
+        let problem = once(consul).await.err().map(|error| error.to_string());
+        part.set_in_sync(0, 0, problem);
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn once(consul: &ApiClient) -> Result<(), ClientError> {
+    let members = consul.members().await?;
+    for member in members.iter().filter(|member| member.status == LEFT) {
+        let request = consul.agent_request("/v1/agent/force-leave").segment(&member.name);
+        consul.put(request.with_flag("prune"), None).await?;
+    }
+    Ok(())
+}
+
+/// Maximum time for which a query waits for a change.
+const WAIT: Duration = Duration::from_secs(60);
+/// Pause after a response, so that many changes cause one response.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Additional pause for each entry in it, because a list is always sent as a whole.
+const PAUSE_EACH: Duration = Duration::from_micros(20);
+
+/// State of one side.
+#[derive(Debug)]
+struct SideState<T> {
+    /// All entries, once they are read.
+    items: Option<Arc<Vec<T>>>,
+    index: u64,
+    /// Error that may make the entries outdated.
+    problem: Option<String>,
+}
+
+impl<T> Default for SideState<T> {
+    fn default() -> Self {
+        Self { items: None, index: 0, problem: None }
+    }
+}
+
+impl<T> Clone for SideState<T> {
+    fn clone(&self) -> Self {
+        Self { items: self.items.clone(), index: self.index, problem: self.problem.clone() }
+    }
+}
+
+/// Keeps the state up to date until it is dropped.
+async fn keep_up_to_date<T: DeserializeOwned>(
+    client: &ApiClient,
+    request: RequestTarget,
+    state: &watch::Sender<SideState<T>>,
+) {
+    let mut known = ResultVersion::default();
+    loop {
+        match client.get_blocking::<Option<Vec<T>>>(request.clone(), &known, WAIT).await {
+            Ok((version, all)) => {
+                let all = all.unwrap_or_default();
+                let pause = PAUSE + PAUSE_EACH * u32::try_from(all.len()).unwrap_or(u32::MAX);
+                let has_changed = version != known || state.borrow().problem.is_some();
+                let index = version.index;
+                known = known.next(version);
+                if has_changed {
+                    state.send_replace(SideState { items: Some(Arc::new(all)), index, problem: None });
+                }
+                sleep(pause).await;
+            }
+            Err(error) => {
+                known = ResultVersion::default();
+                state.send_modify(|state| state.problem = Some(error.to_string()));
+                sleep(RETRY).await;
+            }
         }
     }
 }

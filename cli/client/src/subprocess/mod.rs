@@ -5,7 +5,6 @@
 
 mod child_command;
 mod child_process;
-mod process_group;
 mod signals;
 
 pub use self::{

@@ -8,7 +8,6 @@
 //!
 //! - [`spec`]: watches and handlers. Every error names its position. Pure.
 //! - [`watch_progress`]: version for the next query, whether a response is new, and pauses after errors. Pure.
-//! - [`events`]: filter for new user events. Pure.
 //! - [`engine`]: the loop, which uses the HTTP API like any client.
 //! - [`command_handler`], [`http_handler`]: run a command, or send a request.
 //! - [`agent`]: watches in an agent's configuration.
@@ -18,7 +17,6 @@
 pub mod agent;
 pub mod command_handler;
 pub mod engine;
-mod events;
 mod http_handler;
 pub mod spec;
 pub mod watch_progress;

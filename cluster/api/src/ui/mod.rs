@@ -11,7 +11,6 @@
 //! escape it, and links encode it ([`frame::Site::link`]).
 
 mod chart;
-mod dashboard;
 mod events;
 mod forwards;
 mod frame;

@@ -1,8 +1,10 @@
 //! Pages with the list of services, and with a single service and its instances.
 
-use std::{collections::HashMap, time::SystemTime};
+use std::{borrow::Cow, collections::HashMap, time::SystemTime};
 
 use maud::{Markup, html};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regex::{Captures, Regex};
 use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, fail_open::FailingOpen};
 use usher_cluster::{
     agent::Datacenter,
@@ -11,7 +13,7 @@ use usher_cluster::{
 use usher_model::{HealthStatus, api::MINUTES};
 
 use super::{
-    chart, dashboard,
+    chart,
     frame::{self, Site, UiSection, status_form},
     problems, time,
 };
@@ -269,7 +271,7 @@ pub(super) fn show(
         }
         @if state.is_overruled(name) { p.warning { "This server's own checks and gossip overrule its copy of this service." } }
         @if let Some(template) = &cx.options.ui.dashboard {
-            p { a href=(dashboard::link(template, site.datacenter(), name)) rel="noreferrer" { "Metrics" } }
+            p { a href=(link(template, site.datacenter(), name)) rel="noreferrer" { "Metrics" } }
         }
         p {
             a href=(site.link_to_name(&dns_name, "SRV")) { "Explain the DNS answer for " (dns_name) }
@@ -338,6 +340,21 @@ fn details(
     }
 }
 
+/// Replaces the placeholders of a template with URL-encoded values; unknown ones become empty.
+fn link(template: &str, datacenter: &str, service: &str) -> String {
+    let Ok(placeholder) = Regex::new(r"\{\{\s*([A-Za-z0-9._-]+)\s*\}\}") else { return template.to_owned() };
+    let value = |captures: &Captures<'_>| {
+        let value = match captures.get(1).map(|name| name.as_str()) {
+            Some("Service.Name") => service,
+            Some("Datacenter") => datacenter,
+            Some("Service.Namespace" | "Service.Partition") => "default",
+            _ => "",
+        };
+        Cow::from(utf8_percent_encode(value, NON_ALPHANUMERIC)).into_owned()
+    };
+    placeholder.replace_all(template, value).into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -368,5 +385,11 @@ mod tests {
         assert_eq!(order("critical")[0], "db");
         assert_eq!(order("tags"), ["db", "Api", "web"]);
         assert_eq!(order("-passing")[0], "db");
+    }
+
+    #[test]
+    fn names_are_put_in_as_parts_of_a_url() {
+        let template = "https://grafana.example/d/x?service={{Service.Name}}&dc={{ Datacenter }}{{Other}}";
+        assert_eq!(link(template, "dc1", "a&b=<c>"), "https://grafana.example/d/x?service=a%26b%3D%3Cc%3E&dc=dc1");
     }
 }

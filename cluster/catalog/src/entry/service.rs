@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{InstanceSubset, ReaderCache, ServiceInstance, instance_subset::PositionSet};
-use crate::{folded_name::cmp_ignore_case, tag_counts::TagCounts};
 use usher_model::{HealthStatus, Service};
+
+use super::{InstanceSubset, ReaderCache, ServiceInstance, instance_subset::PositionSet};
+use crate::folded_name::cmp_ignore_case;
 
 /// A service name with its instances. It has at least one.
 #[derive(Clone, Debug, Default)]
@@ -145,5 +146,72 @@ impl PartialEq for ServiceEntry {
             && self.tag_counts == other.tag_counts
             && self.non_critical == other.non_critical
             && self.passing == other.passing
+    }
+}
+
+/// Each tag with its number of occurrences, ordered by tag.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct TagCounts {
+    counts: Vec<(Arc<str>, u32)>,
+}
+
+impl TagCounts {
+    fn iter(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.counts.iter().map(|(tag, _)| &**tag)
+    }
+
+    /// Adds occurrences of `tags`. Returns whether one of them is new.
+    fn add(&mut self, tags: &[String]) -> bool {
+        let mut new = false;
+        for tag in tags {
+            match self.counts.binary_search_by(|(known, _)| (**known).cmp(tag)) {
+                Ok(position) => {
+                    if let Some((_, count)) = self.counts.get_mut(position) {
+                        *count = count.saturating_add(1);
+                    }
+                }
+                Err(position) => {
+                    self.counts.insert(position, (Arc::from(tag.as_str()), 1));
+                    new = true;
+                }
+            }
+        }
+        new
+    }
+
+    /// Removes occurrences of `tags`. Returns whether one of them is gone.
+    fn remove(&mut self, tags: &[String]) -> bool {
+        let mut removed = false;
+        for tag in tags {
+            let Ok(position) = self.counts.binary_search_by(|(known, _)| (**known).cmp(tag)) else { continue };
+            let Some((_, count)) = self.counts.get_mut(position) else { continue };
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(position);
+                removed = true;
+            }
+        }
+        removed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tags(list: &[&str]) -> Vec<String> {
+        list.iter().map(|&tag| tag.to_owned()).collect()
+    }
+
+    #[test]
+    fn a_tag_stays_until_its_last_holder_goes() {
+        let mut counts = TagCounts::default();
+        assert!(counts.add(&tags(&["b", "a"])));
+        assert!(!counts.add(&tags(&["b"])), "known already");
+        assert_eq!(counts.iter().collect::<Vec<_>>(), ["a", "b"]);
+        assert!(!counts.remove(&tags(&["b"])), "one holder is left");
+        assert_eq!(counts.iter().collect::<Vec<_>>(), ["a", "b"]);
+        assert!(counts.remove(&tags(&["b", "unknown"])));
+        assert_eq!(counts.iter().collect::<Vec<_>>(), ["a"]);
     }
 }

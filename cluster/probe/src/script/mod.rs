@@ -28,15 +28,14 @@ use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout, timeout_at},
 };
-
 use usher_model::check::CheckSpec;
+use usher_net::{dial::TimeLimit, error_text};
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome,
     output_tail::{OutputTail, ReadThrottle, THROTTLE_PAUSE},
     passing, warning,
 };
-use usher_net::{dial::TimeLimit, error_text};
 
 /// Time for a killed program to disappear. The kernel may hold it longer, for example while a disk does not respond.
 pub(super) const REAPED_WITHIN: Duration = Duration::from_secs(1);

@@ -4,6 +4,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
+use usher_catalog::knowledge::CatalogDoubt;
+use usher_model::{Check, HealthStatus, UNREPORTED_PREFIX};
+use usher_platform::backoff::Backoff;
 
 use super::LeaderContact;
 use crate::{
@@ -12,9 +15,6 @@ use crate::{
     role::ClientRole,
     subscription::{CopyFile, server_selector::ServerSelector as _},
 };
-use usher_catalog::knowledge::CatalogDoubt;
-use usher_model::{Check, HealthStatus, UNREPORTED_PREFIX};
-use usher_platform::backoff::Backoff;
 
 /// Time after the start in which queries wait for a server, before the copy on disk answers them.
 const START_GRACE: Duration = Duration::from_secs(1);

@@ -15,7 +15,6 @@ mod convert;
 mod data_dir;
 mod fields;
 mod json;
-mod policy_rules;
 mod record_type;
 #[cfg(test)]
 mod tests;

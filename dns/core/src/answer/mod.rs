@@ -29,7 +29,7 @@
 //! | RFC mode: the response code is that of the last name in a chain of aliases | [`chase`] |
 //! | names in another datacenter, and failover: [`RemoteContext`], then `serve::remote_datacenter` answers again | here |
 //! | TXT records from metadata (RFC 1464) | [`txt`] |
-//! | RFC mode: TXT records from dynamic updates | [`mod@updated_txt`] |
+//! | RFC mode: TXT records from dynamic updates | this module |
 //! | SOA and NS at a zone apex, with the servers' addresses | [`mod@apex`] |
 //! | entries that the ACL hides do not exist | [`read_scope`] |
 //! | PTR: a node with the address, else a service; unknown addresses go to the recursors | [`mod@reverse`] |
@@ -62,12 +62,13 @@ mod reverse;
 mod service;
 mod service_type;
 pub mod txt;
-mod updated_txt;
 mod wan_addresses;
 pub(crate) mod without_edns;
 mod zone_files;
 
 use std::net::IpAddr;
+
+use usher_catalog::SubscriptionKey;
 
 pub use self::{
     context::{AnswerContext, RemoteContext},
@@ -82,7 +83,6 @@ pub(crate) use self::{
     metadata_records::{matches_prefix, missing_metadata},
     response::buffered,
 };
-
 use self::{
     ede::info_code,
     negative::{answer_external_name, answer_nodata, answer_nxdomain, answer_parent_side_ds, soa},
@@ -91,6 +91,7 @@ use self::{
 use crate::{
     answer_config::AnswerConfig,
     query_target::{QueryTarget, datacenter_in, parse_target},
+    update::texts::{TEXTS_NODE, decode_texts, has_texts_below, stored_texts, text_id},
     wire::{
         IN, flag,
         name::{RecordBytes, RecordName},
@@ -162,7 +163,7 @@ pub fn answer<'a>(
         target => {
             answer_own_name(target, &query, &request.qname, context, picker, out);
             if is_rfc_mode {
-                updated_txt::add(&query, &request.qname, context, out);
+                add(&query, &request.qname, context, out);
             }
         }
     }
@@ -353,4 +354,50 @@ fn answer_spelled_address<'a>(
     }
     let owner = RecordName::Parts(buffered(start, out.buffer.len()), context.config.domain().wire());
     out.answers.push(ResourceRecord { owner, ttl, data: RecordData::address(address) });
+}
+
+// TXT records that clients have registered by dynamic updates. They may be at any name: at one that has other records,
+// or at one that exists only for them, as `_acme-challenge.web.service`.
+
+/// Adds the records at the query's name, or changes NXDOMAIN to NODATA if there are records of this kind at or below
+/// it. Only these two cases cost a lookup.
+fn add<'a>(query: &RecordQuery<'a>, name: &QName, context: &AnswerContext<'a>, out: &mut Answer<'a>) {
+    let is_text_query = matches!(query.qtype, rtype::TXT | rtype::ANY);
+    let is_denied = out.rcode == rcode::NXDOMAIN;
+    if !(is_text_query || is_denied) || out.other_datacenter.is_some() || !out.needed_subscriptions.is_empty() {
+        return;
+    }
+    if !context.catalog.is_node_loaded(TEXTS_NODE) {
+        // Any name may have such records, and resolvers take NXDOMAIN for all of its types and all names below it.
+        out.need_subscription(SubscriptionKey::Node(TEXTS_NODE.to_owned()));
+        return;
+    }
+    if context.catalog.node_entry(TEXTS_NODE).is_none() || !context.read_scope.may_read_node(TEXTS_NODE) {
+        return;
+    }
+    let Some(id) = text_id(name, context.config) else { return };
+    let Some(check) = stored_texts(context.catalog, id) else {
+        if is_denied && has_texts_below(context.catalog, id) {
+            out.rcode = rcode::NOERROR;
+        }
+        return;
+    };
+    if is_denied {
+        out.rcode = rcode::NOERROR;
+    }
+    if !is_text_query || out.answers.iter().any(|record| matches!(record.data, RecordData::Cname(_))) {
+        return;
+    }
+    // All records of an RRset have the same TTL (RFC 2181 5.2).
+    let ttl = out.answers.iter().find(|record| matches!(record.data, RecordData::Txt(_))).map(|record| record.ttl);
+    let ttl = ttl.unwrap_or_else(|| context.cap_ttl(context.config.node_ttl()));
+    let Answer { answers, buffer, authority, ede, .. } = out;
+    decode_texts(check, buffer, |start, end| {
+        let data = RecordData::Raw(rtype::TXT, buffered(start, end));
+        answers.push(ResourceRecord { owner: query.owner, ttl, data });
+    });
+    if !answers.is_empty() {
+        authority.clear();
+        *ede = None;
+    }
 }

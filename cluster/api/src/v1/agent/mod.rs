@@ -16,7 +16,6 @@ pub(crate) mod registration;
 pub(crate) mod reports;
 pub(crate) mod self_info;
 pub(crate) mod services;
-pub(crate) mod suggest;
 pub(crate) mod tokens;
 mod views;
 
