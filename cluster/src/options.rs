@@ -9,7 +9,6 @@ use std::{
 };
 
 use ipnet::IpNet;
-
 use usher_catalog::{
     acl::Secret,
     authz::{AclSettings, AgentTokens},

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use usher_catalog::command::{Command, CommandRefusal};
-
 use usher_gossip::membership::{self, Member, MemberStatus};
 
 /// A server as gossip knows it.
@@ -75,12 +74,13 @@ pub(crate) fn check_servers_know(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_catalog::{
         kv::{KvOperation, KvVerb},
         transaction::TxnOp,
     };
     use usher_gossip::membership::MemberInfo;
+
+    use super::*;
 
     fn member(tags: &[(&str, &str)]) -> Member {
         Member::from(MemberInfo {

@@ -3,9 +3,11 @@
 //! `USHER_BIN` selects one, such as a release build or another implementation. The default is the workspace's own: the
 //! suites are tests of its package, so cargo builds it with them and passes its path.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::OnceLock;
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    sync::OnceLock,
+};
 
 use crate::workspace;
 

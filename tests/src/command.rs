@@ -1,14 +1,18 @@
 //! Runs a command to its end: writes its input, collects both outputs and limits its time.
 
-use std::io::{self, Read, Write as _};
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::{
+    io::{self, Read, Write as _},
+    process::{Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
 
 use rustix::process::Signal;
 
-use crate::poll::within;
-use crate::process::{exit_code, kill_group, send_signal, separate};
+use crate::{
+    poll::within,
+    process::{exit_code, kill_group, send_signal, separate},
+};
 
 /// Default time limit of a command.
 pub const TIMEOUT: Duration = Duration::from_secs(30);

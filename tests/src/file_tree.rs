@@ -1,8 +1,10 @@
 //! Reads a folder into memory, so that tests can compare its state before and after an action.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// Every path under a folder with its content; `None` for folders.
 pub type FileTree = BTreeMap<PathBuf, Option<Vec<u8>>>;

@@ -2,10 +2,12 @@
 //!
 //! [`MAX_WAIT`] is the limit for a healthy but overloaded machine; passing tests finish far earlier.
 
-use std::fmt::Debug;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::{
+    fmt::Debug,
+    sync::atomic::{AtomicBool, Ordering},
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 /// How long a condition may take to become true on a busy machine.
 pub const MAX_WAIT: Duration = Duration::from_secs(180);

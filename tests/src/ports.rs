@@ -4,9 +4,11 @@
 //! outgoing connection takes one before the agent binds it. Within this process each port is given out once. Another
 //! program may still take one, so callers that start an agent retry with other ports.
 
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::{Mutex, PoisonError};
+use std::{
+    collections::BTreeSet,
+    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
+    sync::{Mutex, PoisonError},
+};
 
 use rand::RngExt as _;
 

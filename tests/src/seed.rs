@@ -1,7 +1,6 @@
 //! Reproducible random numbers: the seed is printed and can be set for another run.
 
-use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 /// Environment variable with the seed of a run to replay.
 pub const USHER_TEST_SEED: &str = "USHER_TEST_SEED";

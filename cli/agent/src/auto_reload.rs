@@ -5,10 +5,10 @@ use std::{mem, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
-
-use super::file_stamps::FileStamps;
 use usher_api::Control;
 use usher_config::{AgentFlags, config_files};
+
+use super::file_stamps::FileStamps;
 
 /// Interval at which files are checked. A change counts once two checks in a row see the same files, so that several
 /// files written one after the other cause one reload.

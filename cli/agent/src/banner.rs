@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use usher_gossip::membership::API_VERSION;
-
 use usher_config::{Config, VERSION};
+use usher_gossip::membership::API_VERSION;
 
 /// Whether this is a build of cargo's profile `dev`, which `cargo run` makes.
 const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
@@ -63,8 +62,9 @@ fn has_keys(config: &Config) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_config::{self as config, AgentFlags};
+
+    use super::*;
 
     #[test]
     fn the_banner_of_an_agent_for_development() {

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
+use usher_config::Config;
 use usher_dns::serve::TlsIdentity;
 use usher_net::tls::{
     CertificateAuthorities, ClientVerifier, TlsConfig, TlsConfigurator,
@@ -25,7 +26,6 @@ use usher_net::tls::{
 use usher_platform::tasks;
 
 use super::{AgentError, file_stamps::FileStamps};
-use usher_config::Config;
 
 /// Interval at which files are checked. A change counts once two checks in a row see the same files, because a
 /// certificate and its key are seldom replaced at the same moment.

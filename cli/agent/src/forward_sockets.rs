@@ -7,6 +7,7 @@ use std::{
 };
 
 use socket2::{SockAddr, Socket, Type};
+use usher_config::SocketPermissions;
 use usher_dns::serve::expand_wildcard;
 use usher_forward::{ForwardListener, ListenAddress};
 
@@ -14,7 +15,6 @@ use super::{
     listeners::{BindError, UnixSocketFile, bind_tcp, bind_udp, bind_unix, own_socket_file},
     socket_handover::leave_forward_sockets,
 };
-use usher_config::SocketPermissions;
 
 /// Length of the queue of connections that are not accepted yet. It holds those of a restart.
 const BACKLOG: i32 = 4096;

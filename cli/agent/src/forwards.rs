@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
 use tracing::{debug, info, warn};
+use usher_config::Config;
 use usher_dns::serve::DnsHandle;
 use usher_forward::{
     ClientStatus, ForwardOptions, ForwardSpec, ForwardStatus, Forwarder, Instance, InstanceFeed, InstanceSet,
@@ -15,7 +16,6 @@ use super::{
     forward_sockets::{ForwardSockets, InheritedForwardSockets},
     listeners::BindError,
 };
-use usher_config::Config;
 
 /// The forwards of an agent.
 #[derive(Default)]

@@ -16,9 +16,9 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use usher_cluster::agent::ticket::JoinTicket;
+use usher_config::Config;
 
 use super::{file_stamps::FileStamps, private_file};
-use usher_config::Config;
 
 /// Environment variable with the join string. A command line would be visible to every user of the host.
 pub(crate) const JOIN: &str = "USHER_JOIN";

@@ -13,11 +13,10 @@ use std::{
 };
 
 use socket2::{Domain, Socket, Type};
-use usher_dns::serve::{InheritedSockets, expand_wildcard};
-use usher_net::tls::TlsConfigurator;
-
 use usher_api::{HttpListener, ListenSocket};
 use usher_config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
+use usher_dns::serve::{InheritedSockets, expand_wildcard};
+use usher_net::tls::TlsConfigurator;
 
 /// Length of the queue of connections that are not accepted yet.
 const BACKLOG: i32 = 512;

@@ -10,10 +10,20 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
+use usher_api::{
+    self as http, ApiState, ClusterSecrets, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter, SecretsStep,
+};
+use usher_client::watch::agent::RunningWatches;
 use usher_cluster::agent::{Agent, Options, ReloadableConfig};
+use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
 use usher_platform::tasks;
+use usher_telemetry::{
+    audit::{AuditLog, AuditOptions},
+    logging::LogHub,
+    metrics::AgentMetrics,
+};
 
 use super::{
     AgentError, auto_reload, banner,
@@ -26,16 +36,6 @@ use super::{
     print_error, secret_renewal,
     signals::{AgentSignal, AgentSignals},
     socket_handover, startup_hints,
-};
-use usher_api::{
-    self as http, ApiState, ClusterSecrets, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter, SecretsStep,
-};
-use usher_client::watch::agent::RunningWatches;
-use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
-use usher_telemetry::{
-    audit::{AuditLog, AuditOptions},
-    logging::LogHub,
-    metrics::AgentMetrics,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.

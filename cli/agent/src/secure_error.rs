@@ -3,9 +3,9 @@
 use std::{io, path::PathBuf};
 
 use usher_cluster::agent::ticket::TicketError;
+use usher_config::ConfigError;
 
 use super::join_strings::{JOIN, JoinStringError};
-use usher_config::ConfigError;
 
 /// Reason why the agent cannot be secured.
 #[derive(Debug, thiserror::Error)]

@@ -20,6 +20,7 @@ use std::{
 use serde_json::{Value, json};
 use usher_catalog::acl::Secret;
 use usher_cluster::agent::ticket::{JoinReply, JoinTicket};
+use usher_config::{self as config, MergedConfig, SecureSettings};
 use usher_net::tls::issuing::{self, IssuedCertificate};
 use uuid::Uuid;
 
@@ -28,7 +29,6 @@ use super::{
     private_file, secret_renewal,
     secure_error::SecureError,
 };
-use usher_config::{self as config, MergedConfig, SecureSettings};
 
 /// File with the secret of the host's token, in the folder of the other files.
 const TOKEN_FILE: &str = "agent-token";
@@ -202,8 +202,9 @@ fn merge(base: &mut Value, over: Value) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_config::{AgentFlags, ConfigFiles};
+
+    use super::*;
 
     fn prepared(flags: &AgentFlags) -> Result<Option<PathBuf>, SecureError> {
         prepare(&config::merge(flags, &ConfigFiles::default())?, flags.dev)

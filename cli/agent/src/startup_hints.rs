@@ -5,7 +5,6 @@ use std::{io, time::Duration};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use usher_cluster::agent::Agent;
-
 use usher_config::{Config, HttpListenAddr};
 
 /// Time that an agent may be without a server or a leader before the log reports it, and the time

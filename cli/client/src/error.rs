@@ -3,7 +3,6 @@
 use std::{io, path::PathBuf};
 
 use usher_net::{error_text, tls::TlsError};
-
 use usher_syntax::one_line;
 
 /// Reason why a request failed.

@@ -2,7 +2,6 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-
 use usher_model::api::or_empty;
 
 /// A key with its value (`/v1/kv`). The fields have the order in which Consul's watches print them.

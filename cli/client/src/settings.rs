@@ -6,14 +6,14 @@
 use std::path::PathBuf;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use usher_net::error_text;
+use usher_syntax::values::go_bool;
 
 use super::{
     address::ApiAddress,
     error::ClientError,
     flags::{ClusterFlags, HttpFlags},
 };
-use usher_net::error_text;
-use usher_syntax::values::go_bool;
 
 /// Address of the agent if none is set.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8500";

@@ -6,8 +6,8 @@ use std::{num::NonZeroU8, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use usher_catalog::autopilot::AutopilotConfig;
-use usher_cluster::agent::HoldBackOptions;
-use usher_cluster::agent::Options;
+use usher_client::auto_join::{self, JoinEntry};
+use usher_cluster::agent::{HoldBackOptions, Options};
 use usher_gossip::{EncryptionPolicy, GossipTuning};
 use usher_net::AddressProvider;
 
@@ -18,7 +18,6 @@ use super::{
     key::DurationNs,
     keys::{Autopilot, GossipPace, Settings},
 };
-use usher_client::auto_join::{self, JoinEntry};
 
 /// Addresses to join, and providers that discover others.
 type RetryJoin = (Vec<String>, Vec<Arc<dyn AddressProvider>>);

@@ -5,10 +5,10 @@
 
 use std::path::PathBuf;
 
+use usher_api::TLS_PROTOCOLS;
 use usher_net::tls::{CertificateAuthorities, Options, certificate::CertificateFiles};
 
 use super::{ConfigError, Warning, invalid, keys::Settings, listen::enabled_port};
-use usher_api::TLS_PROTOCOLS;
 
 /// Name and value of a setting.
 type NamedSetting<T> = (&'static str, T);

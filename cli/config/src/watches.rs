@@ -1,10 +1,11 @@
 //! Validates the `watches` of a configuration. Pure.
 
-use super::{ConfigError, keys};
 use usher_client::watch::{
     agent::ConfiguredWatch,
     spec::{WatchError, WatchHandler, WatchSpec},
 };
+
+use super::{ConfigError, keys};
 
 /// Maximum number of watches of one agent. Each holds a request open.
 const WATCHES_MAX: usize = 100;

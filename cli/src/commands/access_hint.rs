@@ -2,9 +2,9 @@
 //! like an empty one.
 
 use serde_json::Value;
+use usher_client::{ApiClient, ClientError};
 
 use crate::output::Output;
-use usher_client::{ApiClient, ClientError};
 
 /// Status of requests about access control while it is off.
 const ACL_DISABLED: u16 = 401;

@@ -13,7 +13,6 @@
 use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
-
 use usher_syntax::values::{did_you_mean, go_bool};
 
 /// Error for arguments that cannot be parsed.

@@ -5,8 +5,9 @@ use std::{
     io::{self, Read},
 };
 
-use crate::commands::CommandError;
 use usher_net::error_text;
+
+use crate::commands::CommandError;
 
 /// Maximum number of bytes that are read. It also limits files without an end.
 const SIZE_MAX: u64 = 1 << 30;

@@ -13,12 +13,12 @@ use clap::ArgAction;
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use usher_client::{ApiClient, ClientError, flags::HttpFlags, request_target::RequestTarget};
+use usher_model::api::AgentSelf;
 use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
 use crate::output::Output;
-use usher_client::{ApiClient, ClientError, flags::HttpFlags, request_target::RequestTarget};
-use usher_model::api::AgentSelf;
 
 /// Record an agent's activity, to investigate a problem
 ///

@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use bytes::Bytes;
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::ApiEvent;
 
 use super::{CommandError, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::ApiEvent;
 
 /// Send an event to all agents
 ///

@@ -4,17 +4,17 @@ use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
-
-use crate::{
-    commands::{CommandError, error::ErrorContext},
-    output::Output,
-};
 use usher_client::{
     ApiClient, ClientError,
     flags::{ClusterFlags, HttpFlags},
     mirror::{self, Options, sync_status::SyncStatus},
     settings::ClientSettings,
     subprocess::CommandSignals,
+};
+
+use crate::{
+    commands::{CommandError, error::ErrorContext},
+    output::Output,
 };
 
 /// Service that shows the status of the mirror.

@@ -2,10 +2,10 @@
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, ser::PrettyFormatter};
+use usher_client::settings::process_environment;
 
 use super::CommandError;
 use crate::output::Output;
-use usher_client::settings::process_environment;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum OutputFormat {

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
+use usher_client::{ApiClient, flags::HttpFlags};
+
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Show statistics of a running agent, for operators
 ///

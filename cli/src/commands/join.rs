@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
-use super::{CommandError, error::ErrorContext};
-use crate::output::Output;
 use usher_client::{ApiClient, flags::HttpFlags};
 use usher_syntax::one_line;
+
+use super::{CommandError, error::ErrorContext};
+use crate::output::Output;
 
 /// Tell the agent to join a cluster
 ///

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use hyper::Method;
 use serde_json::json;
+use usher_client::{ApiClient, flags::HttpFlags, request_target::RequestTarget};
+use usher_model::api::KeyringResponse;
 
 use super::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags};
 use crate::output::Output;
-use usher_client::{ApiClient, flags::HttpFlags, request_target::RequestTarget};
-use usher_model::api::KeyringResponse;
 
 const PATH: &str = "/v1/operator/keyring";
 /// Valid relay factors.

@@ -2,9 +2,10 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::HttpFlags};
+
 use super::{CommandError, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Tell the agent to leave the cluster and exit
 ///

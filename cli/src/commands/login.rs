@@ -10,6 +10,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+use usher_net::error_text;
 
 use super::{
     CommandError, IgnoredArgs,
@@ -19,7 +20,6 @@ use super::{
     error::ErrorContext,
 };
 use crate::output::Output;
-use usher_net::error_text;
 
 /// Log in with a token that another system has signed
 ///

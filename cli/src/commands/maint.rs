@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use serde::de::IgnoredAny;
-
-use super::{CommandError, IgnoredArgs, error::ErrorContext};
-use crate::output::Output;
 use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api;
 use usher_syntax::one_line;
+
+use super::{CommandError, IgnoredArgs, error::ErrorContext};
+use crate::output::Output;
 
 /// ID of the check of a node in maintenance.
 const NODE_CHECK: &str = "_node_maintenance";

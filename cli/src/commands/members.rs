@@ -8,6 +8,8 @@ use std::{
 
 use regex::Regex;
 use serde_json::Value;
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::AgentMember;
 
 use super::{
     CommandError, IgnoredArgs, access_hint,
@@ -15,8 +17,6 @@ use super::{
     format::{FormatFlags, TableColumns},
 };
 use crate::output::{Output, columns::columns};
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::AgentMember;
 
 /// Index of the column `Partition`, which Consul has since 1.11. Partitions are part of its enterprise edition.
 const PARTITION: usize = 7;

@@ -55,15 +55,15 @@ use std::{ffi::OsString, io, process::ExitCode};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use futures_util::future::LocalBoxFuture;
-
-pub use self::error::CommandError;
-use self::{acl::AclClient, usage::UsageMessage};
-use crate::output::Output;
 use usher_client::{
     ApiClient,
     flags::{ClusterFlags, HttpFlags},
     settings::{ClientSettings, process_environment},
 };
+
+pub use self::error::CommandError;
+use self::{acl::AclClient, usage::UsageMessage};
+use crate::output::Output;
 
 /// The complete command line.
 #[derive(Debug, Parser)]

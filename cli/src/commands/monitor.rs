@@ -2,9 +2,10 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::HttpFlags};
+
 use super::{CommandError, IgnoredArgs, error::ErrorContext};
 use crate::output::{Output, escape_controls_in};
-use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Stream the log of a running agent until Ctrl-C
 ///

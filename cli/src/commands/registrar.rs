@@ -3,9 +3,6 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Subcommand;
-
-use super::{CommandError, agent_client, block_on};
-use crate::output::Output;
 use usher_client::{
     ApiClient, ClientError,
     flags::HttpFlags,
@@ -13,6 +10,9 @@ use usher_client::{
     settings::{ClientSettings, EnvLookup, TlsSettings, process_environment},
     subprocess::CommandSignals,
 };
+
+use super::{CommandError, agent_client, block_on};
+use crate::output::Output;
 
 /// Default address of Docker's API.
 const DOCKER: &str = "unix:///var/run/docker.sock";

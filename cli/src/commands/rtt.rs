@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::{
     api::{self, DatacenterCoordinates, NodeCoordinate},
     coordinate::Coordinate,
@@ -9,7 +10,6 @@ use usher_model::{
 
 use super::{CommandError, error::ErrorContext};
 use crate::output::Output;
-use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Estimate the round-trip time between two nodes
 ///

@@ -9,10 +9,10 @@ use clap::{
     Command,
     error::{ContextKind, ContextValue, ErrorKind},
 };
+use usher_syntax::values::did_you_mean;
 
 use super::argv::FlagError;
 use crate::output::Output;
-use usher_syntax::values::did_you_mean;
 
 /// Description of the program in two lines.
 pub const ABOUT: &str = "Usher is a discovery server: programs register with the agent on their host and are found by \

@@ -2,10 +2,11 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use super::CommandError;
-use crate::output::Output;
 use usher_agent as agent;
 use usher_config::{self as config, AgentFlags, SourceContent};
+
+use super::CommandError;
+use crate::output::Output;
 
 /// Check configuration files and folders
 ///

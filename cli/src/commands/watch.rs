@@ -3,9 +3,6 @@
 use std::{process::ExitCode, time::Duration};
 
 use tokio::signal::unix::{SignalKind, signal};
-
-use super::error::{CommandError, ErrorContext};
-use crate::output::Output;
 use usher_client::{
     ApiClient, ClientError,
     flags::ClusterFlags,
@@ -17,6 +14,9 @@ use usher_client::{
     },
 };
 use usher_syntax::values::go_bool;
+
+use super::error::{CommandError, ErrorContext};
+use crate::output::Output;
 
 /// Run a command whenever something in the catalog, or a key, changes
 ///

@@ -20,6 +20,7 @@ use std::{
 
 use arc_swap::{ArcSwapOption, Guard};
 use tokio::sync::watch::Sender;
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service};
 
 pub use super::host_knowledge::{HostKnowledge, network_of};
 use super::{
@@ -30,7 +31,6 @@ use super::{
     state::CatalogState,
     subscription::{AddressNames, SubscriptionMeta},
 };
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service};
 
 /// Reasons not to take the copy of the catalog as it is.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use imbl::OrdMap;
+use usher_model::{Check, check::CheckDefinition};
 
 use super::{
     command::Command,
@@ -15,7 +16,6 @@ use super::{
     state::CatalogState,
     transaction::TxnOp,
 };
-use usher_model::{Check, check::CheckDefinition};
 
 /// Kind of a lease check.
 const KIND: &str = "lease";

@@ -7,9 +7,9 @@ use std::{net::IpAddr, sync::Arc};
 
 use imbl::HashMap;
 use serde::{Deserialize, Serialize};
+use usher_model::coordinate::Coordinate;
 
 use super::folded_name::{FoldedName, fold_case};
-use usher_model::coordinate::Coordinate;
 
 /// Maximum number of coordinates in one command.
 pub const MAX_COORDINATES_PER_COMMAND: usize = 512;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use usher_model::{Check, Node, Service};
 
 use super::kv::KvPair;
-use usher_model::{Check, Node, Service};
 
 /// The reason why the catalog refused a command. The state is unchanged. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]

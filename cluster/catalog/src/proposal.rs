@@ -2,9 +2,10 @@
 
 use std::{fmt::Display, net::SocketAddr};
 
-use super::outcome::CommandOutcome;
 use serde::{Deserialize, Serialize};
 use usher_model::permission::PermissionDenied;
+
+use super::outcome::CommandOutcome;
 
 /// A command that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-
 use usher_model::{Check, Node, Service};
 
 /// A node with a service and checks on it, registered in one step (Consul's `/v1/catalog/register`).

@@ -13,10 +13,10 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
 use uuid::Uuid;
 
 use crate::folded_name::fold_case;
-use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
 
 /// The rules of a token with their sources. Agents send this to each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use imbl::{HashMap, OrdMap, OrdSet};
+use usher_model::Check;
 
 use super::{
     acl::AclTables,
@@ -26,7 +27,6 @@ use super::{
     table_indexes::TableIndexes,
     tombstones::Tombstones,
 };
-use usher_model::Check;
 
 /// One version of the catalog. A clone shares all tables.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -4,6 +4,10 @@ use std::{net::IpAddr, sync::Arc};
 
 use imbl::HashMap;
 use serde::{Deserialize, Serialize};
+use usher_model::{
+    Check, Node, Service,
+    permission::{Permission, Resource},
+};
 
 use super::{
     acl::{AclRecord, RulesCache, Secret},
@@ -17,10 +21,6 @@ use super::{
     signing_keys::SigningKeys,
     subscription_usage::SubscriptionUsage,
     watch::Topic,
-};
-use usher_model::{
-    Check, Node, Service,
-    permission::{Permission, Resource},
 };
 
 /// Data that an agent can subscribe to. Names are folded (ASCII lower case).

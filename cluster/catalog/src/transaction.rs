@@ -1,12 +1,12 @@
 //! Transactions: several operations of which all are applied, or none.
 
 use serde::{Deserialize, Serialize};
+use usher_model::{Check, Node, Service};
 
 use super::{
     kv::KvOperation,
     registration::{Deregistration, Registration},
 };
-use usher_model::{Check, Node, Service};
 
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

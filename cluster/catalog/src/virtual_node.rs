@@ -48,12 +48,13 @@ impl VirtualNode {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::Service;
+
     use super::*;
     use crate::{
         ChangeSet,
         command::{Command, Registration},
     };
-    use usher_model::Service;
 
     #[test]
     fn instances_stay_where_an_earlier_version_registered_them() {

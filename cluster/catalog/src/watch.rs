@@ -23,6 +23,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use usher_model::HealthStatus;
 use uuid::Uuid;
 
 #[cfg(doc)]
@@ -31,7 +32,6 @@ use super::{
     folded_name::{FoldedName, fold_case},
     secret::SecretDigest,
 };
-use usher_model::HealthStatus;
 
 /// Number of locks the registry is split into, to reduce contention between readers.
 const SHARDS: usize = 32;

@@ -10,11 +10,10 @@ use std::{
 
 use bytes::{Buf, BufMut};
 use foca::{Codec, Header, Member, Message, State};
-
 use parking_lot::Mutex;
+use usher_model::coordinate::{Coordinate, DIMENSIONS};
 
 use super::identity::MemberIdentity;
-use usher_model::coordinate::{Coordinate, DIMENSIONS};
 
 /// Reason why gossip cannot be decoded or encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -7,7 +7,6 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
 };
-
 use usher_platform::net::TcpStream;
 
 /// Timeout of the reply. A Consul agent answers at once.

@@ -13,6 +13,10 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use usher_platform::{
+    net::{TcpListener, TcpStream, UdpSocket},
+    tasks::Tasks,
+};
 
 use super::{
     GossipPool, consul_detection,
@@ -27,10 +31,6 @@ use super::{
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::MemberList,
-};
-use usher_platform::{
-    net::{TcpListener, TcpStream, UdpSocket},
-    tasks::Tasks,
 };
 
 /// Queued commands; further senders wait.

@@ -17,7 +17,6 @@ use aws_lc_rs::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
-
 use usher_platform::datadir;
 
 /// Bytes that encryption adds to a message.

@@ -62,13 +62,22 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use usher_platform::{
+    backoff::Backoff,
+    clock,
+    net::{TcpListener, UdpSocket},
+    tasks::Tasks,
+};
 
 pub use self::{
     core::PoolCoordinates,
+    envelope::EncryptionPolicy,
+    keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
     leave_guard::{ANNOUNCEMENT_TAG, LeaveGuard},
     name_registry::NameRegistry,
     security_reporter::SecurityReporter,
     server_signature::{KeyringGuard, ServerKey, ServerSigner},
+    timing::GossipTuning,
 };
 use self::{
     core::{CoreSettings, GossipCore},
@@ -79,20 +88,9 @@ use self::{
     stream::{ExchangeError, StreamTransport},
     table::ReapTimeouts,
 };
-pub use self::{
-    envelope::EncryptionPolicy,
-    keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
-    timing::GossipTuning,
-};
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::{Member, MemberList, MemberStatus},
-};
-use usher_platform::{
-    backoff::Backoff,
-    clock,
-    net::{TcpListener, UdpSocket},
-    tasks::Tasks,
 };
 
 /// Gossip pool; decides the timing and the log target.

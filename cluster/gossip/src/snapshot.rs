@@ -6,10 +6,10 @@ use std::{fs, net::SocketAddr, path::Path};
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
+use usher_platform::datadir;
 
 use super::table::is_active;
 use crate::membership::{Member, MemberStatus};
-use usher_platform::datadir;
 
 /// Members kept; any one of them is enough to rejoin.
 const MAX_MEMBERS: usize = 256;

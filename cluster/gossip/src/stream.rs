@@ -20,6 +20,7 @@ use tokio::{
     sync::Semaphore,
     time::timeout,
 };
+use usher_platform::net;
 
 use super::{
     codec::WireError,
@@ -27,7 +28,6 @@ use super::{
     exchange::{ExchangeReply, ExchangeRequest},
     keyring::Keyring,
 };
-use usher_platform::net;
 
 /// Largest frame: the state of 20,000 members fits.
 const MAX_FRAME_BYTES: usize = 12 * 1024 * 1024;

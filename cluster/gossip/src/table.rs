@@ -23,6 +23,7 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
+use usher_syntax::duration;
 
 use super::{
     address_map::{AddressMap, HasAddress},
@@ -34,7 +35,6 @@ use super::{
     record::{LeaveIntent, MemberRecord},
 };
 use crate::membership::{Member, MemberStatus, RECONNECT_TIMEOUT};
-use usher_syntax::duration;
 
 /// Members in the table; records of further ones are refused.
 pub(super) const MAX_MEMBERS: usize = 20_000;

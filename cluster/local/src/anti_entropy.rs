@@ -4,10 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
-
-use super::{LocalRegistry, catalog_sync::comparison::next_full_sync_delay};
 use usher_catalog::{TopicWatch, proposal::ClusterError};
 use usher_platform::backoff::Backoff;
+
+use super::{LocalRegistry, catalog_sync::comparison::next_full_sync_delay};
 
 /// Delay of a server's first full sync.
 const FIRST_SYNC_DELAY: Duration = Duration::from_secs(1);

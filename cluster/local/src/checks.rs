@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::watch;
+use usher_catalog::Catalog;
+use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, check::CheckSpec};
 
 use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
     from_definition::fold_id,
     registrations::{RegistrationOperation, SyncTarget},
 };
-use usher_catalog::Catalog;
-use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, check::CheckSpec};
 
 impl LocalRegistry {
     /// Enables or disables maintenance mode for a service of this agent (by its id) or for the whole node. It is a

@@ -126,8 +126,9 @@ fn tagged_addresses(definition: &ServiceDefinition) -> BTreeMap<String, ServiceA
 mod tests {
     use std::time::Duration;
 
-    use super::*;
     use usher_model::HealthStatus;
+
+    use super::*;
 
     fn spec(id: &str, name: &str) -> CheckSpec {
         CheckSpec {

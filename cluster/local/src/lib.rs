@@ -36,7 +36,23 @@ use futures_util::{FutureExt, future::BoxFuture};
 use imbl::OrdMap;
 use tokio::sync::{MutexGuard, watch};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::{
+    Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
+    authz::AclResolver,
+    command::Command,
+    proposal::{AppliedCommand, ClusterError},
+};
+use usher_model::{Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, permission::PermissionDenied};
+use usher_platform::datadir::{DataDirError, data_dir_error};
 
+pub use self::{
+    anti_entropy::run as run_anti_entropy,
+    check_results::{push_task::run as run_check_sync, queue::ResultTicket},
+    from_definition::{fold_id, lease_check_id},
+    registrations::{CheckSpecs, RegistrationTable},
+    repair::run as run_repair,
+    validate::{service_warnings, validate_declared_check, validate_declared_service},
+};
 use self::{
     catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},
     check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
@@ -48,24 +64,6 @@ use self::{
     store::RegistrationStore,
     validate::ScriptPolicy,
     writer::{RegistrationEditor, RegistrationWriter},
-};
-pub use self::{
-    check_results::queue::ResultTicket,
-    from_definition::{fold_id, lease_check_id},
-    registrations::{CheckSpecs, RegistrationTable},
-};
-use usher_catalog::{
-    Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
-    authz::AclResolver,
-    command::Command,
-    proposal::{AppliedCommand, ClusterError},
-};
-use usher_model::{Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, permission::PermissionDenied};
-use usher_platform::datadir::{DataDirError, data_dir_error};
-
-pub use self::validate::{service_warnings, validate_declared_check, validate_declared_service};
-pub use self::{
-    anti_entropy::run as run_anti_entropy, check_results::push_task::run as run_check_sync, repair::run as run_repair,
 };
 
 /// A registration that is saved and visible on this agent, and not in the catalog yet. While it lives, other changes of

@@ -4,10 +4,10 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
-
-use super::{LocalRegistry, catalog_sync::comparison::SyncMode, from_definition::fold_id, registrations::SyncTarget};
 use usher_catalog::{NodeEntry, Topic};
 use usher_model::UNREPORTED_PREFIX;
+
+use super::{LocalRegistry, catalog_sync::comparison::SyncMode, from_definition::fold_id, registrations::SyncTarget};
 
 /// Delay after a change of the node, and up to as much again: a script may remove all nodes at once.
 const DELAY: Duration = Duration::from_secs(1);

@@ -17,14 +17,14 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
+use usher_platform::datadir::{
+    DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory,
+};
 
 use super::{
     from_definition,
     registrations::{FileChange, StoredCheck, StoredService},
     store_journal::{FileBatch, FileContents, Journal},
-};
-use usher_platform::datadir::{
-    DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory,
 };
 
 /// Version of the file format. Files of another version are refused.
@@ -252,9 +252,10 @@ fn decode<T: DeserializeOwned>(expected_kind: &str, bytes: &[u8]) -> Result<T, S
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::*;
     use usher_model::{ServiceDefinition, check::CheckSpec};
     use usher_platform::simulation::synced_files;
+
+    use super::*;
 
     fn service(id: &str) -> FileChange {
         let definition =

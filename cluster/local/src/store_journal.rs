@@ -11,7 +11,6 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-
 use usher_platform::datadir::{sync_directory, write_atomically};
 
 /// Name of the file in the data directory.

@@ -6,13 +6,14 @@ use std::{
     time::Duration,
 };
 
-use super::*;
 use usher_catalog::{
     ChangeSet,
     command::{CommandRefusal, Deregistration},
 };
 use usher_model::HealthStatus;
 use usher_platform::tasks::Tasks;
+
+use super::*;
 
 /// Applies every command at once, or fails as without a leader.
 #[derive(Default)]

@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-use super::{LocalError, RegistrationSource, from_definition};
 pub use usher_model::discoverability::is_dns_label;
 use usher_model::{
     HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
     check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES, systemd_unit_command},
     discoverability::{self, DottedNames},
 };
+
+use super::{LocalError, RegistrationSource, from_definition};
 
 /// Highest port of UDP and TCP.
 const MAX_PORT: i64 = 65_535;

@@ -5,8 +5,6 @@ use async_trait::async_trait;
 use h2::{Ping, client};
 use tokio::time::timeout_at;
 use usher_model::check::CheckSpec;
-
-use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing, tls_client};
 use usher_net::{
     dial::{
         ClientStream, HostPort, TimeLimit, connect,
@@ -14,6 +12,8 @@ use usher_net::{
     },
     error_text,
 };
+
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing, tls_client};
 
 /// An HTTP/2 ping check.
 pub(super) struct H2PingProbe {

@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 use usher_model::check::CheckSpec;
-
-use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, error_outcome, passing, tls_client};
 use usher_net::dial::{
     HostPort, TimeLimit, connect,
     tls_client::{Alpn, TlsClient},
 };
+
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, error_outcome, passing, tls_client};
 
 /// A TCP check.
 pub(super) struct TcpProbe {

@@ -14,14 +14,13 @@ use tokio::{
     net::UdpSocket,
     time::{Instant, timeout},
 };
-
 use usher_model::check::CheckSpec;
-
-use super::{CheckOutcome, ProbeError, ProbeRunner, critical, error_outcome, passing};
 use usher_net::{
     dial::{HostPort, TimeLimit},
     error_text,
 };
+
+use super::{CheckOutcome, ProbeError, ProbeRunner, critical, error_outcome, passing};
 
 /// Longer than a host needs to find that a neighbour is missing (three ARP or NDP requests, a second each).
 const SILENCE: Duration = Duration::from_secs(4);

@@ -15,6 +15,7 @@ use futures_util::future::BoxFuture;
 use openraft::errors::{InitializeError, RaftError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
+use usher_platform::datadir::write_atomically;
 
 use super::{
     Consensus, RaftStartError,
@@ -22,7 +23,6 @@ use super::{
     types::RaftNode,
 };
 use crate::ServerIdentity;
-use usher_platform::datadir::write_atomically;
 
 /// Reason for a refused bootstrap or bootstrap vote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

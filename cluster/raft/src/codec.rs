@@ -16,12 +16,12 @@ use std::{
 
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use usher_catalog::command::Command;
+use usher_model::msgpack;
 
 use super::types::{
     LogEntry, LogId, Membership, Proposal, RaftNode, SnapshotMeta, StoredMembership, Vote, log_id, term_of,
 };
-use usher_catalog::command::Command;
-use usher_model::msgpack;
 
 /// Kind of a record. The numbers are stored: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -347,10 +347,10 @@ mod tests {
     //! Encoding of stored records: current ones, ones of earlier versions, and damaged ones.
 
     use proptest::prelude::*;
-
-    use super::*;
     use usher_catalog::command::{Deregistration, Registration};
     use usher_model::{Check, HealthStatus, Service};
+
+    use super::*;
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

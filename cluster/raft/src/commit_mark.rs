@@ -19,13 +19,13 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use usher_platform::datadir::{create_file, sync_file};
 
 use super::{
     RaftStartError,
     codec::{self, CommitMark, RecordKind},
     segment::{SECTOR, decode_sector, encode_sector},
 };
-use usher_platform::datadir::{create_file, sync_file};
 
 /// Time without a commit after which the mark is synced.
 const QUIET: Duration = Duration::from_millis(100);

@@ -19,8 +19,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{RaftStartError, commit_mark};
 use usher_platform::datadir::sync_directory;
+
+use super::{RaftStartError, commit_mark};
 
 const LOCK: &str = "lock";
 const LOG: &str = "log";

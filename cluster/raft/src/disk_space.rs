@@ -14,7 +14,6 @@ use std::{
 };
 
 use tokio::sync::watch;
-
 use usher_platform::datadir::is_disk_full;
 
 /// Interval at which a full disk is tried again.

@@ -17,6 +17,11 @@ use tokio::{
     sync::mpsc,
     task::JoinSet,
 };
+use usher_net::transport::{
+    AgentStream,
+    frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, write_frames},
+    link::{CANCEL, PING, PONG},
+};
 
 use super::{
     Consensus, Raft,
@@ -25,11 +30,6 @@ use super::{
     log_store::LogStore,
     types::{LogId, TypeConfig, term_of},
     wire,
-};
-use usher_net::transport::{
-    AgentStream,
-    frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, write_frames},
-    link::{CANCEL, PING, PONG},
 };
 
 /// Requests in flight on one connection.

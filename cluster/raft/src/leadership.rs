@@ -9,12 +9,12 @@ use openraft::{
     errors::{ClientWriteError, LinearizableReadError, RaftError},
 };
 use tokio::time::{Instant, timeout_at};
-
-use super::{Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
 use usher_catalog::{
     command::{Command, CommandRefusal},
     proposal::{AppliedCommand, ClusterError},
 };
+
+use super::{Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
 
 /// State of leadership that a read needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -28,6 +28,14 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use tokio::time::timeout;
+use usher_net::transport::{
+    AgentTransport,
+    frame::RpcFrame,
+    handshake::{Handshake, RpcType},
+    link::{LinkConfig, LinkError, PendingReply, RpcLink},
+    pool::LinkPool,
+};
+use usher_platform::backoff;
 
 use super::{
     codec::CodecError,
@@ -37,14 +45,6 @@ use super::{
     types::{LogId, RaftNode, TypeConfig},
     wire,
 };
-use usher_net::transport::{
-    AgentTransport,
-    frame::RpcFrame,
-    handshake::{Handshake, RpcType},
-    link::{LinkConfig, LinkError, PendingReply, RpcLink},
-    pool::LinkPool,
-};
-use usher_platform::backoff;
 
 /// Timeouts of the connections. A silent peer is dialled again soon, so that a healed network is used at once and not
 /// at TCP's next retransmission.

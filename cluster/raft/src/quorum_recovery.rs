@@ -35,6 +35,8 @@ use std::{
 use openraft::EntryPayload;
 use serde::Deserialize;
 use serde_json::Value;
+use usher_catalog::{CatalogState, ChangeSet};
+use usher_platform::datadir::{sync_directory, write_atomically};
 
 use super::{
     RaftStartError, codec,
@@ -43,8 +45,6 @@ use super::{
     types::{LogEntry, LogId, Membership, RaftNode, SnapshotMeta, StoredMembership, Vote, term_of},
     wal::{LogChange, RecoveredLog, Wal, WalBatch},
 };
-use usher_catalog::{CatalogState, ChangeSet};
-use usher_platform::datadir::{sync_directory, write_atomically};
 
 /// Entries read at once.
 const ENTRIES_PER_READ: u64 = 1024;

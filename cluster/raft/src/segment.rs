@@ -18,12 +18,12 @@ use std::{
 };
 
 use rustix::{fs::FallocateFlags, io::Errno};
+use usher_platform::datadir::{FILE_MODE, free_space, sync_directory, sync_file};
 
 use super::{
     codec::{self, RecordKind, SegmentHeader as Head},
     disk_space::{DiskSpace, SEGMENT_BYTES},
 };
-use usher_platform::datadir::{FILE_MODE, free_space, sync_directory, sync_file};
 
 /// Bytes that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;

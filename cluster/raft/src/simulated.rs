@@ -23,6 +23,8 @@ use std::{
 
 use openraft::EntryPayload;
 use parking_lot::Mutex;
+use usher_catalog::CatalogState;
+use usher_platform::simulation::{self, Bug};
 
 use super::{
     bootstrap::BootstrapVotes,
@@ -36,8 +38,6 @@ use super::{
     wal::{LogChange, RecoveredLog, WalBatch},
     wal_writer::{self, WalJobQueue},
 };
-use usher_catalog::CatalogState;
-use usher_platform::simulation::{self, Bug};
 
 thread_local! {
     static DISKS: RefCell<BTreeMap<IpAddr, SimulatedDisk>> = const { RefCell::new(BTreeMap::new()) };

@@ -15,14 +15,14 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use usher_catalog::CatalogState;
+use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory, sync_file};
 
 use super::{
     RaftStartError,
     snapshot_format::{SnapshotReadError, read, read_meta, write_to},
     types::{SnapshotMeta, term_of},
 };
-use usher_catalog::CatalogState;
-use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory, sync_file};
 
 /// Snapshots kept: the newest, and one more for operators.
 const SNAPSHOTS_KEPT: usize = 2;
@@ -269,14 +269,15 @@ mod tests {
 
     use std::collections::{BTreeMap, BTreeSet};
 
+    use usher_catalog::ChangeSet;
+    use usher_platform::simulation::synced_files;
+
     use super::*;
     use crate::{
         snapshot_format::MAGIC,
         tests::{registered, registration},
         types::{Membership, RaftNode, StoredMembership, log_id},
     };
-    use usher_catalog::ChangeSet;
-    use usher_platform::simulation::synced_files;
 
     fn meta(index: u64) -> SnapshotMeta {
         let server = RaftNode { node_id: "id".to_owned(), name: "n1".to_owned(), address: "127.0.0.1:8300".to_owned() };

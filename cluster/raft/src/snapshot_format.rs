@@ -13,11 +13,12 @@ use std::{
     path::Path,
 };
 
+use usher_catalog::{CatalogState, SnapshotRecord};
+
 use super::{
     codec::{self, CodecError, RecordKind, SnapshotHeader, SnapshotTrailer},
     types::{SnapshotMeta, log_id},
 };
-use usher_catalog::{CatalogState, SnapshotRecord};
 
 pub(super) const MAGIC: &[u8; 8] = b"USHRSNAP";
 const FORMAT: u32 = 1;

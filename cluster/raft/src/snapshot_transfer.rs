@@ -23,6 +23,12 @@ use tokio::{
     sync::Semaphore,
     time::timeout,
 };
+use usher_net::transport::{
+    AgentTransport,
+    frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
+    handshake::{self, Handshake},
+};
+use usher_platform::datadir::{FILE_MODE, free_space};
 
 use super::{
     Raft,
@@ -31,12 +37,6 @@ use super::{
     types::{SnapshotMeta, TypeConfig, Vote},
     wire::{self, ANSWER, ANSWER_LIMIT, END, FAILED, OFFER, SNAPSHOT_CHUNK, SnapshotOffer, SnapshotOfferAnswer},
 };
-use usher_net::transport::{
-    AgentTransport,
-    frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
-    handshake::{self, Handshake},
-};
-use usher_platform::datadir::{FILE_MODE, free_space};
 
 /// Bytes of one chunk.
 const CHUNK_BYTES: usize = 64 * 1024;

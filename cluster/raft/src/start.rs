@@ -8,8 +8,9 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _,
     errors::{ClientWriteError, Fatal, RaftError},
 };
-
 use tokio::sync::watch;
+use usher_catalog::{Catalog, CatalogState};
+use usher_platform::tasks;
 
 use super::{
     Consensus, Options, Raft, RaftStartError,
@@ -33,8 +34,6 @@ use super::{
     wait_until_stopped,
     wal::{RecoveredLog, Wal},
 };
-use usher_catalog::{Catalog, CatalogState};
-use usher_platform::tasks;
 
 /// Pause before a new leader tries again to publish its address.
 const ADDRESS_PAUSE: Duration = Duration::from_millis(1);

@@ -17,15 +17,14 @@ use openraft::{
     alias::SnapshotOf,
     storage::{EntryResponder, RaftStateMachine},
 };
-
 use tokio::sync::watch;
+use usher_catalog::{Catalog, CatalogState, ChangeSet, command::CommandOutcome};
 
 use super::{
     snapshot::{SnapshotData, SnapshotStore},
     telemetry::ThreadSaturation,
     types::{LogId, Proposal, ProposalResponse, SnapshotMeta, StoredMembership, TypeConfig},
 };
-use usher_catalog::{Catalog, CatalogState, ChangeSet, command::CommandOutcome};
 
 /// The state machine with its own copy of the catalog's state.
 pub(super) struct StateMachine {

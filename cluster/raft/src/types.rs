@@ -5,7 +5,6 @@ use std::{fmt, sync::Arc};
 
 use openraft::vote::leader_id_std;
 use serde::{Deserialize, Serialize};
-
 use usher_catalog::command::{Command, CommandOutcome};
 
 openraft::declare_raft_types!(

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use super::{board::SimulationBoard, faults::Host};
 use usher_catalog::{
     authz::Authorizer,
     command::Command,
     kv::{KvOperation, KvVerb},
 };
 use usher_cluster::agent::Agent;
+
+use super::{board::SimulationBoard, faults::Host};
 
 /// Tries to write a key through an agent, again and again.
 pub(super) async fn run(shared: SimulationBoard, host: Host, agent: Agent) {

@@ -10,11 +10,11 @@ use std::{
     time::Duration,
 };
 
+use usher_cluster::agent::Agent;
+use usher_gossip::{Gossip, membership::Member};
 use usher_tests::linearizability::{CallHistory, CallResult, RegisterKey, RegisterOperation, RegisterValue};
 
 use super::{faults::Host, shared_names::SharedEntry};
-use usher_cluster::agent::Agent;
-use usher_gossip::{Gossip, membership::Member};
 
 /// The shared state. Clones share it.
 #[derive(Clone, Default)]

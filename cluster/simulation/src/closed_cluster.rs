@@ -3,15 +3,14 @@
 use std::{fs, path::Path};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use usher_catalog::authz::{AclSettings, AgentTokens, EntryPoint};
+use usher_cluster::agent::{Agent, Datacenter, Options, acl};
+use usher_gossip::KeyringOperation;
 use usher_net::tls::{
     CertificateAuthorities, Options as TlsOptions, TlsConfig, TlsConfigurator, certificate::CertificateFiles,
 };
 
 use super::board::SimulationBoard;
-use usher_catalog::authz::EntryPoint;
-use usher_catalog::authz::{AclSettings, AgentTokens};
-use usher_cluster::agent::{Agent, Datacenter, Options, acl};
-use usher_gossip::KeyringOperation;
 
 /// Secret of the token with all permissions. Clusters without access control ignore it.
 pub(crate) const MANAGEMENT: &str = "a5c1f0b4-93d2-4e07-8f6a-1b7d20c3e9f8";

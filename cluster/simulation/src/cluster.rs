@@ -17,6 +17,11 @@ use std::{
 };
 
 use rand::{SeedableRng, rngs::StdRng};
+use usher_platform::simulation::{
+    Bug,
+    packet_loss::{self, DropRule},
+};
+use usher_raft::simulated::{DiskHealth, SimulatedDisk};
 
 use super::{
     ClusterSetup, Software,
@@ -29,11 +34,6 @@ use super::{
     operators::{self, Backup, ForgottenGuard},
     time,
 };
-use usher_platform::simulation::{
-    Bug,
-    packet_loss::{self, DropRule},
-};
-use usher_raft::simulated::{DiskHealth, SimulatedDisk};
 
 /// Step of the simulation: the network delivers at this granularity.
 const TICK: Duration = Duration::from_millis(5);

@@ -6,10 +6,6 @@
 use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
 use rand::seq::IteratorRandom;
-use uuid::Uuid;
-
-use super::closed_cluster::MANAGEMENT;
-use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     acl::{AclChange, AclPolicy, AclToken},
     authz::EntryPoint,
@@ -17,6 +13,10 @@ use usher_catalog::{
 };
 use usher_cluster::agent::Agent;
 use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
+use uuid::Uuid;
+
+use super::closed_cluster::MANAGEMENT;
+use crate::closed_cluster::AsManagement as _;
 
 /// Secret of a token that the configuration names, and that is deleted soon after its creation.
 pub(super) const DELETED: &str = "0d9b6c52-4f3e-49c1-a0b7-5e8f21d4c673";

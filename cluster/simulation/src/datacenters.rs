@@ -23,13 +23,6 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-
-use super::{
-    closed_cluster::{self, MANAGEMENT},
-    credentials::{self, SPREADING},
-    time,
-};
-use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     CatalogState, RemoteCatalog, SubscriptionKey,
     authz::EntryPoint,
@@ -45,6 +38,13 @@ use usher_model::Service;
 use usher_platform::simulation::packet_loss;
 use usher_raft::simulated::SimulatedDisk;
 use uuid::Uuid;
+
+use super::{
+    closed_cluster::{self, MANAGEMENT},
+    credentials::{self, SPREADING},
+    time,
+};
+use crate::closed_cluster::AsManagement as _;
 
 const TICK: Duration = Duration::from_millis(5);
 /// Deadline for all datacenters to know each other.

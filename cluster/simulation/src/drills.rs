@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use usher_platform::simulation::Bug;
+use usher_raft::simulated::DiskHealth;
+
 use super::{
     Software,
     board::HostCommand,
@@ -11,8 +14,6 @@ use super::{
     invariants::{closed, completeness, convergence},
     observer, operators, renewals, replacement,
 };
-use usher_platform::simulation::Bug;
-use usher_raft::simulated::DiskHealth;
 
 /// Deadline for all hosts to notice a dead one.
 const NOTICING: Duration = Duration::from_secs(20);

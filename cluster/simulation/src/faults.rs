@@ -8,9 +8,9 @@ use rand::{
     Rng, RngExt,
     seq::{IndexedRandom, SliceRandom},
 };
+use usher_raft::simulated::DiskHealth;
 
 use super::{Bug, closed_cluster::MissingGuard};
-use usher_raft::simulated::DiskHealth;
 
 /// Number of a host: servers first, then clients.
 pub(super) type Host = usize;

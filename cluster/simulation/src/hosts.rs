@@ -10,6 +10,13 @@ use std::{
 };
 
 use tokio_util::sync::CancellationToken;
+use usher_cluster::agent::{Agent, Options};
+use usher_gossip::{Gossip, GossipPool};
+use usher_model::ServiceDefinition;
+use usher_platform::{
+    net::{TcpListener, UdpSocket},
+    tasks::Tasks,
+};
 
 use super::{
     ClusterSetup, anonymous,
@@ -18,13 +25,6 @@ use super::{
     cluster::{address, both_addresses, folder, name, own_service},
     faults::{FaultIntensity, Host},
     key_holder, renewals, replacement, workload,
-};
-use usher_cluster::agent::{Agent, Options};
-use usher_gossip::{Gossip, GossipPool};
-use usher_model::ServiceDefinition;
-use usher_platform::{
-    net::{TcpListener, UdpSocket},
-    tasks::Tasks,
 };
 
 /// Options for the next start of each host's agent. An address belongs to the host whose options have it.

@@ -11,6 +11,12 @@ use std::{
 };
 
 use tokio_util::sync::CancellationToken;
+use usher_cluster::agent::Agent;
+use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
+use usher_platform::{
+    net::{TcpListener, UdpSocket},
+    tasks::Tasks,
+};
 
 use super::{
     board::SimulationBoard,
@@ -21,12 +27,6 @@ use super::{
     operators::STRANGER,
 };
 use crate::closed_cluster::AsManagement as _;
-use usher_cluster::agent::Agent;
-use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
-use usher_platform::{
-    net::{TcpListener, UdpSocket},
-    tasks::Tasks,
-};
 
 /// Gossip key that no other member has.
 const OWN_KEY: &str = "/////////////////////w==";

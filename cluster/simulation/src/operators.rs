@@ -14,7 +14,12 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use tempfile::TempDir;
+use usher_cluster::{
+    agent::{Agent, ApiHandler, Options},
+    rpc::message::{ApiRequest, ApiResponse},
+};
 use usher_net::tls::TlsConfigurator;
+use usher_raft::simulated::SimulatedDisk;
 
 use super::{
     Software,
@@ -24,11 +29,6 @@ use super::{
     faults::{Host, RestartFlags},
     invariants::convergence,
 };
-use usher_cluster::{
-    agent::{Agent, ApiHandler, Options},
-    rpc::message::{ApiRequest, ApiResponse},
-};
-use usher_raft::simulated::SimulatedDisk;
 
 /// Node name of a server of another cluster.
 pub(super) const STRANGER: &str = "stranger";

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use usher_platform::simulation::Bug;
 
 use super::{
     ClusterSetup,
@@ -16,7 +17,6 @@ use super::{
     invariants::availability::{AvailabilityCheck, OutageVictims},
     observer,
 };
-use usher_platform::simulation::Bug;
 
 /// Outages in a run.
 const OUTAGES: usize = 2;

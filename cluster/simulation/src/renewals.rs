@@ -3,10 +3,6 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
-use super::board::SimulationBoard;
-use crate::closed_cluster::AsManagement as _;
 use usher_catalog::{
     command::{Command, Registration},
     lease,
@@ -18,6 +14,10 @@ use usher_cluster::{
     rpc::message::ApiRequest,
 };
 use usher_model::Service;
+use uuid::Uuid;
+
+use super::board::SimulationBoard;
+use crate::closed_cluster::AsManagement as _;
 
 /// TTL of the session, which lasts twice as long without a renewal.
 const TTL: Duration = Duration::from_secs(5);

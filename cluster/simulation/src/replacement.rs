@@ -4,11 +4,11 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use tempfile::TempDir;
+use usher_cluster::agent::Agent;
+use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_platform::simulation::synced_files;
 
 use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
-use usher_cluster::agent::Agent;
-use usher_model::{ServiceDefinition, check::CheckSpec};
 
 /// Name of the service, and the ids of its check before and after the replacement.
 const SERVICE: &str = "replaced";

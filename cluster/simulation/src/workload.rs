@@ -5,12 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use crate::closed_cluster::AsManagement as _;
 use futures_util::{FutureExt, future::BoxFuture};
-use usher_tests::linearizability::{CallResult, RegisterKey, RegisterOperation, RegisterValue};
-use uuid::Uuid;
-
-use super::{board::SimulationBoard, faults::Host, renewals, shared_names};
 use usher_catalog::{
     CatalogState, SubscriptionKey, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
@@ -23,6 +18,11 @@ use usher_cluster::{
     rpc::message::{ApiRequest, ApiResponse},
 };
 use usher_model::Service;
+use usher_tests::linearizability::{CallResult, RegisterKey, RegisterOperation, RegisterValue};
+use uuid::Uuid;
+
+use super::{board::SimulationBoard, faults::Host, renewals, shared_names};
+use crate::closed_cluster::AsManagement as _;
 
 /// Number of registers: few, so that operations collide.
 pub(super) const KEYS: RegisterKey = 5;

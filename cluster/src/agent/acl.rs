@@ -11,11 +11,6 @@ use futures_util::{FutureExt, future::BoxFuture};
 use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-pub use crate::options::AclOptions as Options;
-
-use super::{AclReplicationStatus, Agent, Datacenter, Inner};
-use crate::context::NodeContext;
 use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
@@ -24,6 +19,10 @@ use usher_catalog::{
 };
 use usher_local::Proposer as _;
 use usher_platform::datadir::{DataDirError, data_dir_error, write_atomically};
+
+use super::{AclReplicationStatus, Agent, Datacenter, Inner};
+use crate::context::NodeContext;
+pub use crate::options::AclOptions as Options;
 
 /// File that keeps the tokens set by the API. Consul's name.
 const TOKENS: &str = "acl-tokens.json";

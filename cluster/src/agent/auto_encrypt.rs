@@ -6,13 +6,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use usher_net::{tls::UnsignedIdentity, transport::AgentTransport};
+use usher_platform::backoff::Backoff;
+
 use crate::{
     datacenter::KnownServers,
     rpc::{self, admission::AgentIdentity},
     subscription::server_selector::ServerSelector as _,
 };
-use usher_net::{tls::UnsignedIdentity, transport::AgentTransport};
-use usher_platform::backoff::Backoff;
 
 /// Pause while no server is known, and the first one after a failed request.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

@@ -3,9 +3,10 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
-use super::join::{self, MAX_ADDRESSES};
 use usher_gossip::Gossip;
 use usher_net::AddressProvider;
+
+use super::join::{self, MAX_ADDRESSES};
 
 /// Time limit for one provider's reply.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
@@ -72,8 +73,7 @@ impl JoinTargets {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-    use futures_util::future::BoxFuture;
+    use futures_util::{FutureExt, future::BoxFuture};
 
     use super::*;
 

@@ -20,6 +20,12 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
+use usher_gossip::{
+    Gossip,
+    membership::{MemberList, MemberStatus},
+};
+use usher_platform::backoff::Backoff;
+use usher_raft::{Consensus, ServerIdentity};
 
 use super::auto_join::JoinTargets;
 use crate::{
@@ -29,12 +35,6 @@ use crate::{
     },
     server_member::ServerMember,
 };
-use usher_gossip::{
-    Gossip,
-    membership::{MemberList, MemberStatus},
-};
-use usher_platform::backoff::Backoff;
-use usher_raft::{Consensus, ServerIdentity};
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
 /// if they refuse the connection.

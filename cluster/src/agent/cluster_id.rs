@@ -17,14 +17,13 @@ use std::{
 };
 
 use tokio::{sync::watch, time::Instant};
-use uuid::{Builder, Uuid};
-
 use usher_gossip::{
     Gossip,
     membership::{Member, MemberList, MemberStatus},
 };
 use usher_platform::{clock, datadir::write_atomically};
 use usher_raft::{Consensus, RaftStatus};
+use uuid::{Builder, Uuid};
 
 /// Gossip tag that carries the cluster id.
 pub(super) const CLUSTER_TAG: &str = "cluster";
@@ -295,9 +294,10 @@ fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<Memb
 mod tests {
     //! Pools with servers of one, two and no clusters, as servers and client agents see them.
 
-    use super::*;
     use usher_gossip::membership::MemberInfo;
     use usher_raft::RaftPeer;
+
+    use super::*;
 
     /// A member whose id is its name, with the tag `cluster` unless that is empty. Names of client agents begin with `c`.
     fn member(name: &str, cluster: &str, status: MemberStatus) -> Member {

@@ -12,9 +12,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-
-use super::Inner;
-use crate::role::AgentRole;
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, MAX_COORDINATES_PER_COMMAND,
     command::{Command, split_into_batches},
@@ -23,6 +20,9 @@ use usher_catalog::{
 use usher_gossip::{PoolCoordinates, membership::MemberStatus};
 use usher_local::Proposer;
 use usher_model::coordinate::Coordinate;
+
+use super::Inner;
+use crate::role::AgentRole;
 
 /// Pause before an agent's first report, when it has some measurements, and the shortest between two.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
@@ -174,8 +174,9 @@ fn interval(agents: usize) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_catalog::{ChangeSet, command::Registration};
+
+    use super::*;
 
     fn at(node: &str, milliseconds: f64) -> CoordinateEntry {
         let mut coordinate = Coordinate { error: 0.1, ..Coordinate::default() };

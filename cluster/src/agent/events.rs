@@ -19,13 +19,6 @@ use tokio::{
     sync::{Mutex, broadcast, watch},
     time::{Instant, timeout},
 };
-
-use crate::{
-    context::NodeContext,
-    role::{AgentRole, ClientRole},
-    rpc::message::RpcRequest,
-    server_member::ServerMember,
-};
 use usher_catalog::{acl::Secret, authz::EntryPoint, proposal::ClusterError};
 use usher_gossip::{
     Gossip, KeyringGuard, LeaveGuard, ServerKey, ServerSigner,
@@ -34,6 +27,13 @@ use usher_gossip::{
 };
 use usher_model::permission::Permission;
 use usher_raft::Consensus;
+
+use crate::{
+    context::NodeContext,
+    role::{AgentRole, ClientRole},
+    rpc::message::RpcRequest,
+    server_member::ServerMember,
+};
 
 /// Events queued for a receiver. A slower one misses the oldest.
 const MAX_QUEUED_EVENTS: usize = 256;

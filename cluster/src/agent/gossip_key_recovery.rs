@@ -7,16 +7,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::rpc::{
-    admission::{AgentIdentity, JoinReply, JoinRequest},
-    certificate_rpc,
-};
 use usher_gossip::{
     Gossip, Keyring,
     membership::{Member, MemberList, MemberStatus},
 };
 use usher_net::transport::AgentTransport;
 use usher_platform::backoff::Backoff;
+
+use crate::rpc::{
+    admission::{AgentIdentity, JoinReply, JoinRequest},
+    certificate_rpc,
+};
 
 /// Time without servers after which a server is asked, and the longest pause between two attempts.
 const CUT_OFF_FOR: Duration = Duration::from_secs(5);

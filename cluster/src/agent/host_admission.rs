@@ -9,14 +9,6 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::Mutex;
-use uuid::Uuid;
-
-use super::ticket::to_pem;
-use crate::{
-    role::{CommandCaller, ServerRole},
-    rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
-    server_member::ServerMember,
-};
 use usher_catalog::{
     CatalogState, Topic,
     acl::{AclChange, AclToken},
@@ -27,6 +19,14 @@ use usher_catalog::{
 use usher_gossip::{Keyring, membership::Member};
 use usher_model::permission::{Permission, Resource};
 use usher_platform::clock;
+use uuid::Uuid;
+
+use super::ticket::to_pem;
+use crate::{
+    role::{CommandCaller, ServerRole},
+    rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
+    server_member::ServerMember,
+};
 
 /// Time limit for a change of the tokens.
 const CHANGE_TIME: Duration = Duration::from_secs(5);

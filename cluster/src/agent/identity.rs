@@ -6,12 +6,12 @@ use std::{
 };
 
 use usher_catalog::command::Command;
-
-use super::Options;
 use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, protocol};
 use usher_local::node::{OwnNode, with_segment};
 use usher_raft::ServerIdentity;
 use usher_syntax::duration;
+
+use super::Options;
 
 /// The catalog node of an agent with these options.
 pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {

@@ -1,10 +1,12 @@
 //! Joining: from addresses as users write them (`host`, `host:port`, a DNS name with several addresses) to joined
 //! members.
 
-use std::{net::IpAddr, net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
-
 use usher_gossip::{Gossip, JoinError};
 
 /// Addresses in one call; a longer list is refused.

@@ -7,7 +7,6 @@ use std::{fs, io, path::Path, sync::Arc};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
-
 use usher_gossip::Keyring;
 use usher_platform::datadir::write_atomically;
 

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use super::Inner;
-use crate::rpc::{ServerConnections, message::RpcRequest};
 use usher_catalog::acl::Secret;
 use usher_platform::backoff::{Backoff, Retries};
 use usher_raft::Consensus;
+
+use super::Inner;
+use crate::rpc::{ServerConnections, message::RpcRequest};
 
 /// Time limit for a leadership transfer.
 const HAND_ON_TIME: Duration = Duration::from_secs(2);

@@ -7,8 +7,9 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use super::{AgentStartError, Options};
 use usher_platform::net::{TcpListener, UdpSocket};
+
+use super::{AgentStartError, Options};
 
 /// Attempts to find a port that is free for both UDP and TCP.
 const ATTEMPTS: usize = 16;

@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
-
-use super::auto_join::JoinTargets;
-use crate::server_member::ServerMember;
 use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},
 };
 use usher_platform::backoff::Backoff;
+
+use super::auto_join::JoinTargets;
+use crate::server_member::ServerMember;
 
 /// Pauses after the first failed attempts, as long as they are shorter than the interval.
 const SOON: Backoff = Backoff::new(Duration::from_millis(250), Duration::MAX);

@@ -10,7 +10,6 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
-
 use usher_catalog::{Catalog, Topic, command::Command};
 use usher_local::Proposer;
 use usher_raft::Consensus;

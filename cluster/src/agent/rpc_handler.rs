@@ -7,6 +7,16 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
+use usher_catalog::{
+    RemoteDatacenters as _,
+    acl::Secret,
+    authz::{Authorizer, EntryPoint},
+    command::Command,
+    proposal::ClusterError,
+};
+use usher_gossip::{Keyring, event::EventError};
+use usher_model::permission::{Permission, Resource};
+use usher_platform::net::TcpListener;
 
 use super::{ApiHandler, Inner, freshness, host_admission::ServerAdmission, identity, snapshot_service::SnapshotError};
 use crate::{
@@ -21,16 +31,6 @@ use crate::{
     },
     subscription::{self, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
-use usher_catalog::{
-    RemoteDatacenters as _,
-    acl::Secret,
-    authz::{Authorizer, EntryPoint},
-    command::Command,
-    proposal::ClusterError,
-};
-use usher_gossip::{Keyring, event::EventError};
-use usher_model::permission::{Permission, Resource};
-use usher_platform::net::TcpListener;
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.
 const MIN_LEADER_SILENCE: Duration = Duration::from_millis(1);

@@ -10,13 +10,13 @@ use std::{
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-
-use super::{Agent, Options};
-use crate::server_member::ServerMember;
 use usher_catalog::authz::AclSettings;
 use usher_gossip::{Keyring, SecurityReporter, membership::MemberStatus};
 use usher_net::transport::AgentTransport;
 use usher_platform::clock;
+
+use super::{Agent, Options};
+use crate::server_member::ServerMember;
 
 /// Members asked at a time.
 const MAX_REQUESTS: usize = 16;

@@ -19,12 +19,6 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use uuid::Uuid;
-
-use crate::{
-    archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream},
-    role::{LeaderForwarder, ServerRole},
-};
 use usher_catalog::{
     SnapshotRecord,
     command::{Command, CommandRefusal},
@@ -36,6 +30,12 @@ use usher_local::Proposer;
 use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::{self},
+};
+use uuid::Uuid;
+
+use crate::{
+    archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream},
+    role::{LeaderForwarder, ServerRole},
 };
 
 /// Snapshots a server writes at the same time; more are refused.

@@ -5,8 +5,9 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use super::*;
 use usher_catalog::Topic;
+
+use super::*;
 
 /// A server on loopback with ports chosen by the system and no data directory.
 pub(crate) fn options(name: &str) -> Options {

@@ -16,12 +16,11 @@ use usher_net::{
 };
 
 use super::Agent;
+pub use crate::rpc::admission::JoinReply;
 use crate::{
     rpc::{admission::JoinRequest, certificate_rpc},
     server_member::ServerMember,
 };
-
-pub use crate::rpc::admission::JoinReply;
 
 /// Time in which a server has to answer. The network of a host that starts may take a while.
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -8,14 +8,14 @@ use std::{
 
 use flate2::{Compression, write::GzEncoder};
 use sha2::{Digest, Sha256};
-
-use super::*;
 use usher_catalog::{
     CatalogState, ChangeSet,
     command::Command,
     kv::{KvOperation, KvVerb},
     restore::{RestoreStep, SnapshotPiece},
 };
+
+use super::*;
 
 fn state(keys: u64) -> CatalogState {
     let mut state = CatalogState::default();

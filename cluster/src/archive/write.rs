@@ -9,11 +9,11 @@ use flate2::{Compression, write::GzEncoder};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use tar::Header;
-
-use super::{ArchiveInfo, META, STATE, SUMS};
 use usher_catalog::CatalogState;
 use usher_platform::clock;
 use usher_raft::{RaftPeer, write_portable_state};
+
+use super::{ArchiveInfo, META, STATE, SUMS};
 
 /// Version of Usher's state format: far above any that Consul's servers know.
 const VERSION: u64 = 1000;

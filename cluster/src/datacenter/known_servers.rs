@@ -12,9 +12,9 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
+use usher_gossip::membership::{MemberList, MemberStatus};
 
 use crate::{server_member::ServerMember, subscription::server_selector::ServerSelector};
-use usher_gossip::membership::{MemberList, MemberStatus};
 
 /// How long an agent stays with one server (Consul: two minutes, and more in large clusters).
 const KEEP: Duration = Duration::from_secs(120);

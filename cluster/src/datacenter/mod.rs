@@ -25,6 +25,13 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use usher_catalog::{RemoteCatalog, RemoteDatacenters, authz::AclResolver, proposal::ClusterError};
+use usher_gossip::{
+    Gossip, PoolCoordinates, ServerKey,
+    membership::{Member, MemberList, MemberStatus},
+};
+use usher_net::transport::AgentTransport;
+use usher_platform::tasks::Tasks;
 
 pub(crate) use self::known_servers::KnownServers;
 use self::remote_datacenter::{RemoteCatalogContext, RemoteDatacenter};
@@ -36,13 +43,6 @@ use crate::{
     server_member::ServerMember,
     subscription::server_selector::ServerSelector as _,
 };
-use usher_catalog::{RemoteCatalog, RemoteDatacenters, authz::AclResolver, proposal::ClusterError};
-use usher_gossip::{
-    Gossip, PoolCoordinates, ServerKey,
-    membership::{Member, MemberList, MemberStatus},
-};
-use usher_net::transport::AgentTransport;
-use usher_platform::tasks::Tasks;
 
 /// Interval at which distances are updated.
 const DISTANCE_INTERVAL: Duration = Duration::from_secs(10);
@@ -311,9 +311,10 @@ impl RemoteDatacenters for Router {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_gossip::membership::MemberInfo;
     use usher_model::coordinate::Coordinate;
+
+    use super::*;
 
     fn server(name: &str, datacenter: &str, status: MemberStatus) -> Member {
         let tags = [("role", "consul"), ("dc", datacenter), ("port", "8300")];

@@ -8,6 +8,12 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, time::Instant};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::{Catalog, RemoteCatalog, authz::AclResolver, proposal::ClusterError};
+use usher_gossip::ServerKey;
+use usher_platform::{
+    backoff::{Backoff, Retries},
+    tasks::Tasks,
+};
 
 use super::KnownServers;
 use crate::{
@@ -16,12 +22,6 @@ use crate::{
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
     subscription::{RemoteCacheOptions, SubscriptionCache, server_selector::ServerSelector as _},
-};
-use usher_catalog::{Catalog, RemoteCatalog, authz::AclResolver, proposal::ClusterError};
-use usher_gossip::ServerKey;
-use usher_platform::{
-    backoff::{Backoff, Retries},
-    tasks::Tasks,
 };
 
 /// Time limit for a request of the HTTP API: the longest wait of a blocking query, and a little more.

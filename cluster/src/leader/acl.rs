@@ -6,16 +6,16 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use uuid::Uuid;
-
-use super::{LeaderContext, RETRY_PAUSES};
-use crate::{options::AclOptions, server_member::ServerMember};
 use usher_catalog::{
     CatalogState, RemoteDatacenters as _, SubscriptionKey, Topic, TopicWatch,
     acl::{AclChange, AclDefaults, AclPolicy, AclRecord, AclTemplatedPolicy, AclToken, Secret},
     command::{Command, split_into_batches},
 };
 use usher_platform::clock;
+use uuid::Uuid;
+
+use super::{LeaderContext, RETRY_PAUSES};
+use crate::{options::AclOptions, server_member::ServerMember};
 
 /// Maximum time that an expired token stays.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

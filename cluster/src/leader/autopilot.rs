@@ -23,12 +23,12 @@ use std::{
 };
 
 use tokio::time::Instant;
-
-use super::health_report::{ClusterHealth, ServerHealth};
-use crate::server_member::ServerMember;
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::membership::MemberStatus;
 use usher_raft::{PeerProgress, RaftPeer};
+
+use super::health_report::{ClusterHealth, ServerHealth};
+use crate::server_member::ServerMember;
 
 /// Time after which a server unknown to gossip counts as dead.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);

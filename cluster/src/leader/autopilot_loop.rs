@@ -4,6 +4,8 @@
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
+use usher_gossip::membership::{Member, MemberStatus};
+use usher_raft::{RaftPeer, ServerIdentity};
 
 use super::{
     LeaderContext,
@@ -14,8 +16,6 @@ use crate::{
     rpc::message::{Identity, RpcRequest, RpcResponse},
     server_member::ServerMember,
 };
-use usher_gossip::membership::{Member, MemberStatus};
-use usher_raft::{RaftPeer, ServerIdentity};
 
 /// Interval between two evaluations.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -8,9 +8,6 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use tokio::{sync::watch, time::Instant};
-
-use super::{LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile};
-use crate::server_member::ServerMember;
 use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
@@ -19,6 +16,9 @@ use usher_catalog::{
 use usher_gossip::membership::{Member, MemberList};
 use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_raft::RaftPeer;
+
+use super::{LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile};
+use crate::server_member::ServerMember;
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);

@@ -10,18 +10,18 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
-
-use super::{
-    LeaderContext, RETRY_PAUSES,
-    dnssec_rollover::{merge_keys, plan_rollover},
-};
-use crate::server_member::ServerMember;
 use usher_catalog::{
     RemoteDatacenters as _, SubscriptionKey, Topic,
     command::{Command, CommandRefusal},
     signing_keys::{SigningChange, SigningKey, SigningKeys},
 };
 use usher_platform::clock;
+
+use super::{
+    LeaderContext, RETRY_PAUSES,
+    dnssec_rollover::{merge_keys, plan_rollover},
+};
+use crate::server_member::ServerMember;
 
 /// Maximum time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);

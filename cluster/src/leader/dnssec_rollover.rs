@@ -14,7 +14,6 @@ use aws_lc_rs::{
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-
 use usher_catalog::{acl::Secret, signing_keys::SigningKey};
 
 use crate::options::{DnssecAlgorithm, DnssecOptions};

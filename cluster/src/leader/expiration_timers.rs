@@ -12,8 +12,6 @@ use std::{sync::Arc, time::Duration};
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::time::Instant;
-use uuid::Uuid;
-
 use usher_catalog::{
     CatalogState,
     command::Command,
@@ -23,6 +21,7 @@ use usher_catalog::{
 };
 use usher_model::Check;
 use usher_platform::deadline_queue::DeadlineQueue;
+use uuid::Uuid;
 
 /// Multiple of its TTL that a session lives without a renewal, as in Consul: clients renew at half the TTL or later.
 const TTL_MULTIPLIER: u32 = 2;
@@ -183,13 +182,14 @@ impl ExpirationTimers {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_catalog::{
         ChangeSet,
         command::Registration,
         kv::{KvOperation, KvVerb},
     };
     use usher_model::Service;
+
+    use super::*;
 
     fn applied(state: &mut CatalogState, index: u64, command: Command) {
         state.apply(index, command, &mut ChangeSet::default()).unwrap();

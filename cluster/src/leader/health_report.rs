@@ -6,7 +6,6 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-
 use usher_gossip::membership::MemberStatus;
 
 /// Health of the cluster (Consul's `/v1/operator/autopilot/health`).

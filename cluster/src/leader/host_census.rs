@@ -7,6 +7,10 @@ use std::{
 };
 
 use tokio::{sync::watch, time::Instant};
+use usher_catalog::NodeEntry;
+use usher_gossip::membership::{Member, MemberInfo, MemberList, MemberStatus};
+use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
+use usher_syntax::duration;
 
 use super::{LeaderContext, first_seen::FirstSeen};
 use crate::outage::{
@@ -14,10 +18,6 @@ use crate::outage::{
     roll_call::RollCall,
     tags::{self, CUT_OFF, HOLDS_BACK},
 };
-use usher_catalog::NodeEntry;
-use usher_gossip::membership::{Member, MemberInfo, MemberList, MemberStatus};
-use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
-use usher_syntax::duration;
 
 /// Number of silent hosts that the leader leaves unmarked; at least 1 while it holds back.
 pub(super) const HELD_BACK_GAUGE: &str = "usher.members.held_back";

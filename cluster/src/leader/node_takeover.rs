@@ -14,7 +14,6 @@
 
 use std::time::Duration;
 
-use super::serf_health::alive_check;
 use usher_catalog::{
     Catalog, CatalogState, NodeEntry, Topic,
     command::{Command, Registration},
@@ -22,6 +21,8 @@ use usher_catalog::{
 };
 use usher_local::node::SEGMENT;
 use usher_model::{Node, SERF_HEALTH};
+
+use super::serf_health::alive_check;
 
 /// Maximum time that a registration waits for the takeover.
 const TAKEOVER_DEADLINE: Duration = Duration::from_secs(5);
@@ -111,9 +112,10 @@ mod tests {
 
     use std::{collections::BTreeMap, sync::Arc};
 
-    use super::*;
     use usher_catalog::ChangeSet;
     use usher_model::{Check, HealthStatus};
+
+    use super::*;
 
     fn registration(id: &str, checks: Vec<Check>) -> Registration {
         Registration {

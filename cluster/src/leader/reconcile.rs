@@ -21,11 +21,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    node_takeover::{is_other_agents_node, remove_node},
-    serf_health::{alive_check, cut_off_check, serf_health_check},
-};
-use crate::{outage::tags, server_member::ServerMember};
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, split_into_batches},
@@ -34,6 +29,12 @@ use usher_catalog::{
 use usher_gossip::membership::{Member, MemberStatus, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
+
+use super::{
+    node_takeover::{is_other_agents_node, remove_node},
+    serf_health::{alive_check, cut_off_check, serf_health_check},
+};
+use crate::{outage::tags, server_member::ServerMember};
 
 /// This server's own node.
 #[derive(Clone, Debug)]
@@ -292,9 +293,10 @@ pub(crate) struct ReconciliationPlan {
 mod tests {
     //! Reconciliation for members in every status, with various catalogs.
 
-    use super::*;
     use usher_catalog::ChangeSet;
     use usher_gossip::membership::MemberInfo;
+
+    use super::*;
 
     fn own() -> LocalServer {
         let tagged_addresses = BTreeMap::from([("lan".to_owned(), "10.0.0.1".to_owned())]);

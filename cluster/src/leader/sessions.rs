@@ -7,11 +7,11 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
+use usher_catalog::{Catalog, Topic, session::Session};
+use usher_model::Check;
 use uuid::Uuid;
 
 use super::{LeaderContext, expiration_timers::ExpirationTimers};
-use usher_catalog::{Catalog, Topic, session::Session};
-use usher_model::Check;
 
 /// Pause before a failed command is repeated.
 const RETRY: Duration = Duration::from_millis(500);

@@ -2,6 +2,13 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use usher_catalog::{
+    authz::{self, Authorizer, CommandRejection},
+    command::{Command, CommandRefusal, Registration},
+    proposal::{AppliedCommand, ClusterError},
+};
+use usher_raft::Consensus;
+
 use super::{
     CommandCaller,
     attempt::{Attempts, COMMIT_TIME, NO_SERVER, Repetition, RequestRoute, propose_at},
@@ -12,12 +19,6 @@ use crate::{
     rpc::message::{RpcRequest, RpcResponse},
     server_member::check_servers_know,
 };
-use usher_catalog::{
-    authz::{self, Authorizer, CommandRejection},
-    command::{Command, CommandRefusal, Registration},
-    proposal::{AppliedCommand, ClusterError},
-};
-use usher_raft::Consensus;
 
 /// Attempts to take over another agent's node, if it changes at the same time.
 const MAX_TAKEOVERS: usize = 8;

@@ -19,18 +19,18 @@ use tokio::{
     task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
+use usher_catalog::proposal::ClusterError;
+use usher_net::transport::{
+    CallerPrivilege,
+    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
+    link::{CANCEL, PING, PONG, into_fragments},
+};
 
 use super::{
     RpcHandler, chunked_response,
     message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscribers::{SubscriberGuard, SubscriberRegistry},
     wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE, failure_frame},
-};
-use usher_catalog::proposal::ClusterError;
-use usher_net::transport::{
-    CallerPrivilege,
-    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
-    link::{CANCEL, PING, PONG, into_fragments},
 };
 
 /// Open calls and subscriptions on one connection.

@@ -15,16 +15,16 @@ use std::{
 };
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-
-use super::{
-    admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
-    wire,
-};
 use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     AgentTransport, CertificateHolder,
     frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
     handshake::{self, Handshake, RpcType},
+};
+
+use super::{
+    admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
+    wire,
 };
 
 pub(super) const REQUEST: u8 = 1;

@@ -12,14 +12,14 @@ use std::{io, net::SocketAddr};
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use usher_catalog::proposal::ClusterError;
+use usher_net::transport::{frame::RpcFrame, link::ReplyStream};
+use usher_platform::tasks;
 
 use super::{
     message::{ApiResponse, RpcResponse},
     wire::{self, ANSWER, ANSWER_LIMIT, CHUNK, CREDIT, END, FAILURE},
 };
-use usher_catalog::proposal::ClusterError;
-use usher_net::transport::{frame::RpcFrame, link::ReplyStream};
-use usher_platform::tasks;
 
 /// Frames of a response, the head included, that may be in flight to one caller. The caller buffers that many.
 pub(super) const CHUNK_WINDOW: usize = 16;

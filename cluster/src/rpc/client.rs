@@ -14,13 +14,6 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
-
-use super::{
-    chunked_response,
-    message::{ApiResponse, RpcRequest, RpcResponse, SubscriptionUpdate},
-    wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
-};
-
 use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     AgentTransport,
@@ -28,6 +21,12 @@ use usher_net::transport::{
     handshake::Handshake,
     link::{LinkConfig, LinkError, PendingReply, ReplyStream, RpcLink},
     pool::LinkPool,
+};
+
+use super::{
+    chunked_response,
+    message::{ApiResponse, RpcRequest, RpcResponse, SubscriptionUpdate},
+    wire::{self, ANSWER_LIMIT, CALL, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
 
 /// Timeouts of connections for calls.

@@ -6,15 +6,14 @@ use std::{io, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
-use usher_raft::ServerIdentity;
-use uuid::Uuid;
-
 use usher_catalog::{
     CoordinateEntry, SubscriptionKey, SubscriptionSnapshot,
     acl::Secret,
     command::{Command, CommandOutcome, CommandRefusal},
 };
 use usher_gossip::event::NewEvent;
+use usher_raft::ServerIdentity;
+use uuid::Uuid;
 
 /// Longest time that a server waits for news about its log.
 pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);

@@ -37,18 +37,19 @@ mod tests;
 mod wire;
 
 use futures_util::{future::BoxFuture, stream::BoxStream};
-
 use usher_catalog::{SubscriptionKey, acl::Secret, proposal::ClusterError};
+pub(crate) use usher_net::transport::handshake::caller_id;
 
-use self::admission::HostAdmission;
-use self::message::{RpcRequest, RpcResponse, SubscriptionUpdate};
 pub use self::snapshot_rpc::{SnapshotFreshness, SnapshotStream};
+use self::{
+    admission::HostAdmission,
+    message::{RpcRequest, RpcResponse, SubscriptionUpdate},
+};
 pub(crate) use self::{
     client::{ServerConnections, UpdateStream},
     server::serve,
     subscribers::SubscriberRegistry,
 };
-pub(crate) use usher_net::transport::handshake::caller_id;
 
 /// Handles calls on a server.
 pub(crate) trait RpcHandler: Send + Sync + 'static {

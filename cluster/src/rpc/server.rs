@@ -16,6 +16,14 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::{io::AsyncReadExt as _, time::timeout};
 use tokio_util::sync::CancellationToken;
+use usher_net::transport::{
+    AcceptedConnection, AgentStream, AgentTransport, CallerPrivilege,
+    handshake::{self, Handshake, RpcType},
+};
+use usher_platform::{
+    net::{TcpListener, TcpStream},
+    tasks::Tasks,
+};
 use usher_raft::Consensus;
 use uuid::Uuid;
 
@@ -24,14 +32,6 @@ use super::{
     call_connection::{self, RpcCaller, SharedLimits},
     certificate_rpc, snapshot_rpc,
     subscribers::SubscriberRegistry,
-};
-use usher_net::transport::{
-    AcceptedConnection, AgentStream, AgentTransport, CallerPrivilege,
-    handshake::{self, Handshake, RpcType},
-};
-use usher_platform::{
-    net::{TcpListener, TcpStream},
-    tasks::Tasks,
 };
 
 /// Open connections in all: one server may have those of all members of the largest pool.

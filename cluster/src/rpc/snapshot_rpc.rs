@@ -14,8 +14,6 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
     sync::mpsc,
 };
-
-use super::{RpcHandler, wire};
 use usher_catalog::proposal::ClusterError;
 use usher_net::transport::{
     AgentTransport,
@@ -23,6 +21,8 @@ use usher_net::transport::{
     handshake::{self, Handshake},
 };
 use usher_platform::tasks;
+
+use super::{RpcHandler, wire};
 
 /// A snapshot in transfer to the agent that requested it.
 #[derive(Debug)]

@@ -10,7 +10,6 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-
 use usher_catalog::SubscriptionKey;
 
 /// All subscribers by key. Clones share them.

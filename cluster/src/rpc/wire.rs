@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
-
-use super::{message::RpcResponse, released::ReleasedError};
 use usher_catalog::proposal::ClusterError;
 use usher_model::msgpack;
 use usher_net::transport::frame::RpcFrame;
+
+use super::{message::RpcResponse, released::ReleasedError};
 
 /// Frame kind: a request.
 pub(super) const CALL: u8 = 16;

@@ -8,12 +8,12 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
+use usher_catalog::{Catalog, NoServers, RemoteCatalog, SubscriptionSource};
 
 use super::{
     SubscriberAcl, SubscriptionKey, SubscriptionUpdate,
     update_feed::{current_update, follow},
 };
-use usher_catalog::{Catalog, NoServers, RemoteCatalog, SubscriptionSource};
 
 /// Interval at which the age of the data is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -30,6 +30,8 @@ mod upstream;
 mod upstream_servers;
 mod write_history;
 
+pub use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
+
 pub use self::subscription_cache::SubscriptionCache;
 pub(crate) use self::{
     datacenter_relay::{relay_once, relay_updates},
@@ -39,7 +41,6 @@ pub(crate) use self::{
     update_feed::{UpdateFeed, current_update},
 };
 pub use crate::rpc::message::SubscriptionUpdate;
-pub use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
 
 /// The parts that all tasks of a [`SubscriptionCache`] share.
 struct SubscriptionContext {

@@ -10,11 +10,11 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
-
-use super::{SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, SubscriptionUsage, authz::AclResolver, virtual_node::VirtualNode,
 };
+
+use super::{SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 
 /// Maximum number of subscriptions. At the limit the least used ones end, those without data first, so that queries for
 /// random names do not evict what is in use. Not more than the removed names that a state remembers.

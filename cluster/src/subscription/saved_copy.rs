@@ -16,8 +16,6 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-
-use super::{SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, subscriber_acl::own_tokens};
 use usher_catalog::{
     CatalogState, ServiceEntry, SubscriptionSource as _,
     acl::{AclToken, Secret},
@@ -25,6 +23,8 @@ use usher_catalog::{
 };
 use usher_model::msgpack;
 use usher_platform::{blocking, clock, datadir::write_atomically};
+
+use super::{SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, subscriber_acl::own_tokens};
 
 /// File name.
 const FILE: &str = "catalog-copy";

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::future::select_all;
-
-use super::{SubscriptionKey, SubscriptionUpdate};
 use usher_catalog::{
     Catalog, CatalogState, Topic, TopicWatch,
     acl::{AclToken, Secret},
     authz::{AclResolver, Authorizer, EntryPoint, TokenRules},
 };
 use usher_model::permission::{Permission, Resource};
+
+use super::{SubscriptionKey, SubscriptionUpdate};
 
 /// Permissions of a subscriber's tokens. The default, also used without access control, filters nothing.
 #[derive(Default)]

@@ -13,6 +13,8 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver};
+use usher_platform::tasks::Tasks;
 
 use super::{
     SubscriptionContext, SubscriptionKey,
@@ -25,8 +27,6 @@ use super::{
     write_history::{HistoryWrites, WriteHistory},
 };
 use crate::rpc::ServerConnections;
-use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver};
-use usher_platform::tasks::Tasks;
 
 /// Interval at which reads are checked.
 const SWEEP: Duration = Duration::from_secs(60);

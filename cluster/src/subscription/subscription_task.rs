@@ -4,14 +4,14 @@ use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use tokio::{sync::watch, time::Instant};
+use usher_catalog::proposal::ClusterError;
+use usher_platform::backoff::Backoff;
 
 use super::{
     SubscriptionContext, SubscriptionKey,
     partial_catalog::{ApplyResult, NewSubscription, SubscriptionProgress},
 };
 use crate::rpc::message::LeaderPresence;
-use usher_catalog::proposal::ClusterError;
-use usher_platform::backoff::Backoff;
 
 /// A subscription is renewed after this time, and up to as long again, so that load moves to servers that joined later.
 const RENEW: Duration = Duration::from_secs(300);

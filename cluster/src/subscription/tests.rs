@@ -18,6 +18,14 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::{
+    Catalog, CatalogState, ChangeSet, NoServers, SubscriptionSource, Topic,
+    command::{Command, Registration},
+    proposal::ClusterError,
+};
+use usher_model::Service;
+use usher_platform::tasks::Tasks;
+use usher_raft::Leadership;
 
 use super::{
     SubscriptionCache, SubscriptionKey, SubscriptionUpdate, UpdateFeed, current_update,
@@ -29,14 +37,6 @@ use super::{
     upstream_servers::{ServerTimeouts, UpstreamServers},
 };
 use crate::rpc::message::LeaderPresence;
-use usher_catalog::{
-    Catalog, CatalogState, ChangeSet, NoServers, SubscriptionSource, Topic,
-    command::{Command, Registration},
-    proposal::ClusterError,
-};
-use usher_model::Service;
-use usher_platform::tasks::Tasks;
-use usher_raft::Leadership;
 
 /// A server: its catalog, and counts of its requests.
 #[derive(Default)]

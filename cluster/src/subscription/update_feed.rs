@@ -12,12 +12,12 @@ use futures_util::{
 };
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-
-use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
-use crate::rpc::message::PROGRESS_HOLD;
 use usher_catalog::{Catalog, CatalogState, TopicWatch};
 use usher_platform::tasks::Tasks;
 use usher_raft::Leadership;
+
+use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
+use crate::rpc::message::PROGRESS_HOLD;
 
 /// Pause after an update for each item in it: a large service that changes constantly is sent less often, a small one
 /// at once.

@@ -12,13 +12,13 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
+use usher_catalog::{authz::AclResolver, proposal::ClusterError};
 
 use super::{SubscriptionKey, SubscriptionUpdate, subscriber_acl::own_tokens};
 use crate::rpc::{
     ServerConnections, UpdateStream,
     message::{ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse, SubscribeRequest},
 };
-use usher_catalog::{authz::AclResolver, proposal::ClusterError};
 
 /// Time limit for a response about the server's progress, beside the time that it waits for news.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(1);

@@ -150,8 +150,9 @@ fn cost(key: &CacheKey, entry: &RecursorCacheEntry) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::upstream_query::UpstreamQuery, *};
     use usher_dns_core::wire::rtype;
+
+    use super::{super::upstream_query::UpstreamQuery, *};
 
     fn query(number: u32) -> UpstreamQuery {
         let text = format!("{number:08}");

@@ -22,12 +22,12 @@ use tokio::{
     net::{TcpStream, UdpSocket},
     time::timeout,
 };
-
-use super::upstream_reply::{self, is_answer, is_truncated};
 use usher_dns_core::{
     client::DnsTransport,
     wire::{HEADER, flag, qname::QName, read_u16},
 };
+
+use super::upstream_reply::{self, is_answer, is_truncated};
 
 /// The largest datagram accepted; a longer one counts as truncated. This is more than servers are told, because they
 /// may ignore the limit.

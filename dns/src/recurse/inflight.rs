@@ -7,9 +7,9 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use usher_dns_core::client::DnsTransport;
 
 use super::upstream_query::UpstreamQuery;
-use usher_dns_core::client::DnsTransport;
 
 /// Maximum number of different queries in flight; further ones fail.
 const INFLIGHT_MAX: usize = 1024;
@@ -80,8 +80,9 @@ impl InflightWaiter {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_dns_core::wire::rtype;
+
+    use super::*;
 
     fn query(name: &[u8]) -> UpstreamQuery {
         UpstreamQuery::for_host(name, rtype::A)

@@ -11,7 +11,6 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-
 use usher_dns_core::wire::qname::QName;
 
 /// Interval of probes while a recursor loops.

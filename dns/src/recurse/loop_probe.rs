@@ -6,9 +6,9 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
 };
+use usher_dns_core::client::DnsTransport;
 
 use super::{Inner, exchange, loop_detection, upstream_query::UpstreamQuery};
-use usher_dns_core::client::DnsTransport;
 
 /// Maximum time to wait for a probe's reply, whatever `recursor_timeout`. A query in a loop returns much earlier.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -71,10 +71,10 @@ mod tests {
     use parking_lot::Mutex;
     use tokio::{net::UdpSocket, runtime::Handle};
     use tokio_util::sync::CancellationToken;
+    use usher_dns_core::{policy::DnsPolicy, responder::LookupFailure};
 
     use super::*;
     use crate::recurse::Recursors;
-    use usher_dns_core::{policy::DnsPolicy, responder::LookupFailure};
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -50,16 +50,6 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
-
-use self::{
-    cache::{CacheLimits, CacheLookup, RecursorCache},
-    exchange::UpstreamError,
-    inflight::{InflightQueries, InflightWaiter, SharedReply},
-    loop_detection::LoopDetector,
-    reply_rewrite::RecursorReply,
-    upstream_health::UpstreamHealth,
-    upstream_query::UpstreamQuery,
-};
 use usher_dns_core::{
     answer::{ExternalData, ExternalRecord},
     client::DnsTransport,
@@ -71,6 +61,16 @@ use usher_dns_core::{
         qname::QName,
         rcode,
     },
+};
+
+use self::{
+    cache::{CacheLimits, CacheLookup, RecursorCache},
+    exchange::UpstreamError,
+    inflight::{InflightQueries, InflightWaiter, SharedReply},
+    loop_detection::LoopDetector,
+    reply_rewrite::RecursorReply,
+    upstream_health::UpstreamHealth,
+    upstream_query::UpstreamQuery,
 };
 
 /// Maximum number of queries in flight to one recursor. Beyond it, the next recursor is tried.

@@ -12,13 +12,14 @@
 //! In Consul mode the OPT record is passed on unchanged, and so is every reply to a signed query, because it is signed
 //! as well. Pure.
 
-use super::{
-    record_frames::{FrameSection, RecordFrame, parse_frames},
-    upstream_reply::{self, truncate},
-};
 use usher_dns_core::{
     answer::ede::info_code,
     wire::{HEADER, edns::ReplyOpt, rcode, read_u16, request::DnsRequest, rtype},
+};
+
+use super::{
+    record_frames::{FrameSection, RecordFrame, parse_frames},
+    upstream_reply::{self, truncate},
 };
 
 /// Options that concern only a client and the next server: NSID, cookie, keepalive, padding.
@@ -158,8 +159,9 @@ fn count_additional(reply: &mut [u8], removed: bool, added: bool) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_dns_core::{policy::CompatMode, wire::request::RequestVerdict};
+
+    use super::*;
 
     const ROOM: ReplySizeLimit = ReplySizeLimit { max_bytes: 1232, may_truncate: true };
 

@@ -8,8 +8,9 @@
 //!
 //! Cached answers are complete and valid for every client. They are truncated for each client when they are sent. Pure.
 
-use super::record_frames::{FrameSection, parse_frames};
 use usher_dns_core::wire::{HEADER, IN, flag, qname::QName, read_u16, rtype};
+
+use super::record_frames::{FrameSection, parse_frames};
 
 /// The UDP payload size sent to recursors for clients with EDNS: it avoids fragments (RFC 9715).
 const UDP_SIZE: u16 = 1232;

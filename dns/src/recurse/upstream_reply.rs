@@ -12,8 +12,9 @@
 
 use std::time::Duration;
 
-use super::record_frames::{FrameSection, RecordFrame, parse_frames, read_u32};
 use usher_dns_core::wire::{HEADER, flag, rcode, read_u16, rtype};
+
+use super::record_frames::{FrameSection, RecordFrame, parse_frames, read_u32};
 
 /// Maximum lifetime of an answer in seconds, whatever its TTL.
 pub(super) const LIFE_MAX: u32 = 86_400;

@@ -17,14 +17,6 @@ use std::{
 
 use tokio::{task::JoinSet, time::timeout};
 use usher_catalog::{NoServers, SubscriptionKey, SubscriptionPin};
-
-use super::{
-    remote_datacenter::DatacenterSearch, server_state::DnsServerState, signed_request::VerifiedRequest, update,
-};
-use crate::recurse::{
-    Recursors,
-    reply_rewrite::{EdnsRewrite, RecursorReply, ReplySizeLimit, rewrite_for},
-};
 use usher_dns_core::{
     answer::{AliasTarget, DatacenterChoice, ExternalNames},
     client::{DnsClient, DnsTransport},
@@ -36,6 +28,14 @@ use usher_dns_core::{
         request::{DnsRequest, RequestVerdict},
         skip_name,
     },
+};
+
+use super::{
+    remote_datacenter::DatacenterSearch, server_state::DnsServerState, signed_request::VerifiedRequest, update,
+};
+use crate::recurse::{
+    Recursors,
+    reply_rewrite::{EdnsRewrite, RecursorReply, ReplySizeLimit, rewrite_for},
 };
 
 /// Maximum duration of a lookup. Clients have given up by then.

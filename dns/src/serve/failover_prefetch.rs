@@ -9,9 +9,9 @@ use std::{
 
 use tokio::task::JoinSet;
 use usher_catalog::{CatalogState, SubscriptionKey, SubscriptionPin};
+use usher_dns_core::answer_config::AnswerConfig;
 
 use super::server_state::DnsServerState;
-use usher_dns_core::answer_config::AnswerConfig;
 
 /// Interval at which the list of these services is updated.
 const LOOK: Duration = Duration::from_secs(1);
@@ -82,10 +82,10 @@ mod tests {
         command::{Command, Registration},
         prepared_query::{PreparedQuery, QueryChange, QueryFailover, ServiceQuery},
     };
+    use usher_dns_core::policy::DnsPolicy;
     use usher_model::Service;
 
     use super::*;
-    use usher_dns_core::policy::DnsPolicy;
 
     #[test]
     fn settings_and_prepared_queries_name_the_services() {

@@ -7,14 +7,6 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-
-use super::{
-    async_lookup,
-    instance_follower::{InstanceFollower, find_instances},
-    remote_datacenter::DatacenterSearch,
-    server_state::DnsServerState,
-    single_request::answer_request,
-};
 use usher_dns_core::{
     answer::ExternalNames,
     client::{DnsClient, DnsTransport},
@@ -24,6 +16,14 @@ use usher_dns_core::{
     wire::{flag, read_u16, request::UPDATE},
 };
 use usher_model::api::{DnsInspector, Explanation, InspectionError, InstanceList, QueryStats, SecondaryStatus};
+
+use super::{
+    async_lookup,
+    instance_follower::{InstanceFollower, find_instances},
+    remote_datacenter::DatacenterSearch,
+    server_state::DnsServerState,
+    single_request::answer_request,
+};
 
 /// The handle to a DNS server, which it may outlive.
 #[derive(Clone)]

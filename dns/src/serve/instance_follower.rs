@@ -11,8 +11,6 @@ use std::{
 
 use tokio::{sync::watch, time::sleep};
 use usher_catalog::{Topic, TopicWatch};
-
-use super::{async_lookup, remote_datacenter::DatacenterSearch, server_state::DnsServerState};
 use usher_dns_core::{
     answer::ExternalNames,
     client::{DnsClient, DnsTransport},
@@ -20,6 +18,8 @@ use usher_dns_core::{
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
 };
 use usher_model::api::InstanceList;
+
+use super::{async_lookup, remote_datacenter::DatacenterSearch, server_state::DnsServerState};
 
 /// Maximum time between looks at the instances. Changes of the service and of prepared queries are seen at once, those of
 /// permissions and distances at the next look.

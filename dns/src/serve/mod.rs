@@ -38,17 +38,6 @@ mod update_route;
 mod zone_publisher;
 mod zone_transfer;
 
-#[cfg(any(test, feature = "fuzzing"))]
-pub use self::frames::fuzzed as fuzzed_frames;
-pub use self::{
-    address_families::expand_wildcard,
-    handle::DnsHandle,
-    handover::InheritedSockets,
-    instance_follower::InstanceFollower,
-    server_state::DnsSources,
-    tls_identity::TlsIdentity,
-    update_route::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter},
-};
 use std::{
     collections::BTreeSet,
     io::{self, PipeWriter, Write},
@@ -65,7 +54,19 @@ use std::{
 
 use socket2::Type;
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle as TaskHandle};
+use usher_dns_core::policy::DnsPolicy;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use self::frames::fuzzed as fuzzed_frames;
+pub use self::{
+    address_families::expand_wildcard,
+    handle::DnsHandle,
+    handover::InheritedSockets,
+    instance_follower::InstanceFollower,
+    server_state::DnsSources,
+    tls_identity::TlsIdentity,
+    update_route::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter},
+};
 use self::{
     connection_limits::{ConnectionLimiter, LIMITS},
     server_state::DnsServerState,
@@ -73,7 +74,6 @@ use self::{
     tcp::StreamProtocol,
     udp::UdpWorker,
 };
-use usher_dns_core::policy::DnsPolicy;
 
 /// Maximum number of threads for one address.
 const THREADS_MAX: usize = 16;

@@ -18,9 +18,9 @@ use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
+use usher_dns_core::wire::{HEADER, IN, flag, name::display_name, read_u16, rtype};
 
 use super::{secondaries::has_version, server_state::DnsServerState};
-use usher_dns_core::wire::{HEADER, IN, flag, name::display_name, read_u16, rtype};
 
 /// The opcode NOTIFY, in its position in the header.
 const NOTIFY: u16 = 4 << 11;

@@ -37,6 +37,11 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use usher_dns_core::{
+    client::{DnsClient, DnsTransport},
+    policy::CompatMode,
+    wire::request::{DnsRequest, RequestVerdict},
+};
 
 use super::{
     TlsIdentity,
@@ -44,11 +49,6 @@ use super::{
     frames,
     server_state::DnsServerState,
     single_request,
-};
-use usher_dns_core::{
-    client::{DnsClient, DnsTransport},
-    policy::CompatMode,
-    wire::request::{DnsRequest, RequestVerdict},
 };
 
 /// Maximum number of concurrent handshakes with clients whose addresses are not validated.

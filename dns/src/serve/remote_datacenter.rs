@@ -18,8 +18,6 @@
 use std::{sync::Arc, time::Duration, vec};
 
 use usher_catalog::{RemoteCatalog, RemoteDatacenters, SubscriptionKey, SubscriptionSource};
-
-use super::server_state::DnsServerState;
 use usher_dns_core::{
     answer::{
         AnswerContext, DatacenterChoice, ExternalNames, RemoteContext,
@@ -34,6 +32,8 @@ use usher_dns_core::{
         request::{DnsRequest, RequestVerdict},
     },
 };
+
+use super::server_state::DnsServerState;
 
 /// Data of at most this age counts as current.
 const CURRENT_AGE_MAX: Duration = Duration::from_secs(2);

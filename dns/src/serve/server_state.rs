@@ -19,14 +19,6 @@ use usher_catalog::{
     authz::{AclResolver, AgentTokens, DnsClientMatcher},
     knowledge::KnownCatalog,
 };
-use usher_model::api::{SecondaryStatus, format_time};
-
-use super::{
-    secondaries::{SecondaryTable, has_version},
-    shared_counters::SharedCounters,
-    update_route::UpdateRoute,
-};
-use crate::recurse::{Recursors, self_detection};
 use usher_dns_core::{
     answer::{
         AnswerContext, ExternalNames, RemoteContext,
@@ -43,6 +35,14 @@ use usher_dns_core::{
     wire::name::display_name,
     zone_transfer::ZoneVersion,
 };
+use usher_model::api::{SecondaryStatus, format_time};
+
+use super::{
+    secondaries::{SecondaryTable, has_version},
+    shared_counters::SharedCounters,
+    update_route::UpdateRoute,
+};
+use crate::recurse::{Recursors, self_detection};
 
 /// Maximum number of concurrent lookups that wait for servers, and of those that wait for recursors. Further requests get
 /// SERVFAIL.

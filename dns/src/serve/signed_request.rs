@@ -2,12 +2,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::server_state::DnsServerState;
 use usher_dns_core::{
     client::{DnsClient, TsigCredential},
     tsig::{SignedRequest, TsigSigner},
     wire::request::DnsRequest,
 };
+
+use super::server_state::DnsServerState;
 
 /// A request whose signature, if it has one, is removed and verified.
 pub(super) struct VerifiedRequest {

@@ -7,9 +7,9 @@ use std::{
 
 use tokio::time::sleep;
 use usher_catalog::{SubscriptionKey, Topic};
+use usher_dns_core::dnssec::ZoneSigner;
 
 use super::server_state::DnsServerState;
-use usher_dns_core::dnssec::ZoneSigner;
 
 /// Delay before the next attempt after a failure.
 const RETRY: Duration = Duration::from_secs(1);

@@ -4,13 +4,13 @@
 use std::{cell::RefCell, time::Instant};
 
 use tokio::sync::OwnedSemaphorePermit;
-
-use super::server_state::DnsServerState;
-use crate::serve::async_lookup;
 use usher_dns_core::{
     client::DnsClient,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
 };
+
+use super::server_state::DnsServerState;
+use crate::serve::async_lookup;
 
 thread_local! {
     /// Never borrowed across an await.

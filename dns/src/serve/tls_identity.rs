@@ -8,9 +8,8 @@ use rustls::{
     pki_types::{CertificateDer, UnixTime},
     server::danger::ClientCertVerifier,
 };
-use usher_net::tls::certificate::{ReloadableCertificate, dns_names};
-
 use usher_dns_core::client::{ClientCredentials, DnsClient};
+use usher_net::tls::certificate::{ReloadableCertificate, dns_names};
 
 /// Identities for encrypted DNS.
 #[derive(Clone, Debug)]

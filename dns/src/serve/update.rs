@@ -9,12 +9,6 @@ use std::time::{Duration, Instant};
 use hickory_proto::rr::{Name, RecordType};
 use tokio::time::timeout;
 use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition};
-
-use super::{
-    server_state::DnsServerState,
-    signed_request::{VerifiedRequest, unix_seconds},
-    update_route::{UpdateForwarder, UpdateRoute, UpdateWriter},
-};
 use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
@@ -25,6 +19,12 @@ use usher_dns_core::{
     },
     update_effect::{self, answered_records},
     wire::{HEADER, flag, rcode, request::DnsRequest},
+};
+
+use super::{
+    server_state::DnsServerState,
+    signed_request::{VerifiedRequest, unix_seconds},
+    update_route::{UpdateForwarder, UpdateRoute, UpdateWriter},
 };
 
 /// Names that the record of a refused update has.

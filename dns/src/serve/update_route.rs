@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use usher_catalog::{acl::Secret, command::Command};
-
 use usher_dns_core::{client::DnsClient, update::UpdateRefusal};
 
 /// Makes the command that carries out an update from the newest catalog; `None` if there is nothing to change. It is

@@ -8,14 +8,14 @@ use std::{
 
 use tokio::{sync::watch, task::JoinSet};
 use usher_catalog::Revision;
+use usher_dns_core::{
+    transferable_zones::TransferableZones,
+    zone_transfer::{ZoneBuilder, ZoneSource, ZoneVersion},
+};
 
 use super::{
     notify,
     server_state::{AnswerInputs, DnsServerState},
-};
-use usher_dns_core::{
-    transferable_zones::TransferableZones,
-    zone_transfer::{ZoneBuilder, ZoneSource, ZoneVersion},
 };
 
 /// The state of all zones between revisions.

@@ -1,12 +1,6 @@
 //! Requests for a zone transfer (AXFR, IXFR) over a stream: checks the client, and starts the transfer.
 
 use tokio::sync::OwnedSemaphorePermit;
-
-use super::{
-    async_lookup::failure_reply,
-    server_state::DnsServerState,
-    signed_request::{VerifiedRequest, unix_seconds},
-};
 use usher_dns_core::{
     answer::read_scope::ReadScope,
     client::DnsClient,
@@ -16,6 +10,12 @@ use usher_dns_core::{
         rtype,
     },
     zone_transfer,
+};
+
+use super::{
+    async_lookup::failure_reply,
+    server_state::DnsServerState,
+    signed_request::{VerifiedRequest, unix_seconds},
 };
 
 /// The messages of a transfer. They hold its permit.

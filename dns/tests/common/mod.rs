@@ -15,10 +15,8 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
-    sync::Mutex,
+    sync::{Arc, Mutex},
 };
-
-use std::sync::Arc;
 
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query},

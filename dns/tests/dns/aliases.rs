@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::common::{DnsFixture, instance, query, service};
 use hickory_proto::op::{Message, ResponseCode};
 use usher_dns_core::{
     answer::{ExternalData, ExternalRecord},
@@ -12,6 +11,8 @@ use usher_dns_core::{
     wire::{name::encoded_name, rcode, rtype},
 };
 use usher_model::Service;
+
+use crate::common::{DnsFixture, instance, query, service};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::common::{DnsFixture, NOW, instance, pairs, service, tagged, weighted, with_meta};
 use hickory_proto::op::Message;
 use usher_catalog::command::Registration;
 use usher_dns_core::policy::{DnsPolicy, SoaTimers};
@@ -10,6 +9,8 @@ use usher_model::{
     Service, ServiceAddress,
     permission::{AccessLevel, AclRule, Resource},
 };
+
+use crate::common::{DnsFixture, NOW, instance, pairs, service, tagged, weighted, with_meta};
 
 const SOA: &str = "au consul. 0 SOA ns.consul. hostmaster.consul. 1700000000 3600 600 86400 0";
 

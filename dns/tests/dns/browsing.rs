@@ -4,12 +4,13 @@
 
 use std::time::Duration;
 
-use crate::common::{DnsFixture, instance, pairs, service, tagged};
 use usher_dns_core::policy::DnsPolicy;
 use usher_model::{
     Service,
     permission::{AccessLevel, AclRule, Resource},
 };
+
+use crate::common::{DnsFixture, instance, pairs, service, tagged};
 
 fn fixture(policy: DnsPolicy) -> DnsFixture {
     let mut fixture = DnsFixture::new(policy);

@@ -1,12 +1,13 @@
 //! EDNS options in requests, and the responses to them.
 
-use crate::common::{DnsFixture, query, service};
 use hickory_proto::{op::Message, rr::rdata::opt::EdnsOption};
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     policy::{CompatMode, DnsPolicy},
     responder::{Responder, ResponderOutcome},
 };
+
+use crate::common::{DnsFixture, query, service};
 
 const FORMERR: u16 = 1;
 const BADCOOKIE: u16 = 23;

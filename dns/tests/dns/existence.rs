@@ -1,12 +1,13 @@
 //! Existing and missing names. No negative answer may make a cache deny other names that exist (RFC 8020).
 
-use crate::common::{DnsFixture, instance, query, service, tagged};
 use hickory_proto::op::Message;
 use usher_dns_core::{
     client::DnsTransport,
     policy::{CompatMode, DnsPolicy},
     responder::{AsyncLookup, ResponderOutcome},
 };
+
+use crate::common::{DnsFixture, instance, query, service, tagged};
 
 fn fixture(policy: DnsPolicy) -> DnsFixture {
     let zone_cuts = ["10.in-addr.arpa", "eu.service.consul"].map(str::to_owned).to_vec();

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use crate::common::{DnsFixture, instance, query, service, tagged, with_meta};
 use hickory_proto::{
     op::{Message, ResponseCode},
     rr::{Name, RData},
@@ -15,6 +14,8 @@ use usher_dns_core::{
     policy::{DnsPolicy, TcPolicy},
 };
 use usher_model::Service;
+
+use crate::common::{DnsFixture, instance, query, service, tagged, with_meta};
 
 /// Adds `count` instances of `name`, each on its own node.
 fn add_instances(fixture: &mut DnsFixture, name: &str, count: usize) {

@@ -2,7 +2,6 @@
 
 use std::sync::LazyLock;
 
-use crate::common::{DnsFixture, query, service, tagged, with_meta};
 use hickory_proto::{op::Message, serialize::binary::DecodeError};
 use proptest::{collection::vec, prelude::*, sample::Index};
 use usher_catalog::command::Registration;
@@ -11,6 +10,8 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},
 };
+
+use crate::common::{DnsFixture, query, service, tagged, with_meta};
 
 /// One fixture in RFC mode, one in Consul mode.
 static FIXTURES: LazyLock<[DnsFixture; 2]> = LazyLock::new(|| {

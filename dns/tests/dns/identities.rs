@@ -1,12 +1,13 @@
 //! Records from metadata: SVCB, HTTPS, TLSA and SSHFP.
 
-use crate::common::{DnsFixture, instance, pairs, service, tagged, with_meta};
 use usher_catalog::command::Registration;
 use usher_dns_core::policy::DnsPolicy;
 use usher_model::{
     Check, HealthStatus, Service,
     permission::{AccessLevel, AclRule, Resource},
 };
+
+use crate::common::{DnsFixture, instance, pairs, service, tagged, with_meta};
 
 const SHA256: &str = "d2abde240d7cd3ee6b4b28c54df034b97983a1d16e8a410e4561cb106618e971";
 const OTHER: &str = "0000000000000000000000000000000000000000000000000000000000000001";

@@ -12,7 +12,6 @@ use std::{
     time::Duration,
 };
 
-use crate::common::{DnsFixture, NOW, free_address, instance, query, render, service, tagged, with_meta};
 use hickory_proto::op::Message;
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSource,
@@ -25,6 +24,8 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::{AsyncLookup, Responder, ResponderOutcome},
 };
+
+use crate::common::{DnsFixture, NOW, free_address, instance, query, render, service, tagged, with_meta};
 
 fn fixture() -> DnsFixture {
     fixture_with(DnsPolicy::consul_defaults())

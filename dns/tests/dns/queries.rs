@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::common::{DnsFixture, instance, service, tagged, weighted, with_meta};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use usher_catalog::{CatalogState, command::Registration, prepared_query::QueryTemplate};
 use usher_dns_core::{
@@ -10,6 +9,8 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::{AsyncLookup, Responder, ResponderOutcome},
 };
+
+use crate::common::{DnsFixture, instance, service, tagged, weighted, with_meta};
 
 /// Four nodes in a row, one millisecond apart, each with an instance. The third one has a warning, the fourth is
 /// critical.

@@ -10,8 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::common::{DnsFixture, query, render, service};
-use crate::upstream::{self, ReceivedQuery, ScriptedUpstream, a, reply, sections, soa, truncated};
 use hickory_proto::{op::Message, rr::rdata::opt::EdnsOption};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -22,6 +20,11 @@ use tokio::{
 use usher_catalog::{Catalog, ChangeSet};
 use usher_dns::serve::DnsServer;
 use usher_dns_core::policy::DnsPolicy;
+
+use crate::{
+    common::{DnsFixture, query, render, service},
+    upstream::{self, ReceivedQuery, ScriptedUpstream, a, reply, sections, soa, truncated},
+};
 
 /// Maximum time to wait for a response before the test fails.
 const PATIENCE: Duration = Duration::from_secs(20);

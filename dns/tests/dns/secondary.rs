@@ -1,6 +1,5 @@
 //! Refused zone transfers (RFC 1995, 5936) and signed requests with unknown keys (RFC 8945).
 
-use crate::common::{DnsFixture, query, service};
 use hickory_proto::{
     op::{Message, ResponseCode},
     rr::{RData, Record, RecordType, rdata::tsig::TsigError},
@@ -10,6 +9,8 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
 };
+
+use crate::common::{DnsFixture, query, service};
 
 fn fixture(policy: DnsPolicy) -> DnsFixture {
     let mut fixture = DnsFixture::new(policy);

@@ -9,11 +9,12 @@ use std::{
     time::Duration,
 };
 
-use crate::common::{DnsFixture, free_address, query, render, service};
 use hickory_proto::op::Message;
 use usher_catalog::{Catalog, ChangeSet};
 use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, InheritedSockets};
 use usher_dns_core::policy::DnsPolicy;
+
+use crate::common::{DnsFixture, free_address, query, render, service};
 
 /// Maximum time to wait for a response before the test fails.
 const PATIENCE: Duration = Duration::from_secs(10);

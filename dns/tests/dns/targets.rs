@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::{DnsFixture, pairs, service};
 use hickory_proto::rr::{RData, Record};
 use usher_catalog::command::Registration;
 use usher_dns_core::policy::DnsPolicy;
 use usher_model::{Service, ServiceAddress};
+
+use crate::common::{DnsFixture, pairs, service};
 
 const V4: &str = "10.1.0.1";
 const V6: &str = "2001:db8::1";

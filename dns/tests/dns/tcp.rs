@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use crate::common::{DnsFixture, free_address, instance, query, render, service};
 use hickory_proto::op::Message;
 use rustls::pki_types::ServerName;
 use socket2::SockRef;
@@ -27,6 +26,8 @@ use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListen
 use usher_dns_core::policy::DnsPolicy;
 use usher_net::tls::certificate::{CertificateFiles, ReloadableCertificate};
 use usher_tests::backends::tls::TestCa;
+
+use crate::common::{DnsFixture, free_address, instance, query, render, service};
 
 /// Maximum time to wait for anything before the test fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

@@ -3,7 +3,6 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use crate::common::query;
 use hickory_proto::op::Message;
 use proptest::{collection::vec, prelude::*};
 use usher_dns_core::{
@@ -16,6 +15,8 @@ use usher_dns_core::{
         writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
     },
 };
+
+use crate::common::query;
 
 /// A random record. Names are indexes into the list of names.
 #[derive(Clone, Debug)]

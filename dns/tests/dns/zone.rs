@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::common::{DnsFixture, instance, pairs, query, service, tagged, weighted, with_meta};
 use hickory_proto::{
     op::Message,
     rr::{RData, rdata::opt::EdnsOption},
@@ -15,6 +14,8 @@ use usher_dns_core::{
     responder::{Responder, ResponderOutcome},
 };
 use usher_model::{Service, ServiceAddress};
+
+use crate::common::{DnsFixture, instance, pairs, query, service, tagged, weighted, with_meta};
 
 /// The SOA record of `consul.` after `index` changes.
 fn soa(index: u64) -> String {

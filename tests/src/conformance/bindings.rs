@@ -3,9 +3,7 @@
 //! `${name}` in a step is replaced before the step runs. In expectations, `<port:name>` and `<var:name>` stand for the
 //! values.
 
-use std::collections::HashMap;
-use std::path::PathBuf;
-use std::sync::LazyLock;
+use std::{collections::HashMap, path::PathBuf, sync::LazyLock};
 
 use regex::Regex;
 use serde_json::{Map, Value};

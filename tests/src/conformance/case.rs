@@ -2,9 +2,7 @@
 //!
 //! Unknown fields are an error, so that no part of a recording is silently ignored.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
+use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::Context as _;
 use serde::{Deserialize, Deserializer};

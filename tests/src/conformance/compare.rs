@@ -5,12 +5,14 @@
 
 use serde_json::{Map, Value};
 
-use super::bindings::Bindings;
-use super::case::{CaseStep, StepAction};
-use super::diff::{DiffRules, line_set, pick, strings};
-use super::mask;
-use super::observe::Observation;
-use super::text::{brief, plain};
+use super::{
+    bindings::Bindings,
+    case::{CaseStep, StepAction},
+    diff::{DiffRules, line_set, pick, strings},
+    mask,
+    observe::Observation,
+    text::{brief, plain},
+};
 
 /// Paths whose response is an object with user data at the top level.
 const EXACT_PATHS: [&str; 3] = ["/v1/agent/services", "/v1/agent/checks", "/v1/catalog/services"];

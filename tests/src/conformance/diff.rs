@@ -4,9 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Value};
 
-use super::bindings::Bindings;
-use super::mask;
-use super::text::brief;
+use super::{bindings::Bindings, mask, text::brief};
 
 /// Keys of objects with user data. Additional keys in these are a difference.
 const EXACT_KEYS: [&str; 7] =

@@ -1,7 +1,9 @@
 //! Masks in expectations, such as `<uint>`, `<uuid>` or `<port:http>`, match any value of their form.
 
-use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::{
+    collections::BTreeMap,
+    sync::{LazyLock, Mutex, PoisonError},
+};
 
 use regex::Regex;
 

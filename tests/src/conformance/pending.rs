@@ -7,8 +7,7 @@
 //! that passes fails the test, which keeps the lists current. A file listed as a whole is replayed up to its first
 //! difference.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::{collections::BTreeMap, fs};
 
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;

@@ -3,8 +3,7 @@
 use std::io;
 
 use serde::Serialize as _;
-use serde_json::Value;
-use serde_json::ser::Formatter;
+use serde_json::{Value, ser::Formatter};
 
 /// Formats a value: strings without quotes, other values as JSON.
 pub(super) fn plain(value: &Value) -> String {

@@ -1,17 +1,21 @@
 //! Configurations in practice: requested settings, encodings of files, unknown keys, and error messages.
 
-use std::fs;
-use std::net::{TcpListener, TcpStream};
-use std::path::Path;
-use std::process::Command;
+use std::{
+    fs,
+    net::{TcpListener, TcpStream},
+    path::Path,
+    process::Command,
+};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::binary::usher;
-use usher_tests::command::{RunOptions, run};
-use usher_tests::poll::eventually;
-use usher_tests::programs::{find_program, require_root};
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    binary::usher,
+    command::{RunOptions, run},
+    poll::eventually,
+    programs::{find_program, require_root},
+};
 
 #[test]
 fn an_agent_that_would_be_open_where_it_should_be_closed_does_not_start() {

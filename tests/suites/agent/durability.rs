@@ -3,19 +3,22 @@
 //! The test works from outside: it records acknowledged registrations, kills the agent, starts it and reads the
 //! registrations. The random moments come from a seed, which a failure prints; `USHER_TEST_SEED=<seed>` replays it.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::{Duration, Instant},
+};
 
-use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::http::{HttpClient, Request};
-use usher_tests::poll::eventually;
-use usher_tests::ports::Ports;
-use usher_tests::seed;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    http::{HttpClient, Request},
+    poll::eventually,
+    ports::Ports,
+    seed,
+};
 
 /// Duration of the repeated kills and restarts, and their minimum number.
 const KILLING: Duration = Duration::from_secs(12);

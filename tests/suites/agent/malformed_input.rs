@@ -1,16 +1,19 @@
 //! Malformed input on every port: the agent neither ends nor stops its work.
 
-use std::io::{Read as _, Write as _};
-use std::net::{TcpStream, UdpSocket};
-use std::time::Duration;
+use std::{
+    io::{Read as _, Write as _},
+    net::{TcpStream, UdpSocket},
+    time::Duration,
+};
 
-use rand::rngs::StdRng;
-use rand::{Rng as _, RngExt as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::json;
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::dns::{self, QuestionOptions};
-use usher_tests::http::{HttpClient, Request};
-use usher_tests::poll::eventually;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    dns::{self, QuestionOptions},
+    http::{HttpClient, Request},
+    poll::eventually,
+};
 
 const SEED: u64 = 0x75_73_68_65_72;
 const PACKETS: usize = 2_000;

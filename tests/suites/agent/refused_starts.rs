@@ -1,20 +1,24 @@
 //! Starts that must fail: the agent gives the reason on standard error, names the file or port, exits with a nonzero
 //! code, and does not change a byte of the data directory.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::net::{TcpListener, UdpSocket};
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{TcpListener, UdpSocket},
+    path::{Path, PathBuf},
+};
 
 use rand::RngExt as _;
 use serde_json::json;
 use tempfile::TempDir;
-use usher_tests::agent::AgentBuilder;
-use usher_tests::command::Finished;
-use usher_tests::file_tree::{FileTree, list_files, read_tree};
-use usher_tests::poll::eventually;
-use usher_tests::ports::Ports;
-use usher_tests::seed;
+use usher_tests::{
+    agent::AgentBuilder,
+    command::Finished,
+    file_tree::{FileTree, list_files, read_tree},
+    poll::eventually,
+    ports::Ports,
+    seed,
+};
 
 /// A used data directory, with registrations, restarts and a snapshot.
 struct UsedDataDir {

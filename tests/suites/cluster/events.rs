@@ -1,7 +1,10 @@
 //! User events: all servers and client agents receive them once and in order; agents that join later do not.
 
 use serde_json::{Value, json};
-use usher_tests::{cluster::ClusterHost, cluster::HostRole, cluster::TestCluster, poll::eventually};
+use usher_tests::{
+    cluster::{ClusterHost, HostRole, TestCluster},
+    poll::eventually,
+};
 
 fn names(host: &ClusterHost) -> Vec<String> {
     let events = host.json("/v1/event/list");

@@ -6,11 +6,15 @@
 //! steps listed in `testdata/conformance/compat.json` must differ. `USHER_BIN` selects another binary, and with
 //! `USHER_PENDING=off` every step counts.
 
-use usher_tests::binary::usher;
-use usher_tests::conformance::case::RecordedCase;
-use usher_tests::conformance::pending::{self, PendingSteps};
-use usher_tests::conformance::recorded;
-use usher_tests::conformance::run::run;
+use usher_tests::{
+    binary::usher,
+    conformance::{
+        case::RecordedCase,
+        pending::{self, PendingSteps},
+        recorded,
+        run::run,
+    },
+};
 
 fn replay(name: &str) {
     let mut case = RecordedCase::load(name).unwrap_or_else(|error| panic!("{error:#}"));

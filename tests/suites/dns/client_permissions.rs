@@ -4,12 +4,14 @@
 use std::process::Command;
 
 use serde_json::json;
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::command::{RunOptions, run};
-use usher_tests::dns::extended_error;
-use usher_tests::poll::eventually;
-use usher_tests::ports::free_port;
-use usher_tests::programs::find_program;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    command::{RunOptions, run},
+    dns::extended_error,
+    poll::eventually,
+    ports::free_port,
+    programs::find_program,
+};
 
 use crate::security::tls::Authority;
 

@@ -1,9 +1,11 @@
 //! Clients for encrypted DNS, and an agent that serves it: TLS by rustls, HTTP/2 by h2, QUIC by quinn.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use h2::client::SendRequest;
@@ -13,15 +15,18 @@ use quinn::crypto::rustls::QuicClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::backends::tls::TestCa;
-use usher_tests::dns::{self, QuestionOptions};
-use usher_tests::ports::free_port;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    backends::tls::TestCa,
+    dns::{self, QuestionOptions},
+    ports::free_port,
+};
 
 /// Time limit of each operation.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -2,8 +2,10 @@
 
 use hickory_proto::rr::rdata::opt::EdnsOption;
 use serde_json::json;
-use usher_tests::agent::AgentBuilder;
-use usher_tests::dns::{self, QuestionOptions, TIMEOUT};
+use usher_tests::{
+    agent::AgentBuilder,
+    dns::{self, QuestionOptions, TIMEOUT},
+};
 
 #[test]
 fn a_request_as_long_as_is_told_is_read() {

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::poll::within;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    poll::within,
+};
 
 /// Time limit for metrics, which are updated every ten seconds.
 const PATIENCE: Duration = Duration::from_secs(40);

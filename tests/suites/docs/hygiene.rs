@@ -3,10 +3,12 @@
 //!
 //! They apply to every `.rs` file of the workspace except those in `target`.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
 
 use regex::Regex;
 use usher_tests::workspace;

@@ -2,18 +2,22 @@
 //!
 //! Only the ports differ from the text, since tests run in parallel: they are set in a configuration file.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::thread;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    thread,
+};
 
 use regex::Regex;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::dns;
-use usher_tests::doc_examples::{self, DocStep, Terminal};
-use usher_tests::poll::eventually;
-use usher_tests::workspace;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    dns,
+    doc_examples::{self, DocStep, Terminal},
+    poll::eventually,
+    workspace,
+};
 
 /// The value beside a name in the start banner.
 fn shown(banner: &str, name: &str) -> String {

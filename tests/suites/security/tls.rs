@@ -1,26 +1,32 @@
 //! TLS in practice: certificates made with `usher tls`, an agent that uses them, and their renewal and expiry.
 
-use std::fs;
-use std::io::{self, BufReader, Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    io::{self, BufReader, Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject as _};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::aws_lc_rs,
+    pki_types::{CertificateDer, ServerName, pem::PemObject as _},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_rustls::TlsConnector;
-use usher_tests::agent::{AgentBuilder, TestAgent};
-use usher_tests::binary::usher;
-use usher_tests::command::{self, Finished, RunOptions};
-use usher_tests::http::{Connection, HttpClient, Request, Response, read_response};
-use usher_tests::poll::eventually;
-use usher_tests::ports::free_port;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    binary::usher,
+    command::{self, Finished, RunOptions},
+    http::{Connection, HttpClient, Request, Response, read_response},
+    poll::eventually,
+    ports::free_port,
+};
 
 /// The folder of a certificate authority created with `usher tls`.
 pub(crate) struct Authority(TempDir);

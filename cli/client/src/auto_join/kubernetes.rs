@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use futures_util::{FutureExt, future::BoxFuture};
 use serde::Deserialize;
 use usher_net::AddressProvider;
+use usher_syntax::values::go_bool;
 
 use super::{ProviderArgs, cloud_api::CloudApi};
 use crate::{request_target::RequestTarget, settings::EnvLookup};
-use usher_syntax::values::go_bool;
 
 /// Folder with the credentials of a pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

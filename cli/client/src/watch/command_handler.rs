@@ -1,16 +1,20 @@
 //! Runs a command for a change. The command gets the JSON on standard input. It has its own process group, which is
 //! killed as a whole when the future is dropped.
 
-use std::{io, process::ExitStatus, process::Stdio, time::Duration};
+use std::{
+    io,
+    process::{ExitStatus, Stdio},
+    time::Duration,
+};
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     time::timeout,
 };
+use usher_probe::output_tail::OutputTail;
 
 use super::{engine::WatchUpdate, spec::OUTPUT_SIZE};
 use crate::subprocess::{ChildCommand, ChildProcess, describe_exit};
-use usher_probe::output_tail::OutputTail;
 
 /// Maximum wait for output after the command has ended. A process that it left running may hold the output open.
 const LAST_WORDS: Duration = Duration::from_millis(200);

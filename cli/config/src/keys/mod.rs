@@ -10,6 +10,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 
+use usher_api::{MAX_VALUE_LIMIT, Options as ApiOptions};
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_cluster::agent::{HoldBackOptions, Options as AgentOptions, RaftTuning};
 use usher_dns_core::policy::{DnsPolicy, UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
@@ -30,7 +31,6 @@ use super::key::{
     Reload::{NotForChecks, Now, Replaced},
     SettingGroup, settings,
 };
-use usher_api::{MAX_VALUE_LIMIT, Options as ApiOptions};
 
 /// Table of the top-level keys.
 pub(crate) const AGENT_TABLE: &KeyTable = Settings::TABLE;

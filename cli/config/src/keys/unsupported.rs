@@ -1,10 +1,11 @@
 //! Keys of Consul 1.8 and later that have no effect here. They are known, so that Consul's files can be used. A feature
 //! that is not built, or not part of this product, causes one warning, so the keys in its table need none.
 
+use usher_model::definition::{RawCheck, RawService};
+
 use crate::key::{
     KeyEffect, KeyTable, SettingGroup as _, SettingKey, ValueType, enterprise, ignored, mesh, not_built, used,
 };
-use usher_model::definition::{RawCheck, RawService};
 
 const fn table(name: &'static str, others: &'static [SettingKey]) -> KeyTable {
     KeyTable { name, ineffective: others, ..KeyTable::NONE }

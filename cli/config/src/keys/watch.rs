@@ -1,9 +1,9 @@
 //! Settings of an entry in `watches`: the watch and its handler.
 
 use serde::Deserialize;
+use usher_client::watch::spec::{HandlerParameters, WatchParameters};
 
 use crate::key::{KeyTable, SettingGroup, SettingKey, ValueType, used};
-use usher_client::watch::spec::{HandlerParameters, WatchParameters};
 
 /// An entry in `watches`.
 #[derive(Clone, Debug, Default, Deserialize)]

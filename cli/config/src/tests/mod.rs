@@ -3,7 +3,12 @@
 mod documented;
 mod wrong_types;
 
-use std::{collections::BTreeSet, fs, num::NonZeroU8, path::Path, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    num::NonZeroU8,
+    path::{Path, PathBuf},
+};
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};

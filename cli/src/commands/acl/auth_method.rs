@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value};
+use usher_syntax::{duration, values::go_duration};
 
 use super::{
     AclClient,
@@ -14,7 +15,6 @@ use crate::{
     commands::{CommandError, block_on, data_arg},
     output::Output,
 };
-use usher_syntax::{duration, values::go_duration};
 
 /// Manage the auth methods of 'usher login'
 ///

@@ -1,10 +1,10 @@
 //! ACL client of these commands. An entry is found by its ID, a unique prefix of the ID, or its name.
 
 use serde_json::{Map, Value};
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 
 use super::render::AclOutputFlags;
 use crate::commands::{CommandError, IgnoredArgs, cluster_client, error::ErrorContext};
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 
 /// Length of a complete ID.
 const ID_LENGTH: usize = 36;

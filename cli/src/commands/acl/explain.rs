@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use usher_client::request_target::RequestTarget;
 
 use super::{
     AclClient, AclFlags,
@@ -13,7 +14,6 @@ use crate::{
     commands::{CommandError, error::ErrorContext},
     output::Output,
 };
-use usher_client::request_target::RequestTarget;
 
 /// Accessor ID that stands for the token of the request.
 const SELF_TOKEN: &str = "self";

@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value, json};
+use usher_syntax::{duration, values::go_duration};
 
 use super::{
     AclClient,
@@ -15,7 +16,6 @@ use crate::{
     commands::{CommandError, block_on, error::ErrorContext},
     output::Output,
 };
-use usher_syntax::{duration, values::go_duration};
 
 /// Manage tokens
 ///

@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::ClusterFlags};
+
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -9,7 +11,6 @@ use crate::{
     },
     output::Output,
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
 
 /// List the known datacenters, nearest first
 ///

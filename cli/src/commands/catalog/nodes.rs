@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::CatalogNode;
+
 use super::{KeyValue, join_pairs, no_match_message};
 use crate::{
     commands::{
@@ -11,8 +14,6 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::CatalogNode;
 
 /// List the nodes of a datacenter
 ///

@@ -2,6 +2,9 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
+use usher_client::{ApiClient, flags::ClusterFlags, request_target::RequestTarget};
+use usher_model::api::NodeServices;
+
 use super::{KeyValue, no_match_message};
 use crate::{
     commands::{
@@ -11,8 +14,6 @@ use crate::{
     },
     output::{Output, columns::columns_with_gap},
 };
-use usher_client::{ApiClient, flags::ClusterFlags, request_target::RequestTarget};
-use usher_model::api::NodeServices;
 
 /// Number of spaces between a service and its tags.
 const GAP: usize = 6;
@@ -109,8 +110,9 @@ fn render_with_tags(services: ServiceTags) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_model::api::NodeService;
+
+    use super::*;
 
     fn instance(id: &str, service: &str, tags: &[&str]) -> (String, NodeService) {
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();

@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{Explanation, InstanceExplanation};
 
 use crate::{
     commands::{
@@ -11,8 +13,6 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::{Explanation, InstanceExplanation};
 
 /// Explain the response to a DNS query
 ///

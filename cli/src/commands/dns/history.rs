@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{ChangeView, NameHistoryView};
+
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -9,8 +12,6 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::{ChangeView, NameHistoryView};
 
 /// Show how a name's instances changed in the last hour, and which clients queried it
 ///

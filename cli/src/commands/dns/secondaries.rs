@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::SecondaryStatus;
+
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -9,8 +12,6 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::SecondaryStatus;
 
 /// List the secondary name servers
 ///

@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{ClientStatsView, NameStatsView, TopNamesView};
+
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -9,8 +12,6 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::{ClientStatsView, NameStatsView, TopNamesView};
 
 /// Maximum number of clients that are shown for each name.
 const ASKERS: usize = 3;

@@ -2,13 +2,14 @@
 
 use std::process::ExitCode;
 
+use usher_client::ApiClient;
+use usher_syntax::values::go_uint;
+
 use super::{KvFlags, cas_index, optional_key};
 use crate::{
     commands::error::{CommandError, ErrorContext},
     output::Output,
 };
-use usher_client::ApiClient;
-use usher_syntax::values::go_uint;
 
 /// Delete a key, or all keys with a prefix
 ///

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use serde::Serialize as _;
 use serde_json::{Serializer, ser::PrettyFormatter};
+use usher_client::{ApiClient, kv_pair::ApiKvPair};
 
 use super::{KvFlags, import::ExportedPair, optional_key};
 use crate::{
     commands::error::{CommandError, ErrorContext},
     output::{Output, escape_controls},
 };
-use usher_client::{ApiClient, kv_pair::ApiKvPair};
 
 /// Approximate number of bytes that are written at once.
 const AT_ONCE: usize = 64 * 1024;

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::Value;
+use usher_client::{ApiClient, kv_pair::ApiKvPair};
 
 use super::{KvFlags, optional_key};
 use crate::{
@@ -14,7 +15,6 @@ use crate::{
     },
     output::{Output, columns::columns_with_gap, escape_controls_in},
 };
-use usher_client::{ApiClient, kv_pair::ApiKvPair};
 
 /// Number of spaces between names and values with `-detailed`.
 const GAP: usize = 6;

@@ -6,6 +6,8 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use usher_client::{ApiClient, kv_pair::ApiKvPair};
+use usher_model::api::or_empty;
 
 use super::{KvFlags, too_many_arguments};
 use crate::{
@@ -15,8 +17,6 @@ use crate::{
     },
     output::{Output, progress::ProgressLine},
 };
-use usher_client::{ApiClient, kv_pair::ApiKvPair};
-use usher_model::api::or_empty;
 
 /// Import keys from JSON
 ///

@@ -12,9 +12,10 @@ pub mod put;
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::ClusterFlags, kv_pair::strip_leading_slash, request_target::RequestTarget};
+
 use super::{CommandError, block_on, cluster_client};
 use crate::output::Output;
-use usher_client::{ApiClient, flags::ClusterFlags, kv_pair::strip_leading_slash, request_target::RequestTarget};
 
 /// API path of keys.
 const PATH: &str = "/v1/kv";

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use usher_client::ApiClient;
 use usher_syntax::{TextEncoding, values::go_uint};
 
 use super::{KvFlags, cas_index, check_key, too_many_arguments};
@@ -14,7 +15,6 @@ use crate::{
     },
     output::Output,
 };
-use usher_client::ApiClient;
 
 /// Write a key
 ///

@@ -6,7 +6,6 @@ use std::{
 };
 
 use rustix::process::Signal;
-
 use usher_client::subprocess::{ChildCommand, ChildProcess};
 
 /// Starts the program in its own process group. If it reads from the terminal it stays in the group of this process,

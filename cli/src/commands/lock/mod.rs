@@ -16,9 +16,6 @@ use std::{
 
 use rustix::process::Signal;
 use tokio::time::timeout;
-
-use super::error::{CommandError, ErrorContext};
-use crate::output::Output;
 use usher_client::{
     ApiClient,
     flags::ClusterFlags,
@@ -34,6 +31,9 @@ use usher_client::{
     subprocess::{ChildCommand, CommandSignals, describe_exit},
 };
 use usher_syntax::{duration, values::go_int};
+
+use super::error::{CommandError, ErrorContext};
+use crate::output::Output;
 
 /// TTL of the session.
 const SESSION_TTL: Duration = Duration::from_secs(15);

@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::AutopilotConfiguration;
+use usher_syntax::duration;
 
 use crate::{
     commands::{CommandError, IgnoredArgs, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::Output,
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::AutopilotConfiguration;
-use usher_syntax::duration;
 
 const PATH: &str = "/v1/operator/autopilot/configuration";
 

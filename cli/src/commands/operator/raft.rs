@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 
 use hyper::Method;
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::{RaftConfiguration, RaftServer};
 
 use crate::{
     commands::{
@@ -12,8 +14,6 @@ use crate::{
     },
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::{RaftConfiguration, RaftServer};
 
 /// List the Raft servers, remove one or transfer leadership
 ///

@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::UsageResponse;
+
 use crate::{
     commands::{CommandError, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::{Output, columns::columns_with_gap},
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::UsageResponse;
 
 /// Count the entries of the catalog
 ///

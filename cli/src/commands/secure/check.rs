@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use usher_client::{ApiClient, flags::HttpFlags};
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Exit code if agents differ.
 const DIFFERENT: u8 = 2;

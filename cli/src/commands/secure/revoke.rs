@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::AgentMember;
 
 use super::rotate::replace_gossip_key;
 use crate::{
     commands::{CommandError, error::ErrorContext},
     output::Output,
 };
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::AgentMember;
 
 /// Revoke the token and the certificates of a lost host
 ///

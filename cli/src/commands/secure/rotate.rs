@@ -5,13 +5,13 @@ use std::{process::ExitCode, time::Duration};
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::KeyringResponse;
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::Output,
 };
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::KeyringResponse;
 
 /// Time for client agents to get their new secrets.
 const DEADLINE: Duration = Duration::from_secs(120);

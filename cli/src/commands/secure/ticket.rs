@@ -3,13 +3,13 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
+use usher_client::{ApiClient, flags::HttpFlags};
 use usher_syntax::{duration, values::go_duration};
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::Output,
 };
-use usher_client::{ApiClient, flags::HttpFlags};
 
 /// Make a ticket with which a host joins a secured cluster
 ///

@@ -2,10 +2,10 @@
 
 use std::{path::PathBuf, slice};
 
+use usher_config as config;
 use usher_model::ServiceDefinition;
 
 use crate::{commands::error::CommandError, output::Output};
-use usher_config as config;
 
 /// Services in files and folders, in order. Prints their warnings.
 pub fn load_definitions(paths: &[PathBuf], out: &mut Output) -> Result<Vec<ServiceDefinition>, CommandError> {
@@ -34,8 +34,9 @@ fn read(paths: &[PathBuf], to_register: bool, out: &mut Output) -> Result<Vec<Se
 mod tests {
     use std::{fs, io};
 
-    use super::*;
     use usher_model::definition::service_to_json;
+
+    use super::*;
 
     fn read(files: &[(&str, &str)]) -> Result<Vec<String>, String> {
         let folder = tempfile::tempdir().unwrap();

@@ -4,14 +4,14 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value};
 use tokio::time::sleep;
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_syntax::{duration, values::go_duration};
 
 use super::definition_files;
 use crate::{
     commands::error::{CommandError, ErrorContext},
     output::Output,
 };
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_syntax::{duration, values::go_duration};
 
 /// Fields of the agent's response that a registration copies. The name has another key there.
 const COPIED_FIELDS: [&str; 10] =

@@ -3,14 +3,14 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::json;
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_model::api::FailOpenView;
+use usher_syntax::{duration, one_line, values::go_duration};
 
 use crate::{
     commands::error::CommandError,
     output::{Output, columns::columns},
 };
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_model::api::FailOpenView;
-use usher_syntax::{duration, one_line, values::go_duration};
 
 /// Path of the rules in the API.
 const PATH: &str = "/v1/catalog/fail-open";

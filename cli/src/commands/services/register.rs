@@ -2,7 +2,9 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_model::{ServiceAddress, ServiceDefinition, api::AgentMember, definition::service_to_json};
+use usher_syntax::values::go_int;
 
 use super::{check_flags::CheckFlags, definition_files, field_flags::FieldFlags, lease};
 use crate::{
@@ -12,8 +14,6 @@ use crate::{
     },
     output::Output,
 };
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_syntax::values::go_int;
 
 /// Register services with the agent
 ///

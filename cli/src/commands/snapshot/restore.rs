@@ -6,12 +6,12 @@ use futures_util::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use tokio::io::AsyncReadExt;
+use usher_client::{ApiClient, flags::ClusterFlags};
 
 use crate::{
     commands::{CommandError, error::ErrorContext},
     output::{Output, progress::ProgressLine},
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
 
 /// Maximum size of a chunk in bytes.
 const CHUNK: usize = 64 * 1024;

@@ -9,14 +9,14 @@ use std::{
     process::ExitCode,
 };
 
+use usher_client::{ApiClient, flags::ClusterFlags};
 use usher_cluster::archive;
+use usher_model::api::AgentSelf;
 
 use crate::{
     commands::{CommandError, error::ErrorContext},
     output::{Output, progress::ProgressLine},
 };
-use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::AgentSelf;
 
 /// Save the state of the cluster to a file
 ///

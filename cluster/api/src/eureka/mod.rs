@@ -18,7 +18,10 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use http::{HeaderMap, StatusCode, Uri, header::ACCEPT, header::AUTHORIZATION};
+use http::{
+    HeaderMap, StatusCode, Uri,
+    header::{ACCEPT, AUTHORIZATION},
+};
 use serde_json::Value;
 use usher_catalog::{
     CatalogState, ServiceInstance,

@@ -14,7 +14,6 @@ use usher_catalog::{
 };
 use usher_cluster::agent::Agent;
 use usher_model::permission::{AccessLevel, Permission, PermissionDenied, Resource};
-
 use usher_telemetry::audit::AuditCaller;
 
 /// Maximum time between two checks of a stream's caller. Changes of access control cause one at once, but tokens also

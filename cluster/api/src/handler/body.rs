@@ -9,7 +9,6 @@ use std::{borrow::Cow, collections::BTreeMap};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-
 use usher_syntax::{
     duration,
     schema::key::{KeyTable, ValueType},

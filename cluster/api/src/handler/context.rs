@@ -29,6 +29,7 @@ use usher_model::{
     api::DnsInspector,
     permission::{Permission, Resource},
 };
+use usher_syntax::filter::{FieldTable, Filter};
 
 use super::{
     access::GrantedAccess,
@@ -38,7 +39,6 @@ use super::{
     reply::{ApiError, Reply, RequestSource},
     state::ApiState,
 };
-use usher_syntax::filter::{FieldTable, Filter};
 
 /// A request being handled.
 pub(crate) struct RequestContext {

@@ -6,7 +6,6 @@ use regex::Regex;
 use tokio::sync::watch;
 use usher_gossip::event::{NewEvent, UserEvent};
 use usher_local::LocalState;
-
 use usher_syntax::filter;
 
 /// Events kept, as in Consul. Further ones replace the oldest.

@@ -20,6 +20,7 @@ use usher_cluster::{
     agent::{Agent, Datacenter, Destination},
     rpc::message::{ApiRequest, ApiResponse},
 };
+use usher_model::api::WARNING_HEADER;
 
 use super::{
     context::RequestContext,
@@ -31,7 +32,6 @@ use super::{
     state::ApiState,
     wan_addresses,
 };
-use usher_model::api::WARNING_HEADER;
 
 /// Header with the caller's token.
 pub(crate) const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use usher_model::discoverability::DottedNames;
+use usher_telemetry::metrics::MetricsSinks;
 
 use super::{limits, request_limiter::RateLimits};
-use usher_telemetry::metrics::MetricsSinks;
 
 /// Options of the API; a reload may replace them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use usher_catalog::{CatalogState, Indexed, Topic, proposal::ClusterError};
 use usher_cluster::agent::Datacenter;
 use usher_raft::Leadership;
+use usher_syntax::duration;
 
 use super::{
     context::RequestContext,
@@ -24,7 +25,6 @@ use super::{
     params::QueryParams,
     reply::{ApiError, CacheStatus, Consistency, QueryMeta},
 };
-use usher_syntax::duration;
 
 /// Options of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

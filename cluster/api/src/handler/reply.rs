@@ -8,7 +8,6 @@ use http::{Request, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use usher_catalog::{command::CommandRefusal, proposal::ClusterError};
-
 use usher_local::{LocalError, health::ReportError};
 use usher_model::permission::PermissionDenied;
 

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
+use usher_model::api::{DnsInspector, ForwardReport};
+use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
 use super::{
     cluster_secrets::{ClusterSecrets, SecretsStep},
@@ -13,8 +15,6 @@ use super::{
     options::Options,
     request_limiter::RequestLimiter,
 };
-use usher_model::api::{DnsInspector, ForwardReport};
-use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
 /// State shared by all requests.
 pub struct ApiState {

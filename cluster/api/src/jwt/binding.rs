@@ -1,7 +1,8 @@
 //! Binding rules: names rendered from claims, and selectors that decide for which tokens a rule applies.
 
-use super::Claims;
 use usher_syntax::filter::{FieldGetter, FieldTable, Filter, StringListMap};
+
+use super::Claims;
 
 /// Selectors of claims.
 const SELECTABLE: FieldTable<Claims> = &[

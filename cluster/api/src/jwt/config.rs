@@ -5,10 +5,10 @@ use std::{str::FromStr, time::Duration};
 
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use serde_json::{Map, Value};
-
-use super::KeyServer;
 use usher_net::tls::pem;
 use usher_syntax::duration;
+
+use super::KeyServer;
 
 const KEYS: &str = "JWTValidationPubKeys";
 const KEY_SERVER: &str = "JWKSURL";

@@ -1,6 +1,9 @@
 //! The documents in which an issuer publishes its keys: JSON Web Key Sets (RFC 7517) and OpenID Connect discovery.
 
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, jwk::Jwk, jwk::PublicKeyUse};
+use jsonwebtoken::{
+    AlgorithmFamily, DecodingKey,
+    jwk::{Jwk, PublicKeyUse},
+};
 use serde::Deserialize;
 use serde_json::Value;
 

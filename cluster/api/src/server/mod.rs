@@ -25,7 +25,10 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture};
-use http::{HeaderValue, Request, Response, StatusCode, header::CONNECTION, header::CONTENT_TYPE};
+use http::{
+    HeaderValue, Request, Response, StatusCode,
+    header::{CONNECTION, CONTENT_TYPE},
+};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::{
     body::{Body as _, Incoming},
@@ -44,6 +47,10 @@ use tokio_util::sync::CancellationToken;
 use usher_cluster::{agent::ServerPort, rpc::message::is_blocking_query};
 use usher_net::tls::TlsConfigurator;
 use usher_platform::tasks::Tasks;
+use usher_telemetry::{
+    audit::AuditEvent,
+    metrics::{SEND_INTERVAL, UPKEEP_INTERVAL},
+};
 
 pub use self::tls::PROTOCOLS as TLS_PROTOCOLS;
 use self::{
@@ -60,10 +67,6 @@ use crate::{
         state::ApiState,
     },
     v1::{agent::metrics::current_metrics, event},
-};
-use usher_telemetry::{
-    audit::AuditEvent,
-    metrics::{SEND_INTERVAL, UPKEEP_INTERVAL},
 };
 
 /// A listening socket.

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use RouteHandler::{Agent, Datacenter};
 use usher_catalog::{
     SubscriptionKey,
     acl::{AclPolicy, AclRole, AclToken, AuthMethod, BindingRule},
@@ -27,8 +28,6 @@ use crate::{
         prepared, session, snapshot, status, txn,
     },
 };
-
-use RouteHandler::{Agent, Datacenter};
 
 /// All routes.
 pub(crate) static ROUTES: &[Route] = &[

@@ -10,9 +10,9 @@ use usher_catalog::{
     command::{Command, Registration},
 };
 use usher_model::{Check, HealthStatus, Service, ServiceAddress, Weights};
+use usher_syntax::filter::{FieldTable, Filter};
 
 use crate::v1::catalog::{selectors, views};
-use usher_syntax::filter::{FieldTable, Filter};
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

@@ -16,12 +16,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
-
-use super::{ApiState, Control, EurekaDeltas, EventBuffer, ListenSocket, LivePages, Options, RequestLimiter};
 use usher_telemetry::{
     logging::{self, LogHub},
     metrics::AgentMetrics,
 };
+
+use super::{ApiState, Control, EurekaDeltas, EventBuffer, ListenSocket, LivePages, Options, RequestLimiter};
 
 /// Timeout of each step; no step should come near it.
 const TIMEOUT: Duration = Duration::from_secs(30);

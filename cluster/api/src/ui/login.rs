@@ -10,6 +10,7 @@ use usher_catalog::{
     acl::AclToken,
     authz::{Authorizer, EntryPoint},
 };
+use usher_telemetry::audit::AuditCaller;
 
 use super::{PATH, frame::UiSection, is_ui_view, link_root, site_for};
 use crate::handler::{
@@ -18,7 +19,6 @@ use crate::handler::{
     params::QueryParams,
     reply::{ApiError, Reply, ReplyBody},
 };
-use usher_telemetry::audit::AuditCaller;
 
 /// Label of the link to the login: the token's description or ID, or an invitation. `None` if ACLs are disabled.
 pub(super) fn user_label(authorizer: &Authorizer) -> Option<String> {

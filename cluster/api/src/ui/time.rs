@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
-
 use usher_model::api::{format_time, parse_time};
 
 /// A duration in words. The coarse units keep a live page from changing all the time.

@@ -17,6 +17,7 @@ use usher_catalog::{
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
 use usher_model::permission::{Permission, Resource};
+use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::catalog::views::HealthView;
@@ -26,7 +27,6 @@ use crate::handler::{
     query,
     reply::{ApiError, QueryMeta, Reply},
 };
-use usher_syntax::duration;
 
 /// `GET /v1/query`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -16,6 +16,7 @@ use usher_model::{
     api::CreatedSession,
     permission::{Permission, Resource},
 };
+use usher_syntax::duration;
 use uuid::Uuid;
 
 use crate::handler::{
@@ -24,7 +25,6 @@ use crate::handler::{
     query,
     reply::{ApiError, Consistency, Reply},
 };
-use usher_syntax::duration;
 
 const NO_SESSION: &str = "Missing session";
 /// Consul's default lock delay.

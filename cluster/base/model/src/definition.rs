@@ -10,13 +10,9 @@
 
 use std::slice;
 
-use crate::{
-    ServiceDefinition,
-    check::{CHECK_SETTINGS, CheckSetting, CheckSpec, SettingType},
-    service::{SERVICE_FIELDS, ServiceField},
-};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
+pub use usher_syntax::schema::InputSource;
 use usher_syntax::{
     duration,
     schema::{
@@ -26,7 +22,11 @@ use usher_syntax::{
     },
 };
 
-pub use usher_syntax::schema::InputSource;
+use crate::{
+    ServiceDefinition,
+    check::{CHECK_SETTINGS, CheckSetting, CheckSpec, SettingType},
+    service::{SERVICE_FIELDS, ServiceField},
+};
 
 /// An invalid definition. The text names the key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -211,13 +211,13 @@ pub fn check_to_json(spec: &CheckSpec) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
-    use crate::Weights;
     use std::time::Duration;
 
     use serde_json::json;
+    use usher_syntax::schema::key::{KeyEffect, KeyTable, SettingKey};
 
     use super::*;
-    use usher_syntax::schema::key::{KeyEffect, KeyTable, SettingKey};
+    use crate::Weights;
 
     fn service(value: Value, source: InputSource) -> ServiceDefinition {
         service_from_json(&value, source).unwrap()

@@ -19,8 +19,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use self::check::CheckDefinition;
-pub use self::check::HealthStatus;
-pub use self::service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights};
+pub use self::{
+    check::HealthStatus,
+    service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights},
+};
 
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";

@@ -1,7 +1,8 @@
 //! The policies that always exist.
 
-use super::AclPolicy;
 use usher_model::permission::{AccessLevel, AclRule, Resource};
+
+use super::AclPolicy;
 
 /// Text of the policy that allows everything. Clients compare it.
 const MANAGEMENT_TEXT: &str = "\nacl = \"write\"\nagent_prefix \"\" {\n\tpolicy = \"write\"\n}\nevent_prefix \"\" {\n\tpolicy = \"write\"\n}\nkey_prefix \"\" {\n\tpolicy = \"write\"\n}\nkeyring = \"write\"\nnode_prefix \"\" {\n\tpolicy = \"write\"\n}\noperator = \"write\"\nquery_prefix \"\" {\n\tpolicy = \"write\"\n}\nservice_prefix \"\" {\n\tpolicy = \"write\"\n\tintentions = \"write\"\n}\nsession_prefix \"\" {\n\tpolicy = \"write\"\n}";

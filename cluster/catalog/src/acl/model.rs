@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use usher_model::permission::AclRule;
 use uuid::Uuid;
 
 use super::Secret;
-use usher_model::permission::AclRule;
 
 /// An ACL token. Requests with its secret have its permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

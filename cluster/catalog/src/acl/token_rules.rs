@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use usher_model::permission::{AccessLevel, AclRule, Resource};
+
 use super::{
     AclTemplatedPolicy, AclToken, NodeIdentity, Secret, ServiceIdentity,
     built_in_policies::management_policy,
@@ -9,7 +11,6 @@ use super::{
     ticket,
 };
 use crate::rules::{CompiledRules, SourcedRule, TokenRules};
-use usher_model::permission::{AccessLevel, AclRule, Resource};
 
 /// Rules for service discovery.
 fn discovery_rules() -> [AclRule; 2] {

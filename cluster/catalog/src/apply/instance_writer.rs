@@ -2,13 +2,14 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use usher_model::{HealthStatus, Service};
+
 use super::node_writer::NodeWriter;
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{FoldedName, folded_name},
     watch::Topic,
 };
-use usher_model::{HealthStatus, Service};
 
 impl NodeWriter<'_> {
     /// Builds an instance and puts it into its service's entry.

@@ -5,6 +5,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use usher_model::{Check, HealthStatus, Node, Service};
+
 use super::{node_coordinates, session};
 use crate::{
     entry::{HostAddress, NodeEntry},
@@ -13,7 +15,6 @@ use crate::{
     state::CatalogState,
     watch::{ChangeSet, Topic},
 };
-use usher_model::{Check, HealthStatus, Node, Service};
 
 pub(super) struct NodeWriter<'a> {
     pub(super) state: &'a mut CatalogState,

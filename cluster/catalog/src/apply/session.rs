@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use usher_model::HealthStatus;
 use uuid::Uuid;
 
 use super::{kv, prepared_query};
@@ -12,7 +13,6 @@ use crate::{
     state::CatalogState,
     watch::{ChangeSet, Topic},
 };
-use usher_model::HealthStatus;
 
 /// Applies a change at Raft index `index`.
 pub(crate) fn apply(

@@ -4,6 +4,8 @@
 //! every operation succeeds. After a failure the others still run, so that the client gets all errors at once. Each
 //! operation sees the effects of those before it.
 
+use usher_model::{Check, Node, Service};
+
 use super::{
     kv,
     registration::{deregister, register},
@@ -16,7 +18,6 @@ use crate::{
     transaction::{CatalogVerb, TxnOp},
     watch::ChangeSet,
 };
-use usher_model::{Check, Node, Service};
 
 impl CatalogState {
     /// Runs operations that only read, on this version of the state.

@@ -2,6 +2,8 @@
 //!
 //! Clients of Consul match the texts of refusals.
 
+use usher_model::{HealthStatus, Node, SERF_HEALTH, service::meta::validate_service_meta};
+
 use crate::{
     entry::NodeEntry,
     folded_name::{FoldedName, fold_case},
@@ -9,7 +11,6 @@ use crate::{
     registration::Registration,
     state::CatalogState,
 };
-use usher_model::{HealthStatus, Node, SERF_HEALTH, service::meta::validate_service_meta};
 
 /// Effect of a registration on its node.
 #[derive(Debug, PartialEq, Eq)]

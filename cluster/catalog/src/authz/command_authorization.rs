@@ -5,6 +5,11 @@
 
 use std::sync::Arc;
 
+use usher_model::{
+    Check, SERF_HEALTH, Service,
+    permission::{AccessLevel, Permission, PermissionDenied, Resource},
+};
+
 use super::acl_resolver::Authorizer;
 use crate::{
     command::Command,
@@ -18,10 +23,6 @@ use crate::{
     session::SessionChange,
     state::CatalogState,
     transaction::{CatalogVerb, TxnOp},
-};
-use usher_model::{
-    Check, SERF_HEALTH, Service,
-    permission::{AccessLevel, Permission, PermissionDenied, Resource},
 };
 
 /// The reason why a command is rejected before it enters the log.
@@ -255,6 +256,7 @@ fn kv_permission(operation: &KvOperation) -> Permission<'_> {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::permission::AclRule;
     use uuid::Uuid;
 
     use super::*;
@@ -263,7 +265,6 @@ mod tests {
         acl::{AclChange, AclPolicy, AclToken},
         authz::{AclResolver, AclSettings, AgentTokens, EntryPoint},
     };
-    use usher_model::permission::AclRule;
 
     #[test]
     fn transactions_list_keys_with_the_permission_that_listing_needs() {

@@ -3,11 +3,11 @@
 use std::{collections::HashMap, time::SystemTime};
 
 use parking_lot::Mutex;
+use usher_model::permission::{AccessLevel, Permission, Resource};
 use uuid::Uuid;
 
 use super::entry_point::EntryPoint;
 use crate::rules::TokenRules;
-use usher_model::permission::{AccessLevel, Permission, Resource};
 
 /// Maximum number of different denials; beyond it the oldest is dropped.
 const MAX_DENIALS: usize = 1000;

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use usher_model::{
+    Check, Node, Service,
+    permission::{AccessLevel, AclRule, Permission, Resource},
+};
 use uuid::Uuid;
 
 use super::*;
@@ -13,10 +17,6 @@ use crate::{
     prepared_query::{PreparedQuery, QueryChange},
     session::{Session, SessionChange},
     transaction::{CatalogVerb, TxnOp},
-};
-use usher_model::{
-    Check, Node, Service,
-    permission::{AccessLevel, AclRule, Permission, Resource},
 };
 
 /// Parses a rule in short form: `service_prefix "we" read`.

@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
+use usher_model::{Check, Node, Service};
+
 use super::{
     HostAddress, ReaderCache, SortedList,
     sorted_list::{ByInstance, SortKey, SortOrder},
 };
-use usher_model::{Check, Node, Service};
 
 /// A node with its instances and checks.
 #[derive(Clone, Debug, Default)]

@@ -2,8 +2,9 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use super::{HostAddress, NodeEntry};
 use usher_model::{Check, HealthStatus, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
+
+use super::{HostAddress, NodeEntry};
 
 /// One instance for readers: the service, its node and its health, rebuilt when any of them changes.
 #[derive(Clone, Debug, PartialEq)]

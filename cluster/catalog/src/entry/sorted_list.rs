@@ -7,9 +7,9 @@ use std::{cmp::Ordering, fmt, marker::PhantomData, sync::Arc};
 
 use equivalent::{Comparable, Equivalent};
 use imbl::{OrdSet, ordset};
+use usher_model::{Check, Service};
 
 use super::super::folded_name::cmp_ignore_case;
-use usher_model::{Check, Service};
 
 /// Order of a list: two ids, compared without regard to ASCII case. The second decides where the first is equal.
 pub trait SortOrder<T> {

@@ -3,10 +3,10 @@
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use usher_model::{HealthStatus, service::meta::validate_meta_pair};
 use uuid::Uuid;
 
 use crate::{acl::Secret, entry::ServiceInstance, folded_name::fold_case};
-use usher_model::{HealthStatus, service::meta::validate_meta_pair};
 
 /// A stored service lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use usher_model::coordinate::Coordinate;
+
 use super::Indexed;
 use crate::{
     folded_name::fold_case,
     node_coordinates::{CoordinateEntry, DistanceRanks, Origin},
     state::{CatalogState, sorted_by_name},
 };
-use usher_model::coordinate::Coordinate;
 
 impl CatalogState {
     /// The coordinates of all nodes, ordered by name (`Topic::Coordinates`).

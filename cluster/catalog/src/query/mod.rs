@@ -60,13 +60,14 @@ use std::{
     sync::Arc,
 };
 
+use usher_model::{Check, HealthStatus, Node, SERF_HEALTH};
+
 pub use self::{acl::AclVersion, distances::NodeDistances};
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{FoldedName, fold_case},
     state::CatalogState,
 };
-use usher_model::{Check, HealthStatus, Node, SERF_HEALTH};
 
 /// Name of the service whose instances are the servers themselves.
 const SERVER_SERVICE: &str = "consul";

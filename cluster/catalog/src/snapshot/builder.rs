@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use usher_model::{Check, HealthStatus, Node, Service};
+
 use super::error::RestoreError;
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
@@ -15,7 +17,6 @@ use crate::{
     prepared_query::PreparedQuery,
     state::CatalogState,
 };
-use usher_model::{Check, HealthStatus, Node, Service};
 
 /// A node under construction, with its instances and checks by folded id.
 struct NodeBuilder {

@@ -18,6 +18,7 @@ mod staging;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use usher_model::{Check, Node, Service};
 use uuid::Uuid;
 
 use self::builder::{StateBuilder, refuse_second};
@@ -40,7 +41,6 @@ use super::{
     state::{CatalogState, sorted_by_name},
     table_indexes::TableIndexes,
 };
-use usher_model::{Check, Node, Service};
 
 /// One record of a snapshot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

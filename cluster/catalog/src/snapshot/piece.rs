@@ -8,9 +8,9 @@ use std::{
 
 use flate2::{Compression, read::DeflateDecoder, write::DeflateEncoder};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use usher_model::msgpack;
 
 use super::SnapshotRecord;
-use usher_model::msgpack;
 
 /// Approximate size of the records in a piece, in bytes. The command stays moderate, and is applied within milliseconds.
 pub const PIECE_BYTES: usize = 1024 * 1024;

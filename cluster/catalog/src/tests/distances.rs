@@ -1,8 +1,9 @@
 //! Tests of sorting by distance.
 
+use usher_model::coordinate::Coordinate;
+
 use super::*;
 use crate::{CoordinateEntry, Origin};
-use usher_model::coordinate::Coordinate;
 
 fn at(node: &str, segment: &str, milliseconds: f64) -> CoordinateEntry {
     let mut coordinate = Coordinate::default();

@@ -15,11 +15,12 @@ mod topic_watches;
 
 use std::collections::BTreeMap;
 
+use usher_model::{Check, HealthStatus, Service};
+
 use super::{
     CatalogState, ChangeSet,
     command::{Command, CommandOutcome, Deregistration, Registration},
 };
-use usher_model::{Check, HealthStatus, Service};
 
 /// A state with the index of its last command.
 #[derive(Clone, Default)]

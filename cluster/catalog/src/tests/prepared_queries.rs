@@ -1,5 +1,6 @@
 //! Tests of prepared queries: validation, resolving names, matching instances, and subscriptions.
 
+use usher_model::coordinate::Coordinate;
 use uuid::Uuid;
 
 use super::*;
@@ -8,7 +9,6 @@ use crate::{
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
     session::{Session, SessionChange},
 };
-use usher_model::coordinate::Coordinate;
 
 fn query(id: u128, name: &str, service: &str) -> PreparedQuery {
     let service = ServiceQuery { name: service.into(), ..ServiceQuery::default() };

@@ -5,13 +5,13 @@
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use proptest::{collection::vec, prelude::*, sample::select};
+use usher_model::coordinate::Coordinate;
 
 use super::{
     reference_catalog::{ReferenceCatalog, debug_text},
     *,
 };
 use crate::{CoordinateEntry, ServiceInstance, Topic};
-use usher_model::coordinate::Coordinate;
 
 pub(super) const NODES: [&str; 7] = ["n1", "N1", "n2", "n3", "N3", "a.N1", "b.a.n1"];
 const NODE_IDS: [&str; 6] = ["", "", "aa-1", "AA-1", "ab-2", "bb-3"];

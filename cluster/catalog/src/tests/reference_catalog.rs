@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use usher_model::{Check, HealthStatus, Node, Service};
+
 use super::super::{
     CoordinateEntry, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
 };
-use usher_model::{Check, HealthStatus, Node, Service};
 
 #[derive(Clone, Default)]
 pub(super) struct ReferenceCatalog {

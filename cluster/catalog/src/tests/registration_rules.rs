@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use usher_model::SERF_HEALTH;
+
 use super::*;
 use crate::Topic;
-use usher_model::SERF_HEALTH;
 
 const A: &str = "11111111-1111-1111-1111-111111111111";
 const B: &str = "22222222-2222-2222-2222-222222222222";

@@ -1,8 +1,9 @@
 //! Tests that invalid sequences of records are refused, and that removed names keep their indexes.
 
+use usher_model::msgpack;
+
 use super::*;
 use crate::{RestoreError, SnapshotRecord};
-use usher_model::msgpack;
 
 fn records() -> Vec<SnapshotRecord> {
     let mut log = TestLog::default();

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use usher_model::msgpack;
+
 use super::*;
 use crate::{
     SnapshotRecord,
     acl::{AclChange, AclDefaults, AclRecord},
 };
-use usher_model::msgpack;
 
 fn encoded_text<T: serde::Serialize>(value: &T) -> String {
     let mut bytes = Vec::new();

@@ -8,6 +8,7 @@ use std::{
 };
 
 use proptest::{collection::vec, prelude::*};
+use usher_model::permission::{Permission, Resource};
 
 use super::{
     random_commands::{ADDRESSES, NODES, SERVICES, command},
@@ -19,7 +20,6 @@ use crate::{
     command::CommandRefusal,
     signing_keys::{SigningChange, SigningKey},
 };
-use usher_model::permission::{Permission, Resource};
 
 fn keys() -> Vec<SubscriptionKey> {
     let nodes = NODES.iter().chain(&["never"]).map(|name| SubscriptionKey::node(name));

@@ -1,10 +1,10 @@
 //! Network coordinates: every ack of a probe measures a round trip and carries the coordinate of the probed member.
 
 use tokio::time::Instant;
+use usher_model::coordinate::Coordinate;
 
 use super::GossipCore;
 use crate::membership::MemberStatus;
-use usher_model::coordinate::Coordinate;
 
 /// Network coordinates of a pool's members, as one member knows them.
 #[derive(Clone, Debug, Default, PartialEq)]

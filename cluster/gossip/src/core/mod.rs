@@ -28,6 +28,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use foca::{Foca, State};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
+use usher_model::coordinate::CoordinateEstimator;
 
 pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
@@ -55,7 +56,6 @@ use crate::{
     event::SignedEvent,
     membership::{MemberList, MemberStatus, MemberTags},
 };
-use usher_model::coordinate::CoordinateEstimator;
 
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
 /// push/pull.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::for_each_seed;
-use crate::simulation::pool::{SimulatedPool, address, name};
 use crate::{
     ANNOUNCEMENT_TAG, GossipPool, LeaveGuard, ServerSigner,
     core::CoreSettings,
@@ -12,6 +11,7 @@ use crate::{
     membership::MemberStatus,
     name_registry::NameRegistry,
     record::{LeaveIntent, MAX_RECORD_BYTES, MemberRecord},
+    simulation::pool::{SimulatedPool, address, name},
     table::ReapTimeouts,
 };
 

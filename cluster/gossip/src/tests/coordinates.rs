@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use crate::membership::MemberStatus;
-use crate::simulation::pool::{SimulatedPool, name};
 use usher_model::coordinate::Coordinate;
+
+use crate::{
+    membership::MemberStatus,
+    simulation::pool::{SimulatedPool, name},
+};
 
 /// Site of a host. There are three, each with one host behind a slow link.
 fn site(number: usize) -> usize {

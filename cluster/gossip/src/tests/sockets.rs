@@ -8,16 +8,16 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
+use usher_platform::{
+    net::{TcpListener, TcpStream, UdpSocket},
+    tasks::Tasks,
+};
 
 use crate::{
     EncryptionPolicy, Gossip, GossipPool, GossipTuning, JoinError, Keyring, KeyringGuard, KeyringOperation, LeaveGuard,
     NameRegistry, Options, SecurityReporter, ServerSigner,
     envelope::Envelope,
     membership::{Member, MemberList, MemberStatus},
-};
-use usher_platform::{
-    net::{TcpListener, TcpStream, UdpSocket},
-    tasks::Tasks,
 };
 
 const A: &str = "AAECAwQFBgcICQoLDA0ODw==";

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    CatalogSync,
-    comparison::SyncMode,
-    parts::{split_registration, without_service_tags},
-};
-use crate::registrations::SyncTarget;
 use usher_catalog::{
     acl::Secret,
     command::{Command, Registration},
     proposal::ClusterError,
 };
 use usher_model::{Check, permission::PermissionDenied};
+
+use super::{
+    CatalogSync,
+    comparison::SyncMode,
+    parts::{split_registration, without_service_tags},
+};
+use crate::registrations::SyncTarget;
 
 impl CatalogSync {
     /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting

@@ -10,17 +10,18 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use usher_catalog::{
+    NodeEntry,
+    command::{Command, Deregistration, Registration},
+};
+use usher_model::{CONSUL_SERVICE, Check, SERF_HEALTH, Service};
+
 use super::parts::without_service_tags;
 use crate::{
     from_definition::fold_id,
     node::OwnNode,
     registrations::{RegistrationTable, SyncTarget},
 };
-use usher_catalog::{
-    NodeEntry,
-    command::{Command, Deregistration, Registration},
-};
-use usher_model::{CONSUL_SERVICE, Check, SERF_HEALTH, Service};
 
 /// Reason for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,9 +211,10 @@ pub(crate) fn next_full_sync_delay(members: usize, random: f64) -> Duration {
 mod tests {
     //! Comparisons: registrations and catalog entries in, commands out.
 
+    use usher_model::{HealthStatus, Locality, Node, ServiceDefinition, check::CheckSpec};
+
     use super::*;
     use crate::{RegistrationSource, registrations::RegistrationOperation};
-    use usher_model::{HealthStatus, Locality, Node, ServiceDefinition, check::CheckSpec};
 
     fn own_node() -> OwnNode {
         OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() }

@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
+use usher_catalog::acl::Secret;
 
 use crate::registrations::SyncTarget;
-use usher_catalog::acl::Secret;
 
 /// Most tokens that are kept. If more registrations are removed while there is no leader, those of all are forgotten.
 const MAX_TOKENS: usize = 4096;

@@ -24,6 +24,15 @@ use std::{collections::BTreeSet, sync::Arc};
 use arc_swap::ArcSwap;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Mutex, MutexGuard, Notify};
+use usher_catalog::{
+    Catalog,
+    acl::Secret,
+    authz::AclResolver,
+    command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},
+    proposal::{AppliedCommand, ClusterError},
+    transaction,
+};
+use usher_model::{msgpack::encoded_length, permission::PermissionDenied};
 
 use self::{
     comparison::{SyncComparison, SyncMode, SyncPlan},
@@ -41,15 +50,6 @@ use super::{
     registrations::{OperationEffect, RegistrationOperation, SyncTarget},
     writer::RegistrationEditor,
 };
-use usher_catalog::{
-    Catalog,
-    acl::Secret,
-    authz::AclResolver,
-    command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},
-    proposal::{AppliedCommand, ClusterError},
-    transaction,
-};
-use usher_model::{msgpack::encoded_length, permission::PermissionDenied};
 
 /// Number of locks that serialise changes of one service. Different services rarely share one.
 const LOCKS: usize = 64;

@@ -66,9 +66,10 @@ pub(super) fn without_service_tags(check: &Check) -> Check {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_catalog::command::Command;
     use usher_model::Service;
+
+    use super::*;
 
     fn check(id: usize, status: HealthStatus, output: usize) -> Check {
         Check { id: id.to_string(), status, output: "x".repeat(output), ..Check::default() }

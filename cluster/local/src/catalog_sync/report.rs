@@ -1,8 +1,9 @@
 //! Changes that the commands for one target make in the catalog, for the log and for [`DeclaredTags`]. Pure.
 
+use usher_catalog::command::Command;
+
 use super::comparison::SyncMode;
 use crate::{declared_tags::DeclaredTags, from_definition::fold_id, registrations::SyncTarget};
-use usher_catalog::command::Command;
 
 /// Changes of one target that were sent to the catalog.
 #[derive(Debug)]

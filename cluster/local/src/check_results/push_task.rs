@@ -5,11 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
-
-use crate::LocalRegistry;
-
 use usher_catalog::proposal::ClusterError;
 use usher_platform::backoff::Backoff;
+
+use crate::LocalRegistry;
 
 /// Checks per batch.
 const MAX_BATCH: usize = 256;

@@ -10,9 +10,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use usher_model::{HealthStatus, check::CheckSpec};
 
 use crate::registrations::{CheckResult, RegistrationTable, ResultChange};
-use usher_model::{HealthStatus, check::CheckSpec};
 
 /// Results that wait for the writer or are being published.
 pub(crate) struct CheckResultQueue {

@@ -12,9 +12,9 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
+use usher_platform::deadline_queue::DeadlineQueue;
 
 use crate::registrations::ResultChange;
-use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Status changes of a check that are sent without delay.
 const CHANGES_AT_ONCE: u32 = 10;

@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use crate::{RegistrationTable, fold_id};
 use usher_catalog::NodeEntry;
 use usher_model::{
     Check, HealthStatus,
     check::{CheckKind, CheckSpec},
 };
 use usher_probe::CheckOutcome;
+
+use crate::{RegistrationTable, fold_id};
 
 /// Whether an alias check follows a target on this agent's own node, named `own`.
 pub(super) fn is_local(spec: &CheckSpec, own: &str) -> bool {
@@ -144,12 +145,13 @@ impl WorstStatus {
 mod tests {
     use std::time::Duration;
 
+    use usher_model::{Node, Service, ServiceDefinition};
+
     use super::*;
     use crate::{
         RegistrationSource,
         registrations::{CheckResult, RegistrationOperation},
     };
-    use usher_model::{Node, Service, ServiceDefinition};
 
     fn ttl(id: &str) -> CheckSpec {
         CheckSpec {

@@ -6,12 +6,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use imbl::ordmap::DiffItem;
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
-
-use super::{HealthShared, alias};
-use crate::{CheckSpecs, LocalRegistry, fold_id};
 use usher_catalog::{SubscriptionKey, Topic};
 use usher_model::check::{CheckKind, CheckSpec};
 use usher_platform::tasks::Tasks;
+
+use super::{HealthShared, alias};
+use crate::{CheckSpecs, LocalRegistry, fold_id};
 
 /// Shortest interval between updates of local alias checks, since many checks change at a time.
 const PAUSE: Duration = Duration::from_millis(10);

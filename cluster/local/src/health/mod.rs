@@ -39,6 +39,9 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
+use usher_model::{HealthStatus, check::CheckSpec};
+use usher_platform::tasks::Tasks;
+use usher_probe::CheckOutcome;
 
 pub use self::options::Options;
 use self::{
@@ -47,9 +50,6 @@ use self::{
     ttl_deadlines::TtlDeadlines,
 };
 use crate::{LocalRegistry, ResultTicket, fold_id, lease_check_id};
-use usher_model::{HealthStatus, check::CheckSpec};
-use usher_platform::tasks::Tasks;
-use usher_probe::CheckOutcome;
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-
 use usher_model::{HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 

@@ -25,10 +25,10 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-
-use super::HealthShared;
 use usher_model::HealthStatus;
 use usher_platform::{clock, datadir::StagedFile};
+
+use super::HealthShared;
 
 /// File name.
 const FILE: &str = "check-results";

@@ -18,6 +18,9 @@ use futures_util::FutureExt;
 use imbl::ordmap::DiffItem;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
+use usher_model::{HealthStatus, check::CheckSpec};
+use usher_platform::deadline_queue::DeadlineQueue;
+use usher_probe::{CheckOutcome, Probe};
 
 use super::{
     HealthShared, STALL, output,
@@ -26,9 +29,6 @@ use super::{
     status_thresholds::StatusThresholds,
 };
 use crate::CheckSpecs;
-use usher_model::{HealthStatus, check::CheckSpec};
-use usher_platform::deadline_queue::DeadlineQueue;
-use usher_probe::{CheckOutcome, Probe};
 
 /// Longest sleep of this task while runs or TTLs are pending.
 const LOOK: Duration = Duration::from_millis(500);

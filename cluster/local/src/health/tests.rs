@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
-use super::*;
-use crate::{self as local, RegistrationSource, node::OwnNode, tests::FakeConsensus, validate::ScriptPolicy};
 use usher_model::ServiceDefinition;
 use usher_platform::tasks::Tasks;
 use usher_probe::ProbeOptions;
+
+use super::*;
+use crate::{self as local, RegistrationSource, node::OwnNode, tests::FakeConsensus, validate::ScriptPolicy};
 
 struct Host {
     local: Arc<LocalRegistry>,

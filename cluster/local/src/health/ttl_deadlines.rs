@@ -7,7 +7,6 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-
 use usher_model::check::CheckSpec;
 use usher_platform::deadline_queue::DeadlineQueue;
 

@@ -1,8 +1,9 @@
 //! Maintenance mode: a critical check that a user sets for a service or for the node. It is saved and synchronised like
 //! a registered check, and survives reloads and registrations of its service. Pure.
 
-use super::{super::from_definition::fold_id, LocalError, OperationEffect, RegistrationSource, RegistrationTable};
 use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, check::CheckSpec};
+
+use super::{super::from_definition::fold_id, LocalError, OperationEffect, RegistrationSource, RegistrationTable};
 
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";

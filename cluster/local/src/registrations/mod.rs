@@ -16,6 +16,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use usher_model::{Check, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, check::CheckSpec};
 
 pub(crate) use self::{
     results::{CheckResult, ResultChange},
@@ -26,7 +27,6 @@ use super::{
     from_definition::{self, fold_id},
     validate::{self, ScriptPolicy},
 };
-use usher_model::{Check, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, check::CheckSpec};
 
 /// Check definitions by folded id, without results.
 pub type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;

@@ -2,11 +2,12 @@
 
 use std::collections::HashSet;
 
+use usher_model::{Check, HealthStatus, ServiceDefinition, check::CheckSpec};
+
 use super::{
     super::from_definition::{self, fold_id},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
 };
-use usher_model::{Check, HealthStatus, ServiceDefinition, check::CheckSpec};
 
 /// Output of a new check of something that has been running, until it has a result.
 const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";

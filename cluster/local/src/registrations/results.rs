@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use super::{OperationEffect, RegistrationTable};
 use usher_model::{Check, HealthStatus, check::CheckSpec};
+
+use super::{OperationEffect, RegistrationTable};
 
 /// Latest result of a check.
 #[derive(Clone, Debug)]

@@ -1,7 +1,8 @@
 //! Restores the state before a registration that the catalog refused. Pure.
 
-use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, RegistrationTable};
 use usher_model::{Service, ServiceDefinition};
+
+use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, RegistrationTable};
 
 /// State that a registration of the API replaces.
 #[derive(Clone, Debug, Default)]
@@ -70,11 +71,12 @@ fn declaration(service: &Service, declared_tags: Option<Vec<String>>, token: Str
 mod tests {
     use std::time::Duration;
 
+    use usher_model::{HealthStatus, Locality, check::CheckSpec};
+
     use super::{
         super::{super::from_definition::fold_id, CheckResult, RegistrationOperation},
         *,
     };
-    use usher_model::{HealthStatus, Locality, check::CheckSpec};
 
     fn register(
         records: &mut RegistrationTable,

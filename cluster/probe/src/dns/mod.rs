@@ -18,9 +18,9 @@ use hickory_proto::{
     rr::{Name, RecordType},
 };
 use usher_model::check::CheckSpec;
+use usher_net::dial::{HostPort, HostPortError, TimeLimit};
 
 use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing};
-use usher_net::dial::{HostPort, HostPortError, TimeLimit};
 
 const PORT: u16 = 53;
 

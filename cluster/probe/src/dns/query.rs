@@ -10,13 +10,13 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     time::{timeout, timeout_at},
 };
-
-use super::DnsProbe;
-use crate::udp::connected;
 use usher_net::{
     dial::{DialError, TimeLimit},
     error_text,
 };
+
+use super::DnsProbe;
+use crate::udp::connected;
 
 /// Pause before an unanswered query is sent again: a datagram may be lost.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);

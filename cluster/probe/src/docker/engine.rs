@@ -12,13 +12,13 @@ use tokio::{
     time::sleep,
 };
 use tokio_util::either::Either;
-
-use crate::output_tail::{ReadThrottle, THROTTLE_PAUSE};
 use usher_net::{
     dial::{DialError, HostPort, TimeLimit},
     error_text,
     http::{ResponseBody, exchange},
 };
+
+use crate::output_tail::{ReadThrottle, THROTTLE_PAUSE};
 
 /// Maximum size of a JSON response.
 const MAX_ANSWER_BYTES: usize = 64 * 1024;

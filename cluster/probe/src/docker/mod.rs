@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout_at};
 use usher_model::check::CheckSpec;
+use usher_net::dial::TimeLimit;
 
 use self::{
     engine::{DockerEngine, EngineError},
@@ -25,7 +26,6 @@ use super::{
     output_tail::{OutputTail, THROTTLE_PAUSE},
     passing, warning,
 };
-use usher_net::dial::TimeLimit;
 
 /// Environment variable with the engine's address.
 const HOST_VARIABLE: &str = "DOCKER_HOST";

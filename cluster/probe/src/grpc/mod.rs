@@ -24,8 +24,6 @@ use tokio::{
 use tonic::{Code, Status, body::Body, client::GrpcService, metadata::MetadataValue};
 use tonic_prost::ProstCodec;
 use usher_model::check::CheckSpec;
-
-use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing, tls_client};
 use usher_net::{
     dial::{
         ClientStream, HostPort, TimeLimit, connect,
@@ -33,6 +31,8 @@ use usher_net::{
     },
     error_text,
 };
+
+use super::{CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome, passing, tls_client};
 
 const METHOD: PathAndQuery = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
 /// Maximum size of a response, which is only a number.

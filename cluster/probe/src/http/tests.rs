@@ -7,13 +7,13 @@ use tokio::{
     net::TcpStream,
     sync::mpsc,
 };
+use usher_model::check::HealthStatus::{self, Critical, Passing, Warning};
 
 use super::*;
 use crate::{
     testing::{SHORT, answering, request, run, server},
     validate,
 };
-use usher_model::check::HealthStatus::{self, Critical, Passing, Warning};
 
 fn spec(url: impl Into<String>) -> CheckSpec {
     CheckSpec { http: url.into(), ..CheckSpec::default() }

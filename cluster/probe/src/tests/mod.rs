@@ -2,8 +2,9 @@
 
 mod tls;
 
-use super::*;
 use usher_net::dial::{ConnectError, DialError, resolver::ResolveError};
+
+use super::*;
 
 #[test]
 fn a_lack_of_resources_is_inconclusive() {

@@ -3,16 +3,16 @@
 use std::{net::SocketAddr, time::SystemTime};
 
 use tokio::io::AsyncWriteExt as _;
+use usher_model::check::HealthStatus;
+use usher_net::{
+    dial::tls_client::reload_files,
+    tls::{CertificateAuthorities, certificate::CertificateFiles},
+};
 
 use super::*;
 use crate::{
     ProbeOptions,
     testing::{Authority, SHORT, authority_file, probe, run_with, server},
-};
-use usher_model::check::HealthStatus;
-use usher_net::{
-    dial::tls_client::reload_files,
-    tls::{CertificateAuthorities, certificate::CertificateFiles},
 };
 
 /// An HTTPS server.

@@ -20,6 +20,11 @@ use std::{net::SocketAddr, time::Duration};
 
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use usher_net::transport::{
+    AgentTransport,
+    handshake::{self, Handshake, RpcType},
+    link::{LinkConfig, RpcLink},
+};
 
 use super::super::{
     Consensus, MetricsReceiver, Raft, RaftPeer, latest_metrics,
@@ -27,11 +32,6 @@ use super::super::{
     wire,
 };
 use crate::ServerIdentity;
-use usher_net::transport::{
-    AgentTransport,
-    handshake::{self, Handshake, RpcType},
-    link::{LinkConfig, RpcLink},
-};
 
 /// Time within which a server must respond to count as reachable.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -14,6 +14,7 @@ use openraft::{
     type_config::alias::InstantOf,
 };
 use tokio::time::timeout;
+use usher_platform::backoff::{Backoff, Retries};
 
 pub use self::duplicate_id::PeerMatch;
 use super::{
@@ -21,7 +22,6 @@ use super::{
     types::{Membership, RaftNode, TypeConfig},
 };
 use crate::ServerIdentity;
-use usher_platform::backoff::{Backoff, Retries};
 
 /// Maximum wait for an earlier change, or for a new leader to commit its first entry.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use futures_util::FutureExt;
+
 use super::{
     cluster::{Cluster, Host, until, until_leader_did},
     *,
 };
-use futures_util::FutureExt;
 
 fn write(directory: &Path, text: &str) {
     std::fs::write(directory.join("peers.json"), text).unwrap();

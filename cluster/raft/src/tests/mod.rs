@@ -11,12 +11,13 @@ mod suite;
 
 use std::{path::Path, time::Duration};
 
-use super::*;
 use tokio::time::Instant;
 use usher_catalog::{
     command::{Command, Registration},
     proposal::AppliedCommand,
 };
+
+use super::*;
 
 /// Deadline that a starved machine meets, too; no test should need it.
 pub(super) const HOLD: Duration = Duration::from_secs(30);

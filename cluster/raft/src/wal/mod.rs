@@ -20,6 +20,7 @@ mod segment_preallocator;
 use std::{collections::VecDeque, fs, io, path::Path, sync::Arc};
 
 use parking_lot::RwLock;
+use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
 
 use self::{scan::WalScan, segment_preallocator::SegmentPreallocator};
 use super::{
@@ -32,7 +33,6 @@ use super::{
     segment::{self, BatchBuffer, Segment, UnsyncedBatches},
     types::{LogId, Vote},
 };
-use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
 
 /// Space for the records of a commit other than entries.
 const BATCH_OVERHEAD_BYTES: usize = 1024;

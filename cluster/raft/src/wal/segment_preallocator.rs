@@ -9,12 +9,12 @@
 use std::{fs::File, io, path::PathBuf, sync::Arc};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use usher_platform::datadir::is_disk_full;
 
 use crate::{
     disk_space::{DiskSpace, RETRY},
     segment,
 };
-use usher_platform::datadir::is_disk_full;
 
 /// Handle to the thread. Dropping it stops the thread.
 #[derive(Debug)]

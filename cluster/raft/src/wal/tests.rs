@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, fs::File, path::PathBuf};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use usher_platform::simulation::synced_files;
 
 use super::*;
 use crate::types::{LogEntry, log_id};
-use usher_platform::simulation::synced_files;
 
 fn entry(index: u64) -> LogChange {
     let entry = LogEntry { log_id: log_id(1, index), payload: openraft::EntryPayload::Blank };

@@ -6,13 +6,14 @@ use std::{
     time::Duration,
 };
 
+use usher_cluster::agent::Agent;
+use usher_gossip::membership::MemberStatus;
+
 use crate::{
     board::SimulationBoard,
     cluster::{name, own_service},
     faults::{Fault, Host, PlannedFault},
 };
-use usher_cluster::agent::Agent;
-use usher_gossip::membership::MemberStatus;
 
 /// Time after its start in which an agent lets queries wait.
 const STARTING: Duration = Duration::from_secs(2);

@@ -4,13 +4,13 @@
 
 use std::net::IpAddr;
 
-use crate::closed_cluster::AsManagement as _;
-use crate::{board::SimulationBoard, cluster::own_service, faults::Host, workload};
 use usher_catalog::authz::EntryPoint;
 use usher_model::{
     HealthStatus, SERF_HEALTH,
     permission::{Permission, Resource},
 };
+
+use crate::{board::SimulationBoard, closed_cluster::AsManagement as _, cluster::own_service, faults::Host, workload};
 
 /// Checks what the agents tell without a token, as HTTP and DNS read it, and their gossip keys.
 pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {

@@ -4,9 +4,10 @@
 
 use std::net::IpAddr;
 
-use crate::board::SimulationBoard;
 use usher_gossip::membership::MemberStatus;
 use usher_model::{HealthStatus, SERF_HEALTH};
+
+use crate::board::SimulationBoard;
 
 /// `Ok` if every host knows that the node of that name and address is dead; otherwise the first that does not.
 pub(crate) fn check(shared: &SimulationBoard, name: &str, address: IpAddr) -> Result<(), String> {

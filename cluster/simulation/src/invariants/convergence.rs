@@ -3,9 +3,10 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use crate::{ClusterSetup, Software, board::SimulationBoard, cluster, faults::Host, operators::STRANGER, workload};
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
+
+use crate::{ClusterSetup, Software, board::SimulationBoard, cluster, faults::Host, operators::STRANGER, workload};
 
 /// `Ok` if the cluster has converged; otherwise the first difference.
 pub(crate) fn check(shared: &SimulationBoard, setup: &ClusterSetup) -> Result<(), String> {

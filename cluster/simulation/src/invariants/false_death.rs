@@ -3,8 +3,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::{board::SimulationBoard, faults::Host, operators::STRANGER};
 use usher_gossip::membership::MemberStatus;
+
+use crate::{board::SimulationBoard, faults::Host, operators::STRANGER};
 
 /// Time after the end of a cause in which it still counts, because rumours of it are still spreading.
 const AFTERMATH: Duration = Duration::from_secs(30);

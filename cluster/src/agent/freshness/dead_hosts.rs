@@ -6,12 +6,12 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
-
-use crate::{agent::Inner, outage::roll_call::RollCall};
 use usher_gossip::{
     ProbeResult,
     membership::{Member, MemberList, MemberStatus},
 };
+
+use crate::{agent::Inner, outage::roll_call::RollCall};
 
 /// Hosts in a roll call. Every agent may hold one at the same time.
 const SAMPLE_SIZE: usize = 8;

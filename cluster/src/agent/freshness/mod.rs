@@ -13,10 +13,6 @@ mod server_contact;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
-
-use self::{client_contact::ClientContact, server_contact::ServerContact};
-use super::Inner;
-use crate::{outage::tags, role::AgentRole};
 use usher_catalog::{
     Catalog, NodeEntry,
     knowledge::{CatalogDoubt, HostKnowledge, network_of},
@@ -24,6 +20,10 @@ use usher_catalog::{
 use usher_gossip::membership::{MemberList, MemberStatus};
 use usher_local::LocalState;
 use usher_raft::Leadership;
+
+use self::{client_contact::ClientContact, server_contact::ServerContact};
+use super::Inner;
+use crate::{outage::tags, role::AgentRole};
 
 /// Interval between looks while all is well, and otherwise or just after the start.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -7,11 +7,11 @@ use std::{
 };
 
 use tokio::time::Instant;
+use usher_platform::{blocking, clock, datadir::StagedFile};
+use usher_raft::Consensus;
 
 use super::LeaderContact;
 use crate::agent::Inner;
-use usher_platform::{blocking, clock, datadir::StagedFile};
-use usher_raft::Consensus;
 
 /// File with the time of the last contact, in seconds since 1970.
 const FILE: &str = "last-contact";

@@ -10,9 +10,10 @@
 
 use std::sync::Arc;
 
-use crate::{role::ServerRole, server_member::ServerMember};
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_raft::RaftPeer;
+
+use crate::{role::ServerRole, server_member::ServerMember};
 
 /// Compares this server's access control with the cluster's.
 pub(super) struct AclAgreement(pub(super) Arc<ServerRole>);
@@ -90,8 +91,9 @@ fn decide(own: u64, own_node: &str, peers: &[RaftPeer], members: &[Member]) -> S
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_gossip::membership::MemberInfo;
+
+    use super::*;
 
     #[test]
     fn the_servers_of_the_configuration_decide() {

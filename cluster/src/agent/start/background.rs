@@ -3,6 +3,12 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
+use usher_gossip::{
+    Gossip,
+    membership::{self, MemberList},
+};
+use usher_local::{self as local, LocalRegistry, Proposer, node::OwnNode};
+use usher_raft::{Consensus, RaftNode};
 
 use crate::{
     agent::{
@@ -18,12 +24,6 @@ use crate::{
     role::{AgentRole, ServerRole},
     server_member::ServerMember,
 };
-use usher_gossip::{
-    Gossip,
-    membership::{self, MemberList},
-};
-use usher_local::{self as local, LocalRegistry, Proposer, node::OwnNode};
-use usher_raft::{Consensus, RaftNode};
 
 /// Random delay of up to this much before a sync with the catalog after a new server has joined.
 const COMPARE_WITHIN: Duration = Duration::from_secs(3);

@@ -10,9 +10,10 @@
 
 use std::time::Duration;
 
+use usher_raft::{Consensus, RaftStatus};
+
 use super::acl_agreement::{AclAgreement, ServingDecision};
 use crate::{context::NodeContext, role::ServerRole};
-use usher_raft::{Consensus, RaftStatus};
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -104,8 +105,9 @@ fn is_member(status: &RaftStatus, raft_id: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use usher_raft::RaftPeer;
+
+    use super::*;
 
     #[test]
     fn an_added_server_is_ready_when_it_has_caught_up() {

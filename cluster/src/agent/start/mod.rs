@@ -20,6 +20,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use usher_local::{
+    self as local, LocalRegistry,
+    health::HealthChecks,
+    validate::{ScriptPolicy, is_dns_label},
+};
+use usher_platform::datadir::{DataDir, DataDirError};
 use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
@@ -35,12 +41,6 @@ use crate::{
     role::AgentRole,
     rpc::SubscriberRegistry,
 };
-use usher_local::{
-    self as local, LocalRegistry,
-    health::HealthChecks,
-    validate::{ScriptPolicy, is_dns_label},
-};
-use usher_platform::datadir::{DataDir, DataDirError};
 
 pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), AgentStartError> {
     take_over_consul_dir(&mut options)?;

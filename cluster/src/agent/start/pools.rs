@@ -8,6 +8,10 @@ use std::{
 };
 
 use tokio::sync::watch;
+use usher_catalog::Catalog;
+use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
+use usher_model::SERF_HEALTH;
+use usher_raft::Consensus;
 
 use crate::{
     agent::{
@@ -22,10 +26,6 @@ use crate::{
     context::NodeContext,
     role::AgentRole,
 };
-use usher_catalog::Catalog;
-use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
-use usher_model::SERF_HEALTH;
-use usher_raft::Consensus;
 
 /// The gossip key rings of both pools.
 pub(super) struct PoolKeyrings {

@@ -16,13 +16,13 @@ use std::{
 };
 
 use rmpv::Value;
-use usher_model::{HealthStatus, ServiceDefinition, check::CheckSpec};
-
-use super::{SkippedRecords, catalog, fields::RecordFields};
 use usher_local::{self as local, InitialRegistrations};
+use usher_model::{HealthStatus, ServiceDefinition, check::CheckSpec};
 use usher_platform::datadir::{
     DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically,
 };
+
+use super::{SkippedRecords, catalog, fields::RecordFields};
 
 /// Usher's folder in Consul's data directory.
 const OWN: &str = "usher";

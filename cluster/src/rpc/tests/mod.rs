@@ -19,16 +19,6 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-
-use super::{
-    client::UpdateStream,
-    message::{ApiRequest, ApiResponse},
-    *,
-};
-use crate::{
-    archive::{SnapshotFreshness, SnapshotStream},
-    subscription::SubscriptionSnapshot,
-};
 use usher_catalog::{Catalog, acl::Secret, proposal::ClusterError};
 use usher_net::transport::{
     AgentStream, AgentTransport,
@@ -40,6 +30,16 @@ use usher_platform::{
     tasks::Tasks,
 };
 use usher_raft::Consensus;
+
+use super::{
+    client::UpdateStream,
+    message::{ApiRequest, ApiResponse},
+    *,
+};
+use crate::{
+    archive::{SnapshotFreshness, SnapshotStream},
+    subscription::SubscriptionSnapshot,
+};
 
 /// Deadline that a starved machine meets, too; no test should need it.
 const DEADLINE: Duration = Duration::from_secs(30);

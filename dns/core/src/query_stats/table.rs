@@ -8,10 +8,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use usher_model::api::{ClientStats, MINUTES, NameStats, QueryStats};
 
 use super::{QuerySamples, samples::QuerySample};
 use crate::wire::name::display_name;
-use usher_model::api::{ClientStats, MINUTES, NameStats, QueryStats};
 
 /// Maximum numbers of existing and of missing names. A full table drops its least queried quarter.
 const NAMES_MAX: usize = 1_000;

@@ -15,10 +15,11 @@ use std::{
     time::Duration,
 };
 
-pub use self::lookup::{AsyncLookup, LookupFailure};
-pub use self::reply::reply_opt;
-
 use self::reply::{EmptyReply, WriteBuffers, has_bad_cookie, has_good_cookie, header_rcode, write_reply};
+pub use self::{
+    lookup::{AsyncLookup, LookupFailure},
+    reply::reply_opt,
+};
 use crate::{
     answer::{Answer, AnswerBuffer, AnswerContext, InstancePicker, answer},
     client::{DnsClient, DnsTransport},

@@ -19,10 +19,9 @@ mod message;
 pub mod plan;
 pub(crate) mod texts;
 
-pub use self::message::UpdateRefusal;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use self::plan::fuzzed;
 pub use self::{
-    message::{DnsUpdate, LEASE_OPTION, LeaseSeconds, Prerequisite},
+    message::{DnsUpdate, LEASE_OPTION, LeaseSeconds, Prerequisite, UpdateRefusal},
     plan::{UpdateOwner, UpdateTarget, conditions, dhcid_of, is_reverse, is_reverse_zone, plan},
 };

@@ -25,13 +25,12 @@ use std::{
     sync::Arc,
 };
 
-use crate::wire::name::encoded_name;
-
 pub(crate) use self::{
     name::labels_below,
     rdata::encode_values,
     zone::{RecordEntry, Zone, ZoneLookup},
 };
+use crate::wire::name::encoded_name;
 
 /// Maximum number of records of a zone. 400,000 names take about 20 MB.
 const MAX_RECORDS: usize = 4_000_000;

@@ -20,11 +20,10 @@ use std::{
     task::Poll,
 };
 
+use self::direction::Direction;
 pub(crate) use self::{
     keepalive::KeepaliveTrigger, listener::ClientListener, pipe::set_max_pipes, socket::RelaySocket,
 };
-
-use self::direction::Direction;
 use crate::Traffic;
 
 /// The traffic of a connection so far. Its task alone changes it.

@@ -24,6 +24,10 @@ use tokio::{
     task::JoinSet,
     time::{Instant, Sleep, sleep_until},
 };
+use usher_dns_core::{
+    client::DnsClient,
+    responder::{LookupFailure, Responder, ResponderOutcome},
+};
 
 use crate::serve::{
     async_lookup,
@@ -31,10 +35,6 @@ use crate::serve::{
     frames,
     server_state::DnsServerState,
     zone_transfer,
-};
-use usher_dns_core::{
-    client::DnsClient,
-    responder::{LookupFailure, Responder, ResponderOutcome},
 };
 
 /// Bytes read at once. At most this and one request are buffered.

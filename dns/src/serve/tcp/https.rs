@@ -32,6 +32,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 use tokio_rustls::server::TlsStream;
+use usher_dns_core::client::DnsClient;
 
 use super::tls::TlsHandshaker;
 use crate::serve::{
@@ -39,7 +40,6 @@ use crate::serve::{
     server_state::DnsServerState,
     single_request,
 };
-use usher_dns_core::client::DnsClient;
 
 /// The path of the URI template `https://host/dns-query{?dns}`.
 const PATH: &str = "/dns-query";

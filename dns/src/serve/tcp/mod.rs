@@ -36,10 +36,10 @@ use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use usher_dns_core::client::{DnsClient, DnsTransport};
 
 use self::{connection::StreamConnection, tls::TlsHandshaker};
 use super::{TlsIdentity, connection_limits::ConnectionLimiter, server_state::DnsServerState};
-use usher_dns_core::client::{DnsClient, DnsTransport};
 
 /// Maximum number of connections the system queues until they are accepted.
 const BACKLOG: i32 = 512;

@@ -12,10 +12,10 @@ use std::{future::poll_fn, io, pin::Pin, sync::Arc, task::Poll::Ready};
 use rustls::HandshakeKind;
 use tokio::{io::AsyncWrite as _, net::TcpStream};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use usher_dns_core::client::DnsClient;
 
 use super::connection::{MessageStream, StreamConnection};
 use crate::serve::{TlsIdentity, connection_limits::ConnectionPermit, server_state::DnsServerState};
-use usher_dns_core::client::DnsClient;
 
 /// Maximum number of bytes that rustls buffers before they are sent.
 const UNSENT_MAX: usize = 64 << 10;

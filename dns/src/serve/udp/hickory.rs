@@ -22,13 +22,13 @@ use tokio::{
     net::unix::pipe,
     runtime::{self, Handle},
 };
+use usher_dns_core::client::{DnsClient, DnsTransport};
 
 use super::UdpWorker;
 use crate::{
     recurse::self_detection::interface_addresses,
     serve::{async_lookup, server_state::DnsServerState, single_request},
 };
-use usher_dns_core::client::{DnsClient, DnsTransport};
 
 /// The addresses to bind in place of `address`. hickory-server does not tell where a datagram was sent to, so a reply from
 /// a wildcard socket could come from another address.

@@ -40,6 +40,12 @@ use std::{
 };
 
 use tokio::runtime::Handle;
+use usher_dns_core::{
+    answer::AnswerContext,
+    client::{DnsClient, DnsTransport},
+    policy::UDP_REQUEST_MAX,
+    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
+};
 
 use self::{datagram_io::DatagramIo, overload::OverloadDetector, peer::DatagramPeer};
 pub(super) use self::{
@@ -48,12 +54,6 @@ pub(super) use self::{
 };
 use super::{DatagramBackend, server_state::DnsServerState, shared_counters::SharedCounters};
 use crate::serve::async_lookup;
-use usher_dns_core::{
-    answer::AnswerContext,
-    client::{DnsClient, DnsTransport},
-    policy::UDP_REQUEST_MAX,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
-};
 
 /// Maximum time that a thread waits before it checks whether to stop. Shutdown also wakes it; this is for systems where
 /// that fails.

@@ -8,8 +8,9 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use super::*;
 use usher_dns_core::policy::DnsPolicy;
+
+use super::*;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Every query that has waited is late, and dropped at once.

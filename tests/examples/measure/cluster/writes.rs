@@ -16,8 +16,10 @@ use usher_tests::{
 };
 
 use super::plain;
-use crate::agent::Client;
-use crate::figures::{Figure, figure, quantile, rounds};
+use crate::{
+    agent::Client,
+    figures::{Figure, figure, quantile, rounds},
+};
 
 const ROUNDS: usize = 5;
 const REGISTERING: Duration = Duration::from_secs(8);

@@ -1,18 +1,18 @@
 //! Runs a command with its files, environment and input, and records its output and exit code.
 
-use std::fs;
-use std::path::Path;
-use std::process::Command;
-use std::thread;
-use std::time::Duration;
+use std::{fs, path::Path, process::Command, thread, time::Duration};
 
 use serde_json::Value;
 
 use super::{Observation, drop_keys, http};
-use crate::command::{self, RunOptions};
-use crate::conformance::case::{BodyForm, CaseStep};
-use crate::conformance::sandbox::Sandbox;
-use crate::conformance::text::plain;
+use crate::{
+    command::{self, RunOptions},
+    conformance::{
+        case::{BodyForm, CaseStep},
+        sandbox::Sandbox,
+        text::plain,
+    },
+};
 
 /// Default time limit of a command in seconds.
 const TIMEOUT: f64 = 15.0;

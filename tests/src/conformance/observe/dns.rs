@@ -1,17 +1,25 @@
 //! Runs a DNS step: sends the query once or several times, and records the response code, flags and sections.
 
-use std::collections::HashSet;
-use std::io;
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashSet,
+    io,
+    time::{Duration, Instant},
+};
 
-use hickory_proto::op::{Message, MessageType};
-use hickory_proto::rr::{RData, Record};
+use hickory_proto::{
+    op::{Message, MessageType},
+    rr::{RData, Record},
+};
 use serde_json::{Map, Value};
 
 use super::Observation;
-use crate::conformance::case::{CaseStep, DnsStepOptions};
-use crate::conformance::sandbox::Sandbox;
-use crate::dns;
+use crate::{
+    conformance::{
+        case::{CaseStep, DnsStepOptions},
+        sandbox::Sandbox,
+    },
+    dns,
+};
 
 /// Prefix of a TXT record that only the reference returns. It is not compared.
 const DROPPED_TXT: &str = "consul-network-segment=";

@@ -1,13 +1,11 @@
 //! Runs a file step: records the mode of a file that a command has written, and the contents of a certificate.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use super::Observation;
-use crate::conformance::certificate_info;
-use crate::conformance::sandbox::Sandbox;
+use crate::conformance::{certificate_info, sandbox::Sandbox};
 
 pub(super) fn observe(sandbox: &Sandbox, name: &str) -> anyhow::Result<Observation> {
     let path = sandbox.folder().join(sandbox.bindings.text(name));

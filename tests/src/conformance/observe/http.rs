@@ -1,20 +1,26 @@
 //! Runs an HTTP step: sends the request and any concurrent ones, and records the response's status, selected headers
 //! and body.
 
-use std::io::{self, Read as _};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::{
+    io::{self, Read as _},
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context as _;
 use flate2::read::GzDecoder;
 use serde_json::{Map, Value};
 
 use super::{Observation, body_view, tls, unhex};
-use crate::conformance::bindings::{Bindings, SavedValue};
-use crate::conformance::case::{CaseStep, ConcurrentRequest};
-use crate::conformance::sandbox::Sandbox;
-use crate::conformance::text::body_json;
-use crate::http::{Request, Response};
+use crate::{
+    conformance::{
+        bindings::{Bindings, SavedValue},
+        case::{CaseStep, ConcurrentRequest},
+        sandbox::Sandbox,
+        text::body_json,
+    },
+    http::{Request, Response},
+};
 
 /// Response headers that are always recorded.
 const HEADERS: [&str; 11] = [

@@ -7,14 +7,15 @@ pub(super) mod http;
 mod raw;
 mod tls;
 
-use std::collections::HashMap;
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-use super::case::{BodyForm, CaseStep, StepAction};
-use super::sandbox::Sandbox;
+use super::{
+    case::{BodyForm, CaseStep, StepAction},
+    sandbox::Sandbox,
+};
 use crate::process::exit_code;
 
 /// The result of a step.

@@ -1,15 +1,18 @@
 //! Runs a raw step: sends a packet unchanged and records whether and how the DNS server responds.
 
-use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
+use std::{
+    io::{self, Write as _},
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use serde_json::json;
 
 use super::{Observation, unhex};
-use crate::conformance::case::CaseStep;
-use crate::conformance::sandbox::Sandbox;
-use crate::dns;
+use crate::{
+    conformance::{case::CaseStep, sandbox::Sandbox},
+    dns,
+};
 
 /// Seconds without a response that count as no response.
 const SILENCE: f64 = 0.8;

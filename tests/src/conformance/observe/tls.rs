@@ -1,20 +1,24 @@
 //! Sends a request over TLS, and finds out which side rejected a certificate.
 
-use std::io::{self, BufReader};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
-use std::sync::Arc;
+use std::{
+    io::{self, BufReader},
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+    sync::Arc,
+};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _};
-use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    crypto::{CryptoProvider, aws_lc_rs},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+    version::{TLS12, TLS13},
+};
 
-use crate::conformance::case::TlsOptions;
-use crate::conformance::certificate_info;
-use crate::conformance::sandbox::Sandbox;
-use crate::http::{Connection, HttpClient, Request, Response, read_response};
+use crate::{
+    conformance::{case::TlsOptions, certificate_info, sandbox::Sandbox},
+    http::{Connection, HttpClient, Request, Response, read_response},
+};
 
 /// A pseudo header with the subject of the server's certificate, set if the certificate was verified.
 const PEER: &str = "Peer-Certificate";

@@ -4,11 +4,13 @@
 use std::net::Ipv4Addr;
 
 use serde_json::json;
-use usher_tests::agent::AgentBuilder;
-use usher_tests::backends::dns::DnsBackend;
-use usher_tests::dns;
-use usher_tests::dns_frontend::{DnsFrontend, ProgramPlace};
-use usher_tests::programs::find_program;
+use usher_tests::{
+    agent::AgentBuilder,
+    backends::dns::DnsBackend,
+    dns,
+    dns_frontend::{DnsFrontend, ProgramPlace},
+    programs::find_program,
+};
 
 use crate::interop::resolvers::{documented_configs, expected_answers};
 

@@ -10,6 +10,10 @@ use http::{
     header::{HOST, USER_AGENT},
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use usher_telemetry::{
+    audit::{AuditCaller, AuditEvent, AuditLog},
+    logging::LogHub,
+};
 
 use super::{request_head::header, request_log::redact_token};
 use crate::handler::{
@@ -17,10 +21,6 @@ use crate::handler::{
     forward::CALLER_HEADER,
     reply::{ApiError, ClientCertificate, Reply, ReplyBody, RequestSource},
     response,
-};
-use usher_telemetry::{
-    audit::{AuditCaller, AuditEvent, AuditLog},
-    logging::LogHub,
 };
 
 /// Characters of an error that are recorded.
@@ -110,14 +110,14 @@ mod tests {
     use std::time::Duration;
 
     use serde_json::Value;
-    use uuid::Uuid;
-
-    use super::*;
-    use crate::{Options, tests::start_server};
     use usher_telemetry::{
         audit::{AuditOptions, AuditSink},
         logging::LogRotation,
     };
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{Options, tests::start_server};
 
     #[tokio::test]
     async fn changes_and_refusals_are_recorded_and_reads_if_configured() {

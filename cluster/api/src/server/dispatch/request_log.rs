@@ -3,12 +3,12 @@
 use std::{sync::Once, time::Duration};
 
 use http::{Method, Request, uri::PathAndQuery};
+use usher_syntax::duration;
 
 use crate::handler::{
     params,
     reply::{ApiError, Reply, RequestSource},
 };
-use usher_syntax::duration;
 
 /// The log lines of a request.
 pub(super) struct RequestLog {

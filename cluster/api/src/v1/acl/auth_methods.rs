@@ -8,6 +8,7 @@ use usher_catalog::{
     CatalogState, Indexed,
     acl::{AclChange, AuthMethod, BindType, BindingRule},
 };
+use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::{
@@ -23,7 +24,6 @@ use crate::{
     },
     jwt::{self, JwtConfig},
 };
-use usher_syntax::duration;
 
 /// The limit of `MaxTokenTTL`.
 const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);

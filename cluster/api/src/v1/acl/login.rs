@@ -11,6 +11,7 @@ use usher_catalog::{
     },
 };
 use usher_model::permission::PermissionDenied;
+use usher_telemetry::audit::AuditCaller;
 use uuid::Uuid;
 
 use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, views::TokenView};
@@ -22,7 +23,6 @@ use crate::{
     },
     jwt::{self, Claims, JwtConfig},
 };
-use usher_telemetry::audit::AuditCaller;
 
 /// `POST /v1/acl/login`.
 pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -9,6 +9,7 @@ use usher_catalog::{
     command::CommandRefusal,
 };
 use usher_model::permission::{Permission, Resource};
+use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::{
@@ -24,7 +25,6 @@ use crate::handler::{
     context::RequestContext,
     reply::{ApiError, Reply},
 };
-use usher_syntax::duration;
 
 /// The shortest lifetime of a token that expires.
 const MIN_LIFETIME: Duration = Duration::from_secs(60);

@@ -12,9 +12,8 @@ use usher_catalog::{
     authz::AclSettings,
 };
 use usher_cluster::agent::AclReplicationStatus;
-use uuid::Uuid;
-
 use usher_syntax::duration;
+use uuid::Uuid;
 
 /// Replaces a secret that the caller may not read.
 const HIDDEN: &str = "<hidden>";

@@ -2,6 +2,7 @@
 
 use usher_local::LocalError;
 use usher_model::permission::{Permission, Resource};
+use usher_syntax::values::go_bool;
 
 use super::{require_service, unknown_service};
 use crate::handler::{
@@ -9,7 +10,6 @@ use crate::handler::{
     reply::{ApiError, Reply},
     warnings,
 };
-use usher_syntax::values::go_bool;
 
 /// `PUT /v1/agent/service/maintenance/:id?enable=&reason=`.
 pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -8,13 +8,13 @@ use metrics::Label;
 use usher_cluster::agent::ClusterHealth;
 use usher_gossip::membership::API_VERSION;
 use usher_model::HealthStatus;
+use usher_telemetry::metrics::{AgentMetrics, wait_for_interval_end};
 
 use crate::handler::{
     context::AgentContext,
     reply::{ApiError, Reply, ReplyBody},
     state::ApiState,
 };
-use usher_telemetry::metrics::{AgentMetrics, wait_for_interval_end};
 
 /// `GET /v1/agent/metrics`: JSON, or Prometheus' text format with `?format=prometheus` or if the client accepts only
 /// text.

@@ -6,6 +6,10 @@
 use http::StatusCode;
 use serde_json::{Map, Value};
 use usher_local::{LocalError, service_warnings};
+use usher_model::{
+    definition::{self as definition, InputSource},
+    permission::{Permission, Resource},
+};
 
 use super::{find_check, find_service};
 use crate::handler::{
@@ -13,10 +17,6 @@ use crate::handler::{
     context::AgentContext,
     reply::{ApiError, Reply},
     warnings,
-};
-use usher_model::{
-    definition::{self as definition, InputSource},
-    permission::{Permission, Resource},
 };
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks.

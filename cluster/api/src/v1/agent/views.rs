@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use usher_gossip::membership::Member;
 use usher_model::{Service, api::AgentMember};
+use usher_syntax::filter::{FieldGetter, FieldTable};
 
 use crate::v1::catalog::views::{CheckView, OptionalFields, TaggedAddressesView, WeightsView};
-use usher_syntax::filter::{FieldGetter, FieldTable};
 
 /// Selectors of members in filter expressions.
 pub(super) const MEMBER: FieldTable<AgentMember> = &[

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use usher_catalog::{CatalogState, Indexed, Topic};
 use usher_model::{Check, HealthStatus};
+use usher_syntax::filter::Filter;
 
 use super::{has_meta, instances, selectors, views};
 use crate::handler::{
@@ -11,7 +12,6 @@ use crate::handler::{
     query,
     reply::{ApiError, QueryMeta, Reply},
 };
-use usher_syntax::filter::Filter;
 
 /// `GET /v1/health/node/:node`: the checks of a node and of its services.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -17,13 +17,13 @@ use std::sync::Arc;
 
 use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, Topic};
 use usher_model::Node;
+use usher_syntax::filter::Filter;
 
 use crate::handler::{
     context::{AgentContext, ItemPermission, RequestContext},
     query,
     reply::{ApiError, Reply},
 };
-use usher_syntax::filter::Filter;
 
 /// `GET /v1/catalog/datacenters`: all known datacenters, the nearest first.
 pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -7,9 +7,9 @@
 
 use usher_catalog::ServiceInstance;
 use usher_model::{Check, Node, Service, ServiceAddress, Weights};
+use usher_syntax::filter::{FieldGetter, FieldTable, NestedList, NestedMap, NestedStruct};
 
 use super::views;
-use usher_syntax::filter::{FieldGetter, FieldTable, NestedList, NestedMap, NestedStruct};
 
 /// A node (`/v1/catalog/nodes`).
 pub(crate) const NODE: FieldTable<Node> = &[

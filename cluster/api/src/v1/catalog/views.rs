@@ -8,7 +8,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Serialize, Serializer};
 use usher_catalog::{NodeEntry, ServiceInstance};
 use usher_model::{Check, Node, Service, ServiceAddress, Weights};
-
 use usher_syntax::duration;
 
 use super::{check_definition::CheckDefinitionView, maintenance};

@@ -21,6 +21,7 @@ use usher_catalog::{
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
 use usher_model::api::AutopilotConfiguration;
+use usher_syntax::{duration, values::go_bool};
 
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -28,7 +29,6 @@ use crate::handler::{
     query::{self, QueryOptions},
     reply::{ApiError, Reply},
 };
-use usher_syntax::{duration, values::go_bool};
 
 /// `DELETE /v1/operator/raft/peer?address=…` or `?id=…`: removes a server that can no longer leave by itself.
 pub(crate) async fn remove_peer(cx: RequestContext) -> Result<Reply, ApiError> {

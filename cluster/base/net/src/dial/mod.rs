@@ -17,7 +17,10 @@ use std::{
 };
 
 use futures_util::future::{self, Either};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout, timeout_at},
+};
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either as EitherStream;
 
@@ -26,7 +29,6 @@ use self::{
     tls_client::{TlsClient, TlsClientError},
 };
 use crate::error_text;
-use tokio::net::TcpStream;
 
 /// Head start of the first address family.
 const HEAD_START: Duration = Duration::from_millis(300);

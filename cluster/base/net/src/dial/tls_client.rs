@@ -16,10 +16,6 @@ use std::{
     time::SystemTime,
 };
 
-use crate::{
-    error_text,
-    tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles},
-};
 use parking_lot::Mutex;
 use rustls::{
     ClientConfig,
@@ -29,6 +25,10 @@ use tokio::{net::TcpStream, task::spawn_blocking, time::timeout_at};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::TimeLimit;
+use crate::{
+    error_text,
+    tls::{CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots, certificate::CertificateFiles},
+};
 
 /// Application protocol (ALPN, RFC 7301).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,6 @@ use rustls_pki_types::{
     CertificateDer, PrivateKeyDer,
     pem::{self, PemObject as _},
 };
-
 use usher_syntax::decode_text;
 
 /// Maximum size of a file, in bytes. All public certificate authorities together take half a megabyte.

@@ -17,7 +17,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::tls::{FIRST_BYTE, TlsConfig, TlsConfigurator, TlsError, certificate};
 use parking_lot::Mutex;
 use rustls::{
     AlertDescription,
@@ -31,9 +30,10 @@ use tokio::{
     time::Instant,
 };
 use tokio_rustls::{TlsConnector, TlsStream};
+use usher_platform::net::TcpStream;
 use uuid::Uuid;
 
-use usher_platform::net::TcpStream;
+use crate::tls::{FIRST_BYTE, TlsConfig, TlsConfigurator, TlsError, certificate};
 
 /// Label before the datacenter in the name that a certificate has for its agent's token.
 const TOKEN_LABEL: &str = "token";

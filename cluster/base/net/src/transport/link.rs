@@ -28,13 +28,13 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
+use usher_platform::tasks;
 
 use super::{
     connection::{AgentStream, AgentTransport},
     frame::{FrameReader, MemoryBudget, RpcFrame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
 };
-use usher_platform::tasks;
 
 /// Asks the server for a sign of life. Sent by the side that opened the connection.
 pub const PING: u8 = 1;

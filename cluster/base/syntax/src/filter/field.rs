@@ -4,8 +4,7 @@
 //! [`NestedMap`]) names the table of that type. A selector is resolved through the tables once, when the filter is
 //! compiled; the predicate reads the item's fields directly.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use regex::Regex;
 

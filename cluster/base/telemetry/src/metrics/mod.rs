@@ -26,8 +26,10 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-pub use self::statsd::SEND_INTERVAL;
-pub use self::{filter::MetricsFilter, statsd::MetricsSinks};
+pub use self::{
+    filter::MetricsFilter,
+    statsd::{MetricsSinks, SEND_INTERVAL},
+};
 use self::{
     recorder::FanoutRecorder,
     series::{CounterView, GaugeView, SampleView, SeriesRegistry},

@@ -254,8 +254,7 @@ fn labels(key: &Key) -> BTreeMap<String, String> {
 mod tests {
     use metrics::{GaugeFn, Key};
 
-    use super::MAX_SERIES;
-    use super::{Series, SeriesRegistry};
+    use super::{MAX_SERIES, Series, SeriesRegistry};
 
     #[test]
     fn figures_of_an_interval() {
