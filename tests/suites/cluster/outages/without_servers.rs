@@ -189,13 +189,18 @@ fn failover_to_a_silent_datacenter_gives_what_is_known_and_denies_nothing() {
     cluster.add("t1", HostRole::Server { bootstrap_expect: 1 }, there);
     for service in ["asked", "unasked"] {
         eventually("a leader there", || cluster["t1"].try_register_external(service));
+    }
+    let create_query = |server: &ClusterHost, service: &str| {
         let query = json!({"Name": service, "Service": {"Service": service, "Failover": {"Datacenters": ["dc2"]}}});
         eventually("a leader here", || {
-            cluster["s1"].try_send("POST", "/v1/query", &query)?.json().get("ID").cloned().ok_or(String::new())
+            server.try_send("POST", "/v1/query", &query)?.json().get("ID").cloned().ok_or(String::new())
         });
-    }
+    };
+    create_query(&cluster["s1"], "asked");
     cluster["s1"].wait_for_answer("asked.query.consul A", &["10.9.9.9"]);
     cluster["t1"].freeze();
+    // Only now: a server fetches the services of its queries in advance.
+    create_query(&cluster["s1"], "unasked");
     wait_for_reply(&cluster["s1"], "asked.query.consul A", (NoError, 1), " s old");
     wait_for_reply(&cluster["s1"], "unasked.query.consul A", (ServFail, 0), "");
 }
