@@ -13,7 +13,7 @@ use super::{
     Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
     address::{self, Interface},
     audit, cluster, definitions, dns, forward, health, http, identity, invalid,
-    keys::{Ports, Settings},
+    keys::{LOG_ROTATE_AGE, Ports, Settings},
     listen::{self, ListenAddresses, enabled_port},
     sources::{self, MergedConfig},
     telemetry, tls, watches,
@@ -234,9 +234,6 @@ fn expand_address_lists(values: &mut Map<String, Value>, host: &[Interface]) -> 
     Ok(())
 }
 
-/// Rotation age of log files if the configured one is not positive.
-const LOG_ROTATE_AGE: Duration = Duration::from_secs(24 * 3600);
-
 /// Options of the log from the settings.
 fn log_options(settings: &Settings) -> Result<logging::Options, ConfigError> {
     let level = level_by_name(&settings.log_level).ok_or_else(|| {
@@ -255,13 +252,8 @@ fn log_options(settings: &Settings) -> Result<logging::Options, ConfigError> {
     Ok(logging::Options { level, json: settings.log_json, file, syslog })
 }
 
-// Detects settings for protection that is not built. An agent does not start if it would be open where its operator
-// expects it to be closed, unless `run_unprotected` accepts that.
-//
-// Pure: the merged configuration in, a list of problems out. Settings whose protection exists (`acl`, `encrypt`,
-// `verify_incoming`) pass.
-
-/// Settings for protection that is not built, each with what stays open without it.
+/// Settings for protection that is not built, each with what stays open without it. An agent does not start if it would be
+/// open where its operator expects it to be closed, unless `run_unprotected` accepts that.
 fn find_unbuilt(merged: &Map<String, Value>) -> Vec<String> {
     let enabled = merged.get("auto_config").and_then(|table| table.get("enabled"));
     let requested = enabled == Some(&Value::Bool(true));

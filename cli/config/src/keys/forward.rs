@@ -20,6 +20,7 @@ settings! {
         help: "Close connections to an instance when it becomes critical." }
     max_connections: usize { default_of: default_of!(ForwardOptions, max_connections), reload: Now, min: Some(1),
         help: "Maximum number of connections of all forwards." }
-    max_connections_each: usize { default_of: default_of!(ForwardOptions, max_connections_each), reload: Now, min: Some(1),
+    max_connections_each: usize { default_of: default_of!(ForwardOptions, max_connections_each), reload: Now,
+        min: Some(1),
         help: "Maximum number of connections of one forward." }
 }

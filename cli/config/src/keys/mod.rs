@@ -8,7 +8,7 @@ mod forward;
 mod unsupported;
 mod watch;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use usher_api::{MAX_VALUE_LIMIT, Options as ApiOptions};
 use usher_catalog::autopilot::AutopilotConfig;
@@ -18,7 +18,7 @@ use usher_model::{
     check::MAX_OUTPUT_BYTES,
     definition::{RawCheck, RawService},
 };
-use usher_syntax::default_of;
+use usher_syntax::{default_of, schema::key::FileText as _};
 
 pub(crate) use self::{
     acl::{Acl, AclTokens},
@@ -31,6 +31,9 @@ use super::key::{
     Reload::{NotForChecks, Now, Replaced},
     SettingGroup, settings,
 };
+
+/// Rotation age of log files, also if the configured one is not positive.
+pub(crate) const LOG_ROTATE_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Table of the top-level keys.
 pub(crate) const AGENT_TABLE: &KeyTable = Settings::TABLE;
@@ -181,7 +184,7 @@ settings! {
         help: "Also write the log to this file. A path that ends in `/` is a folder, where the file is `usher.log`." }
     log_rotate_bytes: i64 { default: "0", flags: &["log-rotate-bytes"],
         help: "Maximum size of a log file in bytes before a new one begins. 0 for no limit. Older files have a time in their names." }
-    log_rotate_duration: DurationNs { default: "24h", flags: &["log-rotate-duration"],
+    log_rotate_duration: DurationNs { default_of: Some(|| LOG_ROTATE_AGE.file_text()), flags: &["log-rotate-duration"],
         help: "Maximum age of a log file before a new one begins." }
     log_rotate_max_files: i64 { default: "0", flags: &["log-rotate-max-files"],
         help: "Number of older log files to keep. 0 for all, -1 for none." }
