@@ -19,7 +19,7 @@
 //! - `bootstrap`, `configuration_change`, `leadership`, `leader_contact`: clusters of several servers.
 //! - `quorum_recovery`: recovery by `peers.json`. `failure`: fatal errors. `telemetry`: metrics. `start`: startup.
 //!
-//! Depends on the catalog's commands and state, and on `usher_transport`; not on agents, DNS or HTTP.
+//! Depends on the catalog's commands and state, and on `usher_net::transport`; not on agents, DNS or HTTP.
 
 mod bootstrap;
 mod codec;

@@ -2,7 +2,7 @@
 //! status, when, and why.
 //!
 //! ```text
-//!   catalog ─► journal: changed services ─► transition: compares the two states ─► change_log, kept in memory
+//!   catalog ─► journal: changed services ─► transition: compares the two states ─► a log, kept in memory
 //! ```
 
 mod transition;

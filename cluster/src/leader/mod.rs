@@ -5,9 +5,9 @@
 //!   members ─► catalog_maintenance ─► host_census ─► reconcile, node_takeover (pure) ─► commands ─► catalog
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
 //!   sessions, leases, lock delays ─► expiration_timers (pure) ─► commands ─► catalog
-//!   a full disk ─► disk_full_handover ─► another leader
-//!   fail-open rules that have ended ─► fail_open_expiry ─► command ─► catalog
-//!   a restore that stands still ─► stale_restores ─► command ─► catalog
+//!   a full disk ─► leader_loop ─► another leader
+//!   fail-open rules that have ended ─► leader_loop ─► command ─► catalog
+//!   a restore that stands still ─► leader_loop ─► command ─► catalog
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog
 //! ```

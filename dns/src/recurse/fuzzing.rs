@@ -37,6 +37,7 @@ const STALE: Duration = Duration::from_secs(3600);
 const ID: [u8; 2] = *b"\xc1\xd2";
 
 /// The first byte selects the client's flags and EDNS, the rest is the reply.
+#[cfg_attr(not(feature = "fuzzing"), expect(unreachable_pub, reason = "only that feature exports it"))]
 pub fn run(bytes: &[u8]) {
     let Some((options, reply)) = bytes.split_first() else { return };
     let packet = packet(*options, reply);

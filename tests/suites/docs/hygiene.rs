@@ -226,9 +226,10 @@ fn the_layers_point_downwards() {
             // Health checks query resolvers as clients do, independently of the DNS server.
             let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dial/resolver"];
             let asks = asks.iter().any(|module| source.path.starts_with(module));
-            // The simulation has a command line.
-            let is_exempt =
-                asks || source.path.ends_with("hygiene.rs") || source.path.starts_with("cluster/simulation");
+            // The simulation has a command line, and the log has a name for the lines of each crate.
+            let is_exempt = asks
+                || source.path.starts_with("cluster/simulation")
+                || ["hygiene.rs", "logging/record.rs"].iter().any(|file| source.path.ends_with(file));
             if !source.path.starts_with(folder) || is_exempt {
                 return vec![];
             }

@@ -1,9 +1,9 @@
 //! Mirrors two clusters into each other, so that both answer every name while hosts move from Consul to Usher.
 //!
 //! ```text
-//!   Consul ─► side_state: its current data ─┐
+//!   Consul ─► blocking queries: its data ───┐
 //!                                           ├─► plan: operations to write ─► transactions
-//!   Usher  ─► side_state ───────────────────┘
+//!   Usher  ─► blocking queries ─────────────┘
 //! ```
 //!
 //! - [`catalog`]: nodes with their services and checks. Copies have a mark and are never copied again, so there are no

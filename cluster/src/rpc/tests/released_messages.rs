@@ -6,7 +6,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use usher_catalog::{
     SnapshotRecord, SubscriptionKey,
     command::{Command, Registration},
-    proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
 use usher_model::check::{CheckDefinition, CheckSpec};
@@ -19,6 +18,7 @@ use crate::{
         admission::{IdentifiedRequest, JoinReply, JoinRequest},
         certificate_rpc,
         message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+        released::ReleasedError,
         snapshot_rpc::{self, SnapshotFreshness, SnapshotRequest},
         wire,
     },
@@ -53,7 +53,12 @@ fn all_messages_are_those_of_the_release_before() {
         check(recorded, "request", || samples::<RpcRequest>(&["Piece"]));
         check(recorded, "command", commands_with_own_encodings);
         check(recorded, "response", || samples::<RpcResponse>(&[]));
-        check(recorded, "failure", || samples::<ClusterError>(&[]));
+        recorded.named_fields(
+            "failure",
+            || samples::<ReleasedError>(&[]),
+            |error| wire::encode(error, wire::REQUEST_LIMIT).unwrap().to_vec(),
+            |bytes| ReleasedError::of(&wire::decode_error(bytes).unwrap()),
+        );
         check(recorded, "subscription key", || samples::<SubscriptionKey>(&[]));
         check(recorded, "subscription", || samples::<SubscribeRequest>(&[]));
         check(recorded, "update", || samples::<SubscriptionUpdate>(&[]));

@@ -16,8 +16,8 @@ pub trait DnsInspector: Send + Sync {
         over_tcp: bool,
     ) -> Inspection<'a, Result<Explanation, InspectionError>>;
 
-    /// The instances that a client on this host gets for a service, or for a DNS name of one or of a prepared query. With them
-    /// comes that DNS name.
+    /// The instances that a client on this host gets for a service, or for a DNS name of one or of a prepared query. With
+    /// them comes that DNS name.
     fn instances<'a>(&'a self, name: &'a str) -> Inspection<'a, Result<(String, InstanceList), InspectionError>>;
 
     /// The service that `name` refers to, if it is one in this datacenter.
