@@ -207,14 +207,13 @@ fn sources(source: &Arc<WholeCatalogSource>) -> DnsSources {
 
 fn client(fixture: &DnsFixture) -> Arc<WholeCatalogSource> {
     let catalog = Arc::new(Catalog::partial());
-    let source = Arc::new(WholeCatalogSource {
+    Arc::new(WholeCatalogSource {
         state: fixture.state.clone(),
         filled: Mutex::new(CatalogState::new_subscribed()),
-        catalog: catalog.clone(),
+        catalog,
         subscriptions: AtomicUsize::new(0),
         down: AtomicBool::new(false),
-    });
-    source
+    })
 }
 
 async fn ask_server(server: SocketAddr, query_text: &str, tcp: bool) -> String {
