@@ -1,11 +1,14 @@
 //! Resolves tokens to permissions on one agent, for HTTP, DNS and RPC.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
 use usher_model::permission::{AccessLevel, AclRule, Permission, PermissionDenied, Resource};
-use usher_platform::clock;
 use uuid::Uuid;
 
 use super::{
@@ -340,7 +343,8 @@ impl AclResolver {
 }
 
 fn unix_millis() -> u64 {
-    clock::unix_millis()
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Result of a token lookup.
