@@ -1,4 +1,4 @@
-//! What every handler works with: the request, the state that all requests share, and the reply.
+//! The tools of every handler: the request, the state that all requests share, and the reply.
 //!
 //! [`context`] has permissions and datacenters, [`query`] consistency and blocking queries, [`params`] and [`body`] the
 //! input, [`reply`] results and errors. [`forward`] passes a request on to another agent.

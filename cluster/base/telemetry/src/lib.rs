@@ -1,4 +1,4 @@
-//! What an agent tells about itself. Knows nothing of the agent.
+//! The log, the audit log and the metrics of an agent. Knows nothing of the agent.
 //!
 //! - [`logging`]: log lines and their destinations. [`audit`]: the audit log.
 //! - [`metrics`]: the recorder of metrics, and their formats.

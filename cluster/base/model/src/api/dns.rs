@@ -1,4 +1,4 @@
-//! What an agent tells about its DNS, at `/v1/agent/dns/…` and on its page.
+//! Reports on the DNS of an agent, at `/v1/agent/dns/…` and on its page.
 
 use std::{
     net::{IpAddr, SocketAddr},
