@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 use usher_client::{
     ApiClient, ClientError,
@@ -11,6 +11,7 @@ use usher_client::{
     settings::ClientSettings,
     subprocess::CommandSignals,
 };
+use usher_model::api::AgentSelf;
 
 use crate::{
     commands::{CommandError, error::ErrorContext},
@@ -110,9 +111,9 @@ pub async fn run(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exi
 }
 
 /// ID of an agent's node.
-async fn fetch_node_id(client: &ApiClient) -> Result<Value, ClientError> {
-    let agent: Value = client.get(client.agent_request("/v1/agent/self")).await?;
-    Ok(agent.pointer("/Config/NodeID").cloned().unwrap_or_default())
+async fn fetch_node_id(client: &ApiClient) -> Result<String, ClientError> {
+    let agent: AgentSelf = client.get(client.agent_request("/v1/agent/self")).await?;
+    Ok(agent.config.node_id)
 }
 
 async fn wait_until_in_sync(sync_status: &SyncStatus) {

@@ -8,8 +8,9 @@ use std::{
     process::ExitCode,
 };
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::NamedTempFile;
+use usher_model::api::TokenView;
 use usher_net::error_text;
 
 use super::{
@@ -72,11 +73,12 @@ pub async fn run(args: &Args, acl: &AclClient, _out: &mut Output) -> Result<Exit
     let sink = TokenSink::beside(path).map_err(|error| unwritten(path, &error))?;
     let meta: BTreeMap<&str, &str> = args.meta.iter().map(|pair| (pair.key.as_str(), pair.value.as_str())).collect();
     let body = json!({"AuthMethod": args.method, "BearerToken": bearer.trim(), "Meta": meta});
-    let token: Value = acl.client.post(acl.write_request("/v1/acl/login"), &body).await.context("Error logging in")?;
-    let Some(secret) = token.get("SecretID").and_then(Value::as_str) else {
+    let token: TokenView =
+        acl.client.post(acl.write_request("/v1/acl/login"), &body).await.context("Error logging in")?;
+    if token.secret_id.is_empty() {
         return Err(CommandError::Other("Error logging in: the agent's response has no SecretID".into()));
-    };
-    sink.persist(secret).map_err(|error| unwritten(path, &error))?;
+    }
+    sink.persist(&token.secret_id).map_err(|error| unwritten(path, &error))?;
     Ok(ExitCode::SUCCESS)
 }
 

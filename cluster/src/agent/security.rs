@@ -8,10 +8,10 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
-use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use usher_catalog::authz::AclSettings;
 use usher_gossip::{Keyring, SecurityReporter, membership::MemberStatus};
+use usher_model::api::SecuritySettings;
 use usher_net::transport::AgentTransport;
 use usher_platform::clock;
 
@@ -22,29 +22,6 @@ use crate::server_member::ServerMember;
 const MAX_REQUESTS: usize = 16;
 /// Bytes of a hash that are told: enough to compare, and no help in finding a key.
 const HASH_BYTES: usize = 6;
-
-/// How an agent is secured.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct SecuritySettings {
-    /// `off`, or the policy where no rule applies: `deny` or `allow`, with `, not enforced` if that is so.
-    pub access_control: String,
-    /// The settings of TLS between agents that are on, such as `verify_outgoing`.
-    #[serde(rename = "TLS")]
-    pub tls: BTreeSet<String>,
-    /// Hash of the trusted certificate authorities; empty if there are none.
-    pub authorities: String,
-    /// Hash of the authority with which a server signs certificates; empty if it signs none.
-    pub signer: String,
-    /// Expiry of the certificate for other agents, in seconds since 1970.
-    pub certificate_ends: Option<u64>,
-    /// Hash of the key that gossip is encrypted with; empty if it is not encrypted.
-    pub gossip_key: String,
-    /// Number of keys that gossip is decrypted with.
-    pub gossip_keys: usize,
-    /// Its clock, in milliseconds since 1970.
-    pub clock: u64,
-}
 
 /// A member, and how it is secured.
 #[derive(Clone, Debug, PartialEq, Eq)]

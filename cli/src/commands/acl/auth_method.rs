@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value};
+use usher_model::api::AuthMethodView;
 use usher_syntax::{duration, values::go_duration};
 
 use super::{
@@ -146,9 +147,12 @@ impl Command {
 }
 
 impl EntrySelector for AuthMethodSelector {
+    type Entry = AuthMethodView;
+    type Listed = AuthMethodView;
+
     const KIND: AclResource = AUTH_METHOD;
-    const RENDER: fn(&Value, bool) -> String = render::auth_method;
-    const RENDER_LIST: fn(&[Value], bool) -> String = render::auth_methods;
+    const RENDER: fn(&AuthMethodView, bool) -> String = render::auth_method;
+    const RENDER_LIST: fn(&[AuthMethodView], bool) -> String = render::auth_methods;
 
     async fn resolve_id(&self, _acl: &AclClient) -> Result<String, CommandError> {
         match self.name.as_str() {

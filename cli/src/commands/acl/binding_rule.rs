@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::{Map, Value};
+use usher_model::api::BindingRuleView;
 
 use super::{
     AclClient,
@@ -132,9 +133,12 @@ impl Command {
 }
 
 impl EntrySelector for BindingRuleSelector {
+    type Entry = BindingRuleView;
+    type Listed = BindingRuleView;
+
     const KIND: AclResource = BINDING_RULE;
-    const RENDER: fn(&Value, bool) -> String = render::binding_rule;
-    const RENDER_LIST: fn(&[Value], bool) -> String = render::binding_rules;
+    const RENDER: fn(&BindingRuleView, bool) -> String = render::binding_rule;
+    const RENDER_LIST: fn(&[BindingRuleView], bool) -> String = render::binding_rules;
 
     async fn resolve_id(&self, acl: &AclClient) -> Result<String, CommandError> {
         if self.id.is_empty() {
@@ -179,8 +183,10 @@ async fn create(args: &CreateBindingRule, acl: &AclClient, out: &mut Output) -> 
 
 async fn list(args: &ListBindingRules, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut rules = acl.list(BINDING_RULE).await.context("Failed to retrieve the binding rule list")?;
-    rules.retain(|rule| args.method.as_deref().is_none_or(|method| render::text_field(rule, "AuthMethod") == method));
-    args.common.output.print(out, rules.as_slice(), render::binding_rules)?;
+    rules.retain(|rule| {
+        args.method.as_deref().is_none_or(|method| rule.get("AuthMethod").is_some_and(|it| it == method))
+    });
+    args.common.output.print(out, rules.into(), |rules: &Vec<_>, meta| render::binding_rules(rules, meta))?;
     Ok(ExitCode::SUCCESS)
 }
 

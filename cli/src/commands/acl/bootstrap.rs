@@ -45,7 +45,7 @@ pub(super) async fn run(args: &Args, acl: &AclClient, out: &mut Output) -> Resul
         }
     }
     .context(failed)?;
-    args.output.print(out, &token, render::token)?;
+    args.output.print(out, token, render::token)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
@@ -15,12 +16,15 @@ use crate::{
 
 /// Flags that select an entry of one kind.
 pub trait EntrySelector: clap::Args {
-    /// The kind.
+    /// An entry by itself, and in a list.
+    type Entry: DeserializeOwned;
+    type Listed: DeserializeOwned;
+
     const KIND: AclResource;
     /// Formats an entry as text. The second argument is whether to show indexes.
-    const RENDER: fn(&Value, bool) -> String;
+    const RENDER: fn(&Self::Entry, bool) -> String;
     /// Formats a list of entries as text.
-    const RENDER_LIST: fn(&[Value], bool) -> String;
+    const RENDER_LIST: fn(&[Self::Listed], bool) -> String;
 
     /// ID of the selected entry.
     fn resolve_id(&self, acl: &AclClient) -> impl Future<Output = Result<String, CommandError>>;
@@ -70,7 +74,7 @@ impl ListEntries {
         let acl = AclClient::new(&self.common.acl)?;
         block_on(async {
             let entries = acl.list(T::KIND).await.context(format!("Failed to retrieve the {} list", T::KIND.name))?;
-            self.common.output.print(out, entries.as_slice(), T::RENDER_LIST)?;
+            self.common.output.print(out, entries.into(), |all: &Vec<_>, meta| T::RENDER_LIST(all, meta))?;
             Ok(ExitCode::SUCCESS)
         })
     }
@@ -95,7 +99,7 @@ impl AclCommonFlags {
         out: &mut Output,
         entry: Value,
     ) -> Result<ExitCode, CommandError> {
-        self.output.print(out, &T::KIND.complete(entry), T::RENDER)?;
+        self.output.print(out, T::KIND.complete(entry), T::RENDER)?;
         Ok(ExitCode::SUCCESS)
     }
 }

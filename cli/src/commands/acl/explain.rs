@@ -2,14 +2,12 @@
 
 use std::process::ExitCode;
 
+use serde::Deserialize as _;
 use serde_json::Value;
 use usher_client::request_target::RequestTarget;
+use usher_model::api::{PermissionExplanation, TokenSummary};
 
-use super::{
-    AclClient, AclFlags,
-    client::TOKEN,
-    render::{self, AclOutputFlags},
-};
+use super::{AclClient, AclFlags, client::TOKEN, render::AclOutputFlags};
 use crate::{
     commands::{CommandError, error::ErrorContext},
     output::Output,
@@ -64,8 +62,8 @@ pub(super) async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, Comma
             acl.client.get(query.request(&acl, SELF_TOKEN)).await.context(context)?
         }
     };
-    args.output.print(out, &response, |response, _| render_explanation(response))?;
-    let is_allowed = response.get("Allowed").and_then(Value::as_bool).unwrap_or_default();
+    let is_allowed = PermissionExplanation::deserialize(&response).is_ok_and(|it| it.allowed);
+    args.output.print(out, response, |explanation, _| render_explanation(explanation))?;
     Ok(if is_allowed { ExitCode::SUCCESS } else { ExitCode::from(EXIT_DENIED) })
 }
 
@@ -121,22 +119,13 @@ impl<'a> PermissionQuery<'a> {
 }
 
 /// Formats an explanation: the sentence first, then the rule and its sources.
-fn render_explanation(response: &Value) -> String {
-    let mut lines = vec![render::text_field(response, "Words").to_owned()];
-    let mut row = |name: &str, value: &str| {
-        if !value.is_empty() {
-            lines.push(format!("{:<9}{value}", format!("{name}:")));
-        }
-    };
-    if let Some(token) = response.get("Token") {
-        let (id, description) = (render::text_field(token, "AccessorID"), render::text_field(token, "Description"));
-        row("Token", &if description.is_empty() { id.to_owned() } else { format!("{id} ({description})") });
-    }
-    row("Rule", render::text_field(response, "Rule"));
-    for source in response.get("Sources").and_then(Value::as_array).into_iter().flatten() {
-        row("From", source.as_str().unwrap_or_default());
-    }
-    lines.join("\n")
+fn render_explanation(explanation: &PermissionExplanation) -> String {
+    let PermissionExplanation { words, token: TokenSummary { accessor_id: id, description }, rule, sources, .. } =
+        explanation;
+    let token = if description.is_empty() { id.clone() } else { format!("{id} ({description})") };
+    let rows = [("Token:", &token), ("Rule:", rule)].into_iter().chain(sources.iter().map(|it| ("From:", it)));
+    let rows = rows.filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name:<9}{value}"));
+    [words.clone()].into_iter().chain(rows).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

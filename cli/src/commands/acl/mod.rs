@@ -6,7 +6,8 @@
 //!
 //! Each kind of entry has a file with its flags and its commands to create and update one. [`entry`] has the others.
 //!
-//! Entries stay complete JSON objects, so that an update preserves unknown fields.
+//! Text is made from the types of the API. An update and `-format=json` use the response as it is, which preserves the
+//! fields that only other versions know.
 
 mod agent_token;
 mod auth_method;

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::{Map, Value, json};
+use usher_model::api::{PolicySummaryView, PolicyView};
 
 use super::{
     AclClient,
@@ -135,9 +136,12 @@ impl Command {
 }
 
 impl EntrySelector for PolicySelector {
+    type Entry = PolicyView;
+    type Listed = PolicySummaryView;
+
     const KIND: AclResource = POLICY;
-    const RENDER: fn(&Value, bool) -> String = render::policy;
-    const RENDER_LIST: fn(&[Value], bool) -> String = render::policies;
+    const RENDER: fn(&PolicyView, bool) -> String = render::policy;
+    const RENDER_LIST: fn(&[PolicySummaryView], bool) -> String = render::policies;
 
     async fn resolve_id(&self, acl: &AclClient) -> Result<String, CommandError> {
         acl.resolve_id_or_name(POLICY, &self.id, &self.name).await

@@ -3,11 +3,9 @@
 use std::process::ExitCode;
 
 use serde_json::Value;
+use usher_model::api::DenialView;
 
-use super::{
-    AclClient, AclFlags,
-    render::{self, AclOutputFlags},
-};
+use super::{AclClient, AclFlags, render::AclOutputFlags};
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::{Output, columns::columns},
@@ -36,18 +34,18 @@ pub struct Args {
 pub(super) async fn run(args: &Args, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let refused: Option<Vec<Value>> =
         acl.client.get(acl.read_request("/v1/acl/refused")).await.context("Error listing refused requests")?;
-    args.output.print(out, refused.unwrap_or_default().as_slice(), |refused, _| render_table(refused))?;
+    args.output.print(out, refused.unwrap_or_default().into(), |refused: &Vec<_>, _| render_table(refused))?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn render_table(refused: &[Value]) -> String {
+fn render_table(refused: &[DenialView]) -> String {
     if refused.is_empty() {
         return "No request would have been refused.".to_owned();
     }
-    let cells = |entry: &Value| {
-        let times = entry.get("Times").and_then(Value::as_u64).unwrap_or_default().to_string();
-        let fields = ["Permission", "Name", "Way", "Last", "AccessorID", "Description"];
-        [times].into_iter().chain(fields.map(|field| render::text_field(entry, field).to_owned())).collect::<Vec<_>>()
+    let cells = |it: &DenialView| {
+        [&it.times.to_string(), &it.permission, &it.name, &it.way, &it.last, &it.accessor_id, &it.description]
+            .map(String::clone)
+            .to_vec()
     };
     let head = ["Times", "Permission", "Name", "By", "Last", "Token", "Description"].map(str::to_owned).to_vec();
     columns([head].into_iter().chain(refused.iter().map(cells)))

@@ -1,8 +1,14 @@
 //! Formats ACL entries as text in the layout of Consul's commands, or as JSON. Pure, except for [`AclOutputFlags::print`].
 
+use std::fmt::Display;
+
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use usher_model::api::{
+    AclLink, AuthMethodView, BindingRuleView, ExpandedTokenView, LinksView, PolicySummaryView, PolicyView, RoleView,
+    TemplatedPolicyView, TokenView,
+};
 
 use crate::{
     commands::{
@@ -30,18 +36,15 @@ pub(super) struct AclOutputFlags {
 }
 
 impl AclOutputFlags {
-    /// Prints a result as JSON, or formatted by `text`, whose second argument is whether to show indexes.
-    pub(super) fn print<T: Serialize + ?Sized>(
+    /// Prints a response as it is, or formatted by `text`, whose second argument is whether to show indexes.
+    pub(super) fn print<T: DeserializeOwned>(
         self,
         out: &mut Output,
-        result: &T,
+        response: Value,
         text: impl Fn(&T, bool) -> String,
     ) -> Result<(), CommandError> {
-        if self.format.print_if_json(out, result)? {
-            return Ok(());
-        }
-        let text = text(result, self.meta);
-        if !text.is_empty() {
+        let text = self.format.print_or_parse(out, response)?.map(|result| text(&result, self.meta));
+        if let Some(text) = text.filter(|text| !text.is_empty()) {
             out.line(text)?;
         }
         Ok(())
@@ -49,121 +52,120 @@ impl AclOutputFlags {
 }
 
 /// A token with its links.
-pub(super) fn token(entry: &Value, meta: bool) -> String {
-    let formatter = EntryFormatter::of(entry, WIDE)
-        .field("AccessorID", "AccessorID")
-        .field_if_set("SecretID", "SecretID")
-        .field("Description", "Description")
-        .field("Local", "Local")
-        .field_if_set("Auth Method", "AuthMethod")
-        .field_if_set("Create Time", "CreateTime")
-        .field_if_set("Expiration Time", "ExpirationTime");
-    formatter.meta(meta).links().done()
+pub(super) fn token(token: &TokenView, meta: bool) -> String {
+    EntryLines::new(WIDE)
+        .field("AccessorID", &token.accessor_id)
+        .field_if_set("SecretID", &token.secret_id)
+        .field("Description", &token.description)
+        .field("Local", token.local)
+        .field_if_set("Auth Method", &token.auth_method)
+        .field_if_set("Create Time", &time(&token.create_time))
+        .field_if_set("Expiration Time", &time(&token.expiration_time))
+        .meta(meta, &token.hash, [token.create_index, token.modify_index])
+        .links(&token.links)
+        .done()
 }
 
 /// Tokens, separated by empty lines.
-pub(super) fn tokens(entries: &[Value], meta: bool) -> String {
-    entries.iter().map(|entry| token(entry, meta)).collect::<Vec<_>>().join("\n\n")
+pub(super) fn tokens(tokens: &[TokenView], meta: bool) -> String {
+    tokens.iter().map(|it| token(it, meta)).collect::<Vec<_>>().join("\n\n")
 }
 
 /// A token with the rules of its policies and roles, as far as the agent returns them.
-pub(super) fn expanded_token(entry: &Value, meta: bool) -> String {
-    let mut parts = vec![token(entry, meta)];
-    for expanded in list_field(entry, "ExpandedRoles") {
-        parts.push(format!("Role {}:\n{}", text_field(expanded, "Name"), indented(&role(expanded, meta))));
+pub(super) fn expanded_token(expanded: &ExpandedTokenView, meta: bool) -> String {
+    let mut parts = vec![token(&expanded.token, meta)];
+    for it in &expanded.expanded_roles {
+        parts.push(format!("Role {}:\n{}", it.name, indented(&role(it, meta))));
     }
-    for expanded in list_field(entry, "ExpandedPolicies") {
-        parts.push(format!("Policy {}:\n{}", text_field(expanded, "Name"), indented(&policy(expanded, meta))));
+    for it in &expanded.expanded_policies {
+        parts.push(format!("Policy {}:\n{}", it.name, indented(&policy(it, meta))));
     }
-    let default = text_field(entry, "AgentACLDefaultPolicy");
-    if !default.is_empty() {
-        parts.push(format!("Default policy: {default}"));
+    if !expanded.default_policy.is_empty() {
+        parts.push(format!("Default policy: {}", expanded.default_policy));
     }
     parts.join("\n\n")
 }
 
 /// A policy with its rules.
-pub(super) fn policy(entry: &Value, meta: bool) -> String {
-    let formatter = EntryFormatter::of(entry, NARROW)
-        .field("ID", "ID")
-        .field("Name", "Name")
-        .field("Description", "Description")
-        .field("Datacenters", "Datacenters")
-        .meta(meta);
-    let rules = text_field(entry, "Rules");
-    format!("{}\nRules:\n{rules}", formatter.done()).trim_end().to_owned()
+pub(super) fn policy(policy: &PolicyView, meta: bool) -> String {
+    let lines = EntryLines::new(NARROW)
+        .field("ID", &policy.id)
+        .field("Name", &policy.name)
+        .field("Description", &policy.description)
+        .field("Datacenters", policy.datacenters.join(", "))
+        .meta(meta, &policy.hash, [policy.create_index, policy.modify_index]);
+    format!("{}\nRules:\n{}", lines.done(), policy.rules).trim_end().to_owned()
 }
 
 /// Policies without their rules.
-pub(super) fn policies(entries: &[Value], meta: bool) -> String {
-    titled(entries, "Name", |entry| {
-        let formatter = EntryFormatter::of(entry, NARROW).field("ID", "ID").field("Description", "Description");
-        formatter.field("Datacenters", "Datacenters").meta(meta)
+pub(super) fn policies(policies: &[PolicySummaryView], meta: bool) -> String {
+    joined(policies, |it| {
+        let lines = EntryLines::new(NARROW).field("ID", &it.id).field("Description", &it.description);
+        let lines = lines.field("Datacenters", it.datacenters.as_deref().unwrap_or_default().join(", "));
+        lines.meta(meta, &it.hash, [it.create_index, it.modify_index]).below(&it.name)
     })
 }
 
 /// A role with its links.
-pub(super) fn role(entry: &Value, meta: bool) -> String {
-    let formatter =
-        EntryFormatter::of(entry, NARROW).field("ID", "ID").field("Name", "Name").field("Description", "Description");
-    formatter.meta(meta).links().done()
+pub(super) fn role(role: &RoleView, meta: bool) -> String {
+    add_role(EntryLines::new(NARROW).field("ID", &role.id).field("Name", &role.name), role, meta).done()
 }
 
 /// Roles, each below its name.
-pub(super) fn roles(entries: &[Value], meta: bool) -> String {
-    titled(entries, "Name", |entry| {
-        let formatter = EntryFormatter::of(entry, NARROW).field("ID", "ID").field("Description", "Description");
-        formatter.meta(meta).links()
-    })
+pub(super) fn roles(roles: &[RoleView], meta: bool) -> String {
+    joined(roles, |it| add_role(EntryLines::new(NARROW).field("ID", &it.id), it, meta).below(&it.name))
+}
+
+fn add_role(lines: EntryLines, role: &RoleView, meta: bool) -> EntryLines {
+    let lines = lines.field("Description", &role.description);
+    lines.meta(meta, &role.hash, [role.create_index, role.modify_index]).links(&role.links)
 }
 
 /// An auth method with its configuration.
-pub(super) fn auth_method(entry: &Value, meta: bool) -> String {
-    let formatter = EntryFormatter::of(entry, NARROW + 1)
-        .field("Name", "Name")
-        .field("Type", "Type")
-        .field_if_set("DisplayName", "DisplayName")
-        .field("Description", "Description")
-        .field_if_set("MaxTokenTTL", "MaxTokenTTL")
-        .field_if_set("TokenLocality", "TokenLocality")
-        .meta(meta);
-    let config = entry.get("Config").and_then(|config| pretty_json(config, "  ").ok()).unwrap_or_default();
-    format!("{}\nConfig:\n{config}", formatter.done())
+pub(super) fn auth_method(method: &AuthMethodView, meta: bool) -> String {
+    let lines = EntryLines::new(NARROW + 1)
+        .field("Name", &method.name)
+        .field("Type", &method.kind)
+        .field_if_set("DisplayName", &method.display_name)
+        .field("Description", &method.description)
+        .field_if_set("MaxTokenTTL", &method.max_token_ttl)
+        .field_if_set("TokenLocality", &method.token_locality)
+        .meta(meta, "", [method.create_index, method.modify_index]);
+    let config = method.config.as_ref().and_then(|config| pretty_json(config, "  ").ok()).unwrap_or_default();
+    format!("{}\nConfig:\n{config}", lines.done())
 }
 
 /// Auth methods, each below its name.
-pub(super) fn auth_methods(entries: &[Value], meta: bool) -> String {
-    titled(entries, "Name", |entry| {
-        let formatter =
-            EntryFormatter::of(entry, NARROW).field("Type", "Type").field_if_set("DisplayName", "DisplayName");
-        formatter.field("Description", "Description").meta(meta)
+pub(super) fn auth_methods(methods: &[AuthMethodView], meta: bool) -> String {
+    joined(methods, |it| {
+        let lines = EntryLines::new(NARROW).field("Type", &it.kind).field_if_set("DisplayName", &it.display_name);
+        lines.field("Description", &it.description).meta(meta, "", [it.create_index, it.modify_index]).below(&it.name)
     })
 }
 
-/// A binding rule.
-pub(super) fn binding_rule(entry: &Value, meta: bool) -> String {
-    add_binding_fields(EntryFormatter::of(entry, NARROW).field("ID", "ID")).meta(meta).done()
+pub(super) fn binding_rule(rule: &BindingRuleView, meta: bool) -> String {
+    add_binding_rule(EntryLines::new(NARROW).field("ID", &rule.id), rule, meta).done()
 }
 
 /// Binding rules, each below its ID.
-pub(super) fn binding_rules(entries: &[Value], meta: bool) -> String {
-    titled(entries, "ID", |entry| add_binding_fields(EntryFormatter::of(entry, NARROW)).meta(meta))
+pub(super) fn binding_rules(rules: &[BindingRuleView], meta: bool) -> String {
+    joined(rules, |it| add_binding_rule(EntryLines::new(NARROW), it, meta).below(&it.id))
 }
 
-fn add_binding_fields(formatter: EntryFormatter<'_>) -> EntryFormatter<'_> {
-    formatter
-        .field("AuthMethod", "AuthMethod")
-        .field("Description", "Description")
-        .field("BindType", "BindType")
-        .field("BindName", "BindName")
-        .field_if_set("BindVars", "BindVars")
-        .field("Selector", "Selector")
+fn add_binding_rule(lines: EntryLines, rule: &BindingRuleView, meta: bool) -> EntryLines {
+    let variables = rule.bind_vars.as_ref().and_then(|it| serde_json::to_string(it).ok());
+    lines
+        .field("AuthMethod", &rule.auth_method)
+        .field("Description", &rule.description)
+        .field("BindType", &rule.bind_type)
+        .field("BindName", &rule.bind_name)
+        .field_if_set("BindVars", &variables.unwrap_or_default())
+        .field("Selector", &rule.selector)
+        .meta(meta, "", [rule.create_index, rule.modify_index])
 }
 
-fn titled<'a>(entries: &'a [Value], title: &str, formatter: impl Fn(&'a Value) -> EntryFormatter<'a>) -> String {
-    let format_entry =
-        |entry: &'a Value| format!("{}:\n{}", text_field(entry, title), indented(&formatter(entry).done()));
-    entries.iter().map(format_entry).collect::<Vec<_>>().join("\n")
+fn joined<T>(entries: &[T], format: impl Fn(&T) -> String) -> String {
+    entries.iter().map(format).collect::<Vec<_>>().join("\n")
 }
 
 fn indented(text: &str) -> String {
@@ -171,109 +173,76 @@ fn indented(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Builds the lines for one entry.
-struct EntryFormatter<'a> {
-    entry: &'a Value,
+/// The lines of one entry.
+struct EntryLines {
+    /// Column of the values.
     width: usize,
     lines: Vec<String>,
 }
 
-impl<'a> EntryFormatter<'a> {
-    fn of(entry: &'a Value, width: usize) -> Self {
-        Self { entry, width, lines: Vec::new() }
+impl EntryLines {
+    fn new(width: usize) -> Self {
+        Self { width, lines: Vec::new() }
     }
 
     /// Adds a field, even if it is empty.
-    fn field(mut self, name: &str, field: &str) -> Self {
-        let value = format_value(field, self.entry.get(field).unwrap_or(&Value::Null));
+    fn field(mut self, name: &str, value: impl Display) -> Self {
         self.lines.push(format!("{:<width$}{value}", format!("{name}:"), width = self.width).trim_end().to_owned());
         self
     }
 
-    /// Adds a field, unless it is empty.
-    fn field_if_set(self, name: &str, field: &str) -> Self {
-        match self.entry.get(field) {
-            Some(Value::Null) | None => self,
-            Some(Value::String(text)) if text.is_empty() => self,
-            Some(_) => self.field(name, field),
-        }
+    fn field_if_set(self, name: &str, value: &str) -> Self {
+        if value.is_empty() { self } else { self.field(name, value) }
     }
 
-    fn meta(self, shown: bool) -> Self {
+    fn meta(self, shown: bool, hash: &str, [created, modified]: [u64; 2]) -> Self {
         if !shown {
             return self;
         }
-        self.field_if_set("Hash", "Hash").field("Create Index", "CreateIndex").field("Modify Index", "ModifyIndex")
+        self.field_if_set("Hash", &hexadecimal(hash)).field("Create Index", created).field("Modify Index", modified)
     }
 
-    /// Adds the links of a token or a role.
-    fn links(mut self) -> Self {
-        let link = |link: &Value| format!("{} - {}", text_field(link, "ID"), text_field(link, "Name"));
-        let node =
-            |node: &Value| format!("{} (Datacenter: {})", text_field(node, "NodeName"), text_field(node, "Datacenter"));
-        self.link_list("Policies", "Policies", link);
-        self.link_list("Roles", "Roles", link);
-        self.link_list("Service Identities", "ServiceIdentities", |service| {
-            format!("{} (Datacenters: {})", text_field(service, "ServiceName"), datacenters(service))
-        });
-        self.link_list("Node Identities", "NodeIdentities", node);
-        self.link_list("Templated Policies", "TemplatedPolicies", templated);
-        self
+    fn links(self, links: &LinksView) -> Self {
+        let link = |link: &AclLink| format!("{} - {}", link.id, link.name);
+        self.list("Policies", &links.policies, link)
+            .list("Roles", &links.roles, link)
+            .list("Service Identities", &links.service_identities, |it| {
+                format!("{} (Datacenters: {})", it.service_name, datacenters(&it.datacenters))
+            })
+            .list("Node Identities", &links.node_identities, |it| {
+                format!("{} (Datacenter: {})", it.node_name, it.datacenter)
+            })
+            .list("Templated Policies", &links.templated_policies, templated)
     }
 
-    fn link_list(&mut self, title: &str, field: &str, format_link: impl Fn(&Value) -> String) {
-        let links = list_field(self.entry, field);
+    fn list<T>(mut self, title: &str, links: &[T], format: impl Fn(&T) -> String) -> Self {
         if !links.is_empty() {
             self.lines.push(format!("{title}:"));
-            self.lines.extend(links.iter().map(|link| indented(&format_link(link))));
+            self.lines.extend(links.iter().map(|link| indented(&format(link))));
         }
+        self
     }
 
     fn done(self) -> String {
         self.lines.join("\n")
     }
+
+    fn below(self, title: &str) -> String {
+        format!("{title}:\n{}", indented(&self.done()))
+    }
 }
 
-fn templated(policy: &Value) -> String {
-    let mut lines = vec![text_field(policy, "TemplateName").to_owned()];
-    let name = policy.get("TemplateVariables").map(|variables| text_field(variables, "Name")).unwrap_or_default();
-    if !name.is_empty() {
-        lines.push(format!("{INDENT}Name: {name}"));
+fn templated(policy: &TemplatedPolicyView) -> String {
+    let mut lines = vec![policy.template_name.clone()];
+    if let Some(variables) = policy.template_variables.as_ref().filter(|it| !it.name.is_empty()) {
+        lines.push(format!("{INDENT}Name: {}", variables.name));
     }
-    lines.push(format!("{INDENT}Datacenters: {}", datacenters(policy)));
+    lines.push(format!("{INDENT}Datacenters: {}", datacenters(&policy.datacenters)));
     lines.join("\n")
 }
 
-fn datacenters(link: &Value) -> String {
-    match list_field(link, "Datacenters") {
-        [] => "all".into(),
-        some => joined(some),
-    }
-}
-
-/// Value of a text field.
-pub(super) fn text_field<'a>(entry: &'a Value, field: &str) -> &'a str {
-    entry.get(field).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn list_field<'a>(entry: &'a Value, field: &str) -> &'a [Value] {
-    entry.get(field).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-}
-
-fn joined(values: &[Value]) -> String {
-    values.iter().map(|item| format_value("", item)).collect::<Vec<_>>().join(", ")
-}
-
-/// Formats the value of a field in one line.
-fn format_value(field: &str, value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) if field == "Hash" => hexadecimal(text),
-        Value::String(text) if field.ends_with("Time") => time(text),
-        Value::String(text) => text.clone(),
-        Value::Array(items) => joined(items),
-        other => other.to_string(),
-    }
+fn datacenters(names: &[String]) -> String {
+    if names.is_empty() { "all".into() } else { names.join(", ") }
 }
 
 /// Converts base64, which JSON has for bytes.
@@ -310,6 +279,7 @@ mod tests {
             "NodeIdentities": [{"NodeName": "n1", "Datacenter": "dc1"}],
             "TemplatedPolicies": [{"TemplateName": "builtin/service", "TemplateVariables": {"Name": "api"}}],
         });
+        let entry = serde_json::from_value(entry).unwrap();
         let expected = "\
 AccessorID:       a
 SecretID:         s
@@ -340,7 +310,8 @@ Templated Policies:
         let entries = [
             json!({"ID": "1", "Name": "a", "Description": "d", "Datacenters": null}),
             json!({"ID": "2", "Name": "b", "Description": "", "Datacenters": ["x", "y"]}),
-        ];
+        ]
+        .map(|entry| serde_json::from_value(entry).unwrap());
         let expected = "\
 a:
    ID:           1

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::{Map, Value};
+use usher_model::api::RoleView;
 
 use super::{
     AclClient,
@@ -114,9 +115,12 @@ impl Command {
 }
 
 impl EntrySelector for RoleSelector {
+    type Entry = RoleView;
+    type Listed = RoleView;
+
     const KIND: AclResource = ROLE;
-    const RENDER: fn(&Value, bool) -> String = render::role;
-    const RENDER_LIST: fn(&[Value], bool) -> String = render::roles;
+    const RENDER: fn(&RoleView, bool) -> String = render::role;
+    const RENDER_LIST: fn(&[RoleView], bool) -> String = render::roles;
 
     async fn resolve_id(&self, acl: &AclClient) -> Result<String, CommandError> {
         acl.resolve_id_or_name(ROLE, &self.id, &self.name).await

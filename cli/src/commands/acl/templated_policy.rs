@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use serde_json::{Value, json};
+use usher_model::api::PolicyTemplateView;
 
 use super::{AclClient, client::AclCommonFlags, links, render};
 use crate::{
@@ -77,9 +78,9 @@ impl Command {
 
 async fn list(args: &ListTemplatedPolicies, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = acl.read_request("/v1/acl/templated-policies");
-    let policies: BTreeMap<String, Value> =
-        acl.client.get(request).await.context("Failed to retrieve the templated policies list")?;
-    args.common.output.print(out, &policies, |policies, _| policies.keys().cloned().collect::<Vec<_>>().join("\n"))?;
+    let policies = acl.client.get(request).await.context("Failed to retrieve the templated policies list")?;
+    let names = |all: &BTreeMap<String, PolicyTemplateView>, _| all.keys().cloned().collect::<Vec<_>>().join("\n");
+    args.common.output.print(out, policies, names)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -87,7 +88,7 @@ async fn read(args: &ReadTemplatedPolicy, acl: &AclClient, out: &mut Output) -> 
     let request = acl.read_request("/v1/acl/templated-policy/name").segment(named(&args.name)?);
     let failed = format!("Error reading templated policy \"{}\"", args.name);
     let policy: Value = acl.client.get(request).await.context(failed)?;
-    args.common.output.print(out, &policy, render_template)?;
+    args.common.output.print(out, policy, render_template)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -96,7 +97,7 @@ async fn preview(args: &PreviewTemplatedPolicy, acl: &AclClient, out: &mut Outpu
     let variables = links::template_variables(&args.var)?.unwrap_or_else(|| json!({}));
     let failed = "Failed to generate the templated policy preview";
     let policy: Value = acl.client.post(request, &variables).await.context(failed)?;
-    args.common.output.print(out, &policy, render::policy)?;
+    args.common.output.print(out, policy, render::policy)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -105,10 +106,9 @@ fn named(name: &str) -> Result<&str, CommandError> {
 }
 
 /// Formats a templated policy with the variables in its schema.
-fn render_template(policy: &Value, meta: bool) -> String {
-    let (name, schema) = (render::text_field(policy, "TemplateName"), render::text_field(policy, "Schema"));
+fn render_template(policy: &PolicyTemplateView, meta: bool) -> String {
+    let PolicyTemplateView { template_name: name, description, schema, template } = policy;
     let mut lines = vec![format!("Name:            {name}")];
-    let description = render::text_field(policy, "Description");
     if !description.is_empty() {
         lines.push(format!("Description:     {description}"));
     }
@@ -119,7 +119,7 @@ fn render_template(policy: &Value, meta: bool) -> String {
     lines.push(format!("Example usage:   usher acl token create -templated-policy={name}{var_flags}"));
     if meta {
         lines.push(format!("Schema:\n{}", schema.trim()));
-        lines.push(format!("Raw Template:\n{}", render::text_field(policy, "Template").trim()));
+        lines.push(format!("Raw Template:\n{}", template.trim()));
     }
     lines.join("\n")
 }

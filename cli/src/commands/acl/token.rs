@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value, json};
+use usher_model::api::TokenView;
 use usher_syntax::{duration, values::go_duration};
 
 use super::{
@@ -170,9 +171,12 @@ impl Command {
 }
 
 impl EntrySelector for TokenSelector {
+    type Entry = TokenView;
+    type Listed = TokenView;
+
     const KIND: AclResource = TOKEN;
-    const RENDER: fn(&Value, bool) -> String = render::token;
-    const RENDER_LIST: fn(&[Value], bool) -> String = render::tokens;
+    const RENDER: fn(&TokenView, bool) -> String = render::token;
+    const RENDER_LIST: fn(&[TokenView], bool) -> String = render::tokens;
 
     async fn resolve_id(&self, acl: &AclClient) -> Result<String, CommandError> {
         if self.accessor_id.is_empty() {
@@ -208,12 +212,12 @@ async fn create(args: &CreateToken, acl: &AclClient, out: &mut Output) -> Result
 async fn read(args: &ReadToken, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let id = if args.own { "self".to_owned() } else { args.selector.resolve_id(acl).await? };
     if !args.expanded {
-        args.common.output.print(out, &acl.read(TOKEN, &id).await?, render::token)?;
+        args.common.output.print(out, acl.read(TOKEN, &id).await?, render::token)?;
         return Ok(ExitCode::SUCCESS);
     }
     let request = acl.read_request("/v1/acl/token").segment(&id).with_flag("expanded");
     let token: Value = acl.client.get(request).await.context(format!("Error reading token \"{id}\""))?;
-    args.common.output.print(out, &token, render::expanded_token)?;
+    args.common.output.print(out, token, render::expanded_token)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::AutopilotConfiguration;
+use usher_model::api::{AutopilotConfiguration, AutopilotState};
 use usher_syntax::duration;
 
 use crate::{
@@ -125,45 +125,36 @@ async fn get(args: &GetConfig, client: &ApiClient, out: &mut Output) -> Result<E
 
 async fn state(args: &State, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.cluster_request("/v1/operator/autopilot/state");
-    let state: Value = client.get(request).await.context("Error querying Autopilot state")?;
-    if !args.format.print_if_json(out, &state)? {
+    let response = client.get(request).await.context("Error querying Autopilot state")?;
+    if let Some(state) = args.format.print_or_parse(out, response)? {
         out.line(render_state(&state))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Formats the state of autopilot and of each server.
-fn render_state(state: &Value) -> String {
-    let text = |value: Option<&Value>| match value {
-        Some(Value::String(text)) => text.clone(),
-        Some(value) => value.to_string(),
-        None => String::new(),
-    };
-    let field = |name: &str| text(state.get(name));
+fn render_state(state: &AutopilotState) -> String {
     let mut lines = vec![
-        format!("Healthy:            {}", field("Healthy")),
-        format!("Failure Tolerance:  {}", field("FailureTolerance")),
-        format!("Leader:             {}", field("Leader")),
+        format!("Healthy:            {}", state.healthy),
+        format!("Failure Tolerance:  {}", state.failure_tolerance),
+        format!("Leader:             {}", state.leader),
         "Voters:".to_owned(),
     ];
-    let voters = state.get("Voters").and_then(Value::as_array);
-    lines.extend(voters.into_iter().flatten().map(|id| format!("   {}", text(Some(id)))));
+    lines.extend(state.voters.iter().map(|id| format!("   {id}")));
     lines.push("Servers:".to_owned());
-    for (id, server) in state.get("Servers").and_then(Value::as_object).into_iter().flatten() {
-        lines.push(format!("   {id}"));
-        for (label, name) in [
-            ("Name", "Name"),
-            ("Address", "Address"),
-            ("Version", "Version"),
-            ("Status", "Status"),
-            ("Node Status", "NodeStatus"),
-            ("Healthy", "Healthy"),
-            ("Last Contact", "LastContact"),
-            ("Last Term", "LastTerm"),
-            ("Last Index", "LastIndex"),
-        ] {
-            lines.push(format!("      {:<14}{}", format!("{label}:"), text(server.get(name))));
-        }
+    for (id, server) in &state.servers {
+        lines.extend([
+            format!("   {id}"),
+            format!("      Name:         {}", server.name),
+            format!("      Address:      {}", server.address),
+            format!("      Version:      {}", server.version),
+            format!("      Status:       {}", server.status),
+            format!("      Node Status:  {}", server.node_status),
+            format!("      Healthy:      {}", server.healthy),
+            format!("      Last Contact: {}", server.last_contact),
+            format!("      Last Term:    {}", server.last_term),
+            format!("      Last Index:   {}", server.last_index),
+        ]);
     }
     lines.join("\n")
 }
@@ -257,7 +248,7 @@ mod tests {
         let state = serde_json::json!({
             "Healthy": true, "FailureTolerance": 1, "Leader": "i1", "Voters": ["i1"], "Servers": {"i1": server},
         });
-        let text = render_state(&state);
+        let text = render_state(&serde_json::from_value(state).unwrap());
         assert!(
             text.starts_with(
                 "Healthy:            true\nFailure Tolerance:  1\nLeader:             i1\nVoters:\n   i1\n"

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use serde_json::Value;
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::{AgentSecurity, SecurityDifference};
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
@@ -33,7 +33,7 @@ pub struct Args {
 /// Runs the command.
 pub(super) async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.agent_request("/v1/operator/security");
-    let agents: Vec<Value> = client.get(request).await.context("Error querying the agents")?;
+    let agents: Vec<AgentSecurity> = client.get(request).await.context("Error querying the agents")?;
     let rows: Vec<Vec<String>> = agents.iter().flat_map(rows).collect();
     if rows.is_empty() {
         out.line(summary(&agents))?;
@@ -44,33 +44,22 @@ pub(super) async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> R
     Ok(ExitCode::from(DIFFERENT))
 }
 
-fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
 /// A row for each difference of an agent.
-fn rows(agent: &Value) -> Vec<Vec<String>> {
-    let node = text(agent, "/Node");
-    let differences = agent.get("Differences").and_then(Value::as_array).into_iter().flatten();
-    let row = |difference: &Value| {
-        let cells = ["/Subject", "/Problem", "/Advice"].map(|field| text(difference, field));
-        [node].into_iter().chain(cells).map(str::to_owned).collect()
-    };
-    differences.map(row).collect()
+fn rows(agent: &AgentSecurity) -> Vec<Vec<String>> {
+    let row = |it: &SecurityDifference| [&agent.node, &it.subject, &it.problem, &it.advice].map(String::clone).to_vec();
+    agent.differences.iter().map(row).collect()
 }
 
 /// One line with the settings that all agents have.
-fn summary(agents: &[Value]) -> String {
-    let first = agents.iter().find(|agent| agent.get("Server") == Some(&Value::Bool(true))).or(agents.first());
-    let first = first.unwrap_or(&Value::Null);
-    let tls = first.pointer("/Settings/TLS").and_then(Value::as_array).is_some_and(|switches| !switches.is_empty());
-    let gossip = !text(first, "/Settings/GossipKey").is_empty();
+fn summary(agents: &[AgentSecurity]) -> String {
+    let first = agents.iter().find(|agent| agent.server).or(agents.first());
+    let settings = first.and_then(|agent| agent.settings.clone()).unwrap_or_default();
     format!(
         "No differences (agents: {}): access control {}, TLS {}, gossip {}",
         agents.len(),
-        text(first, "/Settings/AccessControl"),
-        if tls { "on" } else { "off" },
-        if gossip { "encrypted" } else { "not encrypted" },
+        settings.access_control,
+        if settings.tls.is_empty() { "off" } else { "on" },
+        if settings.gossip_key.is_empty() { "not encrypted" } else { "encrypted" },
     )
 }
 
@@ -84,14 +73,14 @@ mod tests {
     fn differences_are_rows() {
         let difference = json!({"Subject": "clock", "Problem": "4.0 s ahead", "Advice": "synchronise it"});
         let agent = json!({"Node": "c1", "Differences": [difference]});
-        assert_eq!(rows(&agent), [["c1", "clock", "4.0 s ahead", "synchronise it"]]);
-        assert!(rows(&json!({"Node": "c1", "Differences": []})).is_empty());
+        assert_eq!(rows(&serde_json::from_value(agent).unwrap()), [["c1", "clock", "4.0 s ahead", "synchronise it"]]);
+        assert!(rows(&AgentSecurity::default()).is_empty());
     }
 
     #[test]
     fn the_summary_says_how_all_are_secured() {
         let agent = json!({"Server": true, "Settings": {"AccessControl": "deny", "TLS": ["x"], "GossipKey": ""}});
         let expected = "No differences (agents: 1): access control deny, TLS on, gossip not encrypted";
-        assert_eq!(summary(&[agent]), expected);
+        assert_eq!(summary(&[serde_json::from_value(agent).unwrap()]), expected);
     }
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::AgentMember;
+use usher_model::api::{AgentMember, TokenView};
 
 use super::rotate::replace_gossip_key;
 use crate::{
@@ -35,12 +35,12 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let [node] = args.names.as_slice() else {
         return Err(CommandError::Usage("A single node name must be given".into()));
     };
-    let tokens: Option<Vec<Value>> =
+    let tokens: Option<Vec<TokenView>> =
         client.get(client.agent_request("/v1/acl/tokens")).await.context("Error listing tokens")?;
     let tokens = tokens.unwrap_or_default();
     let mut count = 0;
-    for accessor in tokens.iter().filter_map(|token| accessor_for(token, node)) {
-        let request = client.agent_request("/v1/acl/token").segment(accessor);
+    for token in tokens.iter().filter(|token| is_of_host(token, node)) {
+        let request = client.agent_request("/v1/acl/token").segment(&token.accessor_id);
         let _done: Value = client.delete(request).await.context("Error deleting the host's token")?;
         count += 1;
     }
@@ -73,12 +73,10 @@ fn is_active(members: &[AgentMember], node: &str) -> bool {
 /// Serf's numbers for members that are alive or about to leave.
 const ACTIVE: [i64; 2] = [1, 2];
 
-/// Accessor id of a token, if it was made for the agent on that node.
-fn accessor_for<'a>(token: &'a Value, node: &str) -> Option<&'a str> {
-    let text = |value: &'a Value, field: &str| value.get(field).and_then(Value::as_str).unwrap_or_default();
-    let identities = token.get("NodeIdentities").and_then(Value::as_array)?;
-    let is_for_node = identities.iter().any(|identity| text(identity, "NodeName").eq_ignore_ascii_case(node));
-    (text(token, "AuthMethod") == HOST_METHOD && is_for_node).then(|| text(token, "AccessorID"))
+/// Whether a token was made for the agent on that node.
+fn is_of_host(token: &TokenView, node: &str) -> bool {
+    token.auth_method == HOST_METHOD
+        && token.links.node_identities.iter().any(|it| it.node_name.eq_ignore_ascii_case(node))
 }
 
 /// Auth method of tokens that hosts got for tickets.
@@ -93,9 +91,10 @@ mod tests {
     #[test]
     fn only_tokens_of_the_hosts_agent_are_its_own() {
         let token = |method: &str, node: &str| json!({"AccessorID": "id", "AuthMethod": method, "NodeIdentities": [{"NodeName": node, "Datacenter": "dc1"}]});
-        assert_eq!(accessor_for(&token(HOST_METHOD, "Db1"), "db1"), Some("id"));
+        let is_of_db1 = |token: &Value| is_of_host(&serde_json::from_value(token.clone()).unwrap(), "db1");
+        assert!(is_of_db1(&token(HOST_METHOD, "Db1")));
         for other in [token(HOST_METHOD, "db2"), token("", "db1"), json!({"AccessorID": "id"})] {
-            assert_eq!(accessor_for(&other, "db1"), None, "{other}");
+            assert!(!is_of_db1(&other), "{other}");
         }
     }
 }

@@ -6,7 +6,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::KeyringResponse;
+use usher_model::api::{KeyringResponse, WaitingAgents};
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
@@ -53,10 +53,11 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let until = Instant::now() + DEADLINE;
     let down = loop {
         let finish = request().with("finish", "");
-        let agents: Value = client.put_and_read(finish, &json!({})).await.context("Error ending the replacement")?;
-        let waiting = names(&agents, "Waiting");
+        let agents: WaitingAgents =
+            client.put_and_read(finish, &json!({})).await.context("Error ending the replacement")?;
+        let waiting = agents.waiting.join(", ");
         if waiting.is_empty() {
-            break names(&agents, "Down");
+            break agents.down.join(", ");
         }
         if Instant::now() >= until {
             let text = format!(
@@ -90,9 +91,4 @@ pub(super) async fn replace_gossip_key(client: &ApiClient) -> Result<(), Command
         client.send_json(method, request(), Some(&json!({"Key": key}))).await.context(FAILED)?;
     }
     Ok(())
-}
-
-fn names(agents: &Value, field: &str) -> String {
-    let names = agents.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-    names.collect::<Vec<_>>().join(", ")
 }

@@ -2,8 +2,9 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_model::api::TicketView;
 use usher_syntax::{duration, values::go_duration};
 
 use crate::{
@@ -43,8 +44,8 @@ pub struct Args {
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let lifetime = args.ttl.map(duration::format).unwrap_or_default();
     let body = json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime});
-    let made: Value =
+    let made: TicketView =
         client.put_and_read(client.agent_request("/v1/acl/ticket"), &body).await.context("Error creating a ticket")?;
-    out.line(made.get("Ticket").and_then(Value::as_str).unwrap_or_default())?;
+    out.line(made.ticket)?;
     Ok(ExitCode::SUCCESS)
 }

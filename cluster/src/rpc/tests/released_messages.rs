@@ -8,20 +8,18 @@ use usher_catalog::{
     command::{Command, Registration},
     restore::{RestoreStep, SnapshotPiece},
 };
+use usher_model::api::SecuritySettings;
 use usher_model::check::{CheckDefinition, CheckSpec};
 use usher_tests::recorded_messages::{RecordedMessages, samples};
 use uuid::Uuid;
 
-use crate::{
-    agent::security::SecuritySettings,
-    rpc::{
-        admission::{IdentifiedRequest, JoinReply, JoinRequest},
-        certificate_rpc,
-        message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
-        released::ReleasedError,
-        snapshot_rpc::{self, SnapshotFreshness, SnapshotRequest},
-        wire,
-    },
+use crate::rpc::{
+    admission::{IdentifiedRequest, JoinReply, JoinRequest},
+    certificate_rpc,
+    message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+    released::ReleasedError,
+    snapshot_rpc::{self, SnapshotFreshness, SnapshotRequest},
+    wire,
 };
 
 fn check<T: Serialize + DeserializeOwned>(

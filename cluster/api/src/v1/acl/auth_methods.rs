@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{
     check_name, issuer_keys, milliseconds,
     object::{self, AclObject},
-    views::{AuthMethodView, BindingRuleView},
+    views,
 };
 use crate::{
     handler::{
@@ -31,7 +31,7 @@ const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_secs(24 * 6
 /// `GET /v1/acl/auth-methods`.
 pub(crate) async fn list_methods(cx: RequestContext) -> Result<Reply, ApiError> {
     let (methods, meta) = super::read(&cx, |state| state.auth_methods()).await?;
-    let views: Vec<_> = methods.iter().map(|method| AuthMethodView::of(method, false)).collect();
+    let views: Vec<_> = methods.iter().map(|method| views::auth_method(method, false)).collect();
     Ok(Reply::json(&views)?.with_meta(meta))
 }
 
@@ -50,7 +50,7 @@ impl AclObject for AuthMethod {
     }
 
     fn reply(&self, _: &RequestContext, _: &CatalogState) -> Result<Reply, ApiError> {
-        Reply::json(&AuthMethodView::of(self, true))
+        Reply::json(&views::auth_method(self, true))
     }
 
     fn deletion(_: &RequestContext, key: &String) -> Result<AclChange, ApiError> {
@@ -135,7 +135,7 @@ pub(crate) async fn list_bindings(cx: RequestContext) -> Result<Reply, ApiError>
     if cx.params.has("authmethod") {
         rules.retain(|rule| rule.method == cx.params.value("authmethod"));
     }
-    Ok(Reply::json(&rules.iter().map(|rule| BindingRuleView::of(rule)).collect::<Vec<_>>())?.with_meta(meta))
+    Ok(Reply::json(&rules.iter().map(|rule| views::binding_rule(rule)).collect::<Vec<_>>())?.with_meta(meta))
 }
 
 impl AclObject for BindingRule {
@@ -152,7 +152,7 @@ impl AclObject for BindingRule {
     }
 
     fn reply(&self, _: &RequestContext, _: &CatalogState) -> Result<Reply, ApiError> {
-        Reply::json(&BindingRuleView::of(self))
+        Reply::json(&views::binding_rule(self))
     }
 
     fn deletion(_: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {

@@ -2,11 +2,13 @@
 //! neither.
 
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
-use usher_catalog::{acl::AclToken, authz::EntryPoint};
+use usher_catalog::{
+    acl::AclToken,
+    authz::{EntryPoint, LoggedDenial},
+};
 use usher_cluster::rpc::message::ApiRequest;
+use usher_model::api::{DenialView, PermissionExplanation, TokenSummary};
 use usher_model::permission::{AccessLevel, Permission, Resource};
-use uuid::Uuid;
 
 use super::{not_found, parse_id};
 use crate::handler::{
@@ -42,11 +44,11 @@ pub(crate) async fn explain(cx: RequestContext) -> Result<Reply, ApiError> {
         _ => format!("no rule applies, so default_policy = \"{default}\" does"),
     });
     let verdict = if reason.allowed { "allowed" } else { "refused" };
-    Reply::json(&ExplanationView {
+    Reply::json(&PermissionExplanation {
         allowed: reason.allowed,
-        permission: requested,
-        name: permission.name,
-        token: TokenSummaryView { accessor_id: token.accessor, description: &token.description },
+        permission: requested.to_owned(),
+        name: permission.name.to_owned(),
+        token: TokenSummary { accessor_id: token.accessor.to_string(), description: token.description.clone() },
         rule: reason.rule.map(|rule| rule.to_string()).unwrap_or_default(),
         sources: reason.sources,
         words: format!("{permission} is {verdict}: {because}"),
@@ -67,31 +69,11 @@ fn parse_permission<'a>(text: &str, name: &'a str) -> Result<Permission<'a>, Str
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ExplanationView<'a> {
-    allowed: bool,
-    permission: &'a str,
-    name: &'a str,
-    token: TokenSummaryView<'a>,
-    rule: String,
-    sources: Vec<String>,
-    words: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct TokenSummaryView<'a> {
-    #[serde(rename = "AccessorID")]
-    accessor_id: Uuid,
-    description: &'a str,
-}
-
 /// `GET /v1/acl/refused`: requests that would be denied if denials were enforced, as counted by this agent and every
 /// server. The most frequent come first.
 pub(crate) async fn list_denials(cx: AgentContext) -> Result<Reply, ApiError> {
     let agent = &cx.api.agent;
-    let mut all: Vec<DenialView> = agent.acl_resolver().denials().iter().map(DenialView::from).collect();
+    let mut all: Vec<DenialView> = agent.acl_resolver().denials().iter().map(denial_view).collect();
     if !cx.params.has(OWN) {
         let request = ApiRequest {
             method: "GET".to_owned(),
@@ -115,22 +97,8 @@ pub(crate) async fn list_denials(cx: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&all)
 }
 
-/// Requests that would be denied, by token, permission and name.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct DenialView {
-    #[serde(rename = "AccessorID")]
-    accessor_id: Uuid,
-    description: String,
-    permission: String,
-    name: String,
-    times: u64,
-    last: String,
-    way: String,
-}
-
 fn merge_denial(all: &mut Vec<DenialView>, denial: DenialView) {
-    let key = |it: &DenialView| (it.accessor_id, it.permission.clone(), it.name.clone());
+    let key = |it: &DenialView| (it.accessor_id.clone(), it.permission.clone(), it.name.clone());
     match all.iter_mut().find(|known| key(known) == key(&denial)) {
         Some(known) => {
             known.times += denial.times;
@@ -142,22 +110,20 @@ fn merge_denial(all: &mut Vec<DenialView>, denial: DenialView) {
     }
 }
 
-impl From<&usher_catalog::authz::LoggedDenial> for DenialView {
-    fn from(denial: &usher_catalog::authz::LoggedDenial) -> Self {
-        let way = match denial.entry_point {
-            EntryPoint::Http | EntryPoint::AgentHttp => "HTTP",
-            EntryPoint::Dns => "DNS",
-            EntryPoint::Rpc => "another agent",
-        };
-        let last = jiff::Timestamp::try_from(denial.last_at).map_or_else(|_| String::new(), |last| last.to_string());
-        Self {
-            accessor_id: denial.accessor,
-            description: denial.description.clone(),
-            permission: format!("{}:{}", denial.resource.as_str(), denial.access.as_str()),
-            name: denial.name.clone(),
-            times: denial.count,
-            last,
-            way: way.to_owned(),
-        }
+fn denial_view(denial: &LoggedDenial) -> DenialView {
+    let way = match denial.entry_point {
+        EntryPoint::Http | EntryPoint::AgentHttp => "HTTP",
+        EntryPoint::Dns => "DNS",
+        EntryPoint::Rpc => "another agent",
+    };
+    let last = jiff::Timestamp::try_from(denial.last_at).map_or_else(|_| String::new(), |last| last.to_string());
+    DenialView {
+        accessor_id: denial.accessor.to_string(),
+        description: denial.description.clone(),
+        permission: format!("{}:{}", denial.resource.as_str(), denial.access.as_str()),
+        name: denial.name.clone(),
+        times: denial.count,
+        last,
+        way: way.to_owned(),
     }
 }

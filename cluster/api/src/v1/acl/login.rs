@@ -14,7 +14,7 @@ use usher_model::permission::PermissionDenied;
 use usher_telemetry::audit::AuditCaller;
 use uuid::Uuid;
 
-use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, views::TokenView};
+use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, views};
 use crate::{
     handler::{
         body::{self, BodyError, BodyFields},
@@ -58,7 +58,7 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
     let state = datacenter.catalog().state();
     let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
     cx.access.log_in(AuditCaller { accessor, description: token.description.clone() });
-    Reply::json(&TokenView::of(&token, &state, true))
+    Reply::json(&views::token(&token, &state, true))
 }
 
 /// Applies the method's binding rules to the claims. Returns a token without IDs.

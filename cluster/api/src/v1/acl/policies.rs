@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{
     check_name,
     object::{self, AclObject, FindNamed},
-    views::{PolicySummaryView, PolicyView},
+    views,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -26,7 +26,7 @@ const BUILT_IN: &str = "builtin";
 /// `GET /v1/acl/policies`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let (policies, meta) = super::read(&cx, |state| state.policies()).await?;
-    Ok(Reply::json(&policies.iter().map(|policy| PolicySummaryView::of(policy)).collect::<Vec<_>>())?.with_meta(meta))
+    Ok(Reply::json(&policies.iter().map(|policy| views::policy_summary(policy)).collect::<Vec<_>>())?.with_meta(meta))
 }
 
 impl AclObject for AclPolicy {
@@ -40,7 +40,7 @@ impl AclObject for AclPolicy {
     }
 
     fn reply(&self, _: &RequestContext, _: &CatalogState) -> Result<Reply, ApiError> {
-        Reply::json(&PolicyView::of(self))
+        Reply::json(&views::policy(self))
     }
 
     fn deletion(_: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {

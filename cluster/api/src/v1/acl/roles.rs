@@ -12,8 +12,7 @@ use super::{
     check_name,
     links::{AclLinks, ResolvedLinks},
     object::{self, AclObject, FindNamed},
-    parse_id,
-    views::RoleView,
+    parse_id, views,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -27,7 +26,7 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let (views, meta) = super::read(&cx, |state| {
         let mut roles = state.roles();
         roles.value.retain(|role| policy.is_none_or(|policy| role.policies.contains(&policy)));
-        let views = roles.value.iter().map(|role| RoleView::of(role, state)).collect::<Vec<_>>();
+        let views = roles.value.iter().map(|role| views::role(role, state)).collect::<Vec<_>>();
         Indexed { index: roles.index, value: views }
     })
     .await?;
@@ -45,7 +44,7 @@ impl AclObject for AclRole {
     }
 
     fn reply(&self, _: &RequestContext, state: &CatalogState) -> Result<Reply, ApiError> {
-        Reply::json(&RoleView::of(self, state))
+        Reply::json(&views::role(self, state))
     }
 
     fn deletion(_: &RequestContext, key: &Uuid) -> Result<AclChange, ApiError> {

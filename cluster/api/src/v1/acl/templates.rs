@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Serialize;
 use usher_catalog::acl::{AclTemplatedPolicy, template_rules};
+use usher_model::api::PolicyTemplateView;
 
 use super::{builtin_templates::TEMPLATES, links::validate_templated_policy};
 use crate::handler::{
@@ -16,23 +17,15 @@ use crate::handler::{
 /// Placeholder for the name in the rules that the API shows.
 const NAME_PLACEHOLDER: &str = "${name}";
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct PolicyTemplateView {
-    template_name: &'static str,
-    description: &'static str,
-    schema: &'static str,
-    template: String,
-}
-
 fn template_views() -> impl Iterator<Item = PolicyTemplateView> {
     TEMPLATES.iter().map(|(template_name, description, takes_name)| PolicyTemplateView {
-        template_name,
-        description,
+        template_name: (*template_name).to_owned(),
+        description: (*description).to_owned(),
         schema: match takes_name {
             true => r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#,
             false => "",
-        },
+        }
+        .to_owned(),
         template: rules_text(template_name, NAME_PLACEHOLDER),
     })
 }
@@ -43,7 +36,7 @@ fn rules_text(template: &str, name: &str) -> String {
 
 /// `GET /v1/acl/templated-policies`.
 pub(crate) async fn list(_: RequestContext) -> Result<Reply, ApiError> {
-    Reply::json(&template_views().map(|view| (view.template_name, view)).collect::<BTreeMap<_, _>>())
+    Reply::json(&template_views().map(|view| (view.template_name.clone(), view)).collect::<BTreeMap<_, _>>())
 }
 
 /// `GET /v1/acl/templated-policy/name/:name`.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
 use usher_catalog::acl::{AclChange, AclToken, Secret};
+use usher_model::api::TicketView;
 use usher_syntax::duration;
 use uuid::Uuid;
 
@@ -47,18 +47,7 @@ pub(crate) async fn create(cx: AgentContext) -> Result<Reply, ApiError> {
     let accessor = token.accessor;
     datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(ApiError::from)?;
     let expiration_time = views::format_time(until);
-    Reply::json(&TicketView { ticket: ticket.to_text(), accessor_id: accessor, expiration_time })
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct TicketView {
-    /// The text that the host joins with.
-    ticket: String,
-    /// The token to delete if the ticket shall not be used.
-    #[serde(rename = "AccessorID")]
-    accessor_id: Uuid,
-    expiration_time: String,
+    Reply::json(&TicketView { ticket: ticket.to_text(), accessor_id: accessor.to_string(), expiration_time })
 }
 
 /// Returns the host's name, the lifetime, and whether several hosts may use the ticket.

@@ -17,8 +17,7 @@ use super::{
     links::{AclLinks, ResolvedLinks},
     milliseconds, not_found, now,
     object::{self, AclObject},
-    parse_id,
-    views::{BootstrapTokenView, ExpandedTokenView, TokenView},
+    parse_id, views,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
@@ -46,7 +45,7 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     };
     let (views, meta) = super::read(&cx, |state| {
         let Indexed { index, value } = state.tokens();
-        let views = value.iter().filter(|token| is_wanted(token)).map(|token| TokenView::of(token, state, with_secret));
+        let views = value.iter().filter(|token| is_wanted(token)).map(|token| views::token(token, state, with_secret));
         Indexed { index, value: views.collect::<Vec<_>>() }
     })
     .await?;
@@ -289,8 +288,8 @@ impl AclObject for AclToken {
         let is_own = cx.authorizer.accessor().unwrap_or(Self::ANONYMOUS) == self.accessor && cx.path_param.is_empty();
         let with_secret = is_own || may_see_secrets(cx);
         match cx.params.has("expanded") {
-            true => Reply::json(&ExpandedTokenView::of(self, state, with_secret, cx.authorizer.settings())),
-            false => Reply::json(&TokenView::of(self, state, with_secret)),
+            true => Reply::json(&views::expanded_token(self, state, with_secret, cx.authorizer.settings())),
+            false => Reply::json(&views::token(self, state, with_secret)),
         }
     }
 
@@ -341,7 +340,7 @@ pub(crate) async fn bootstrap(cx: RequestContext) -> Result<Reply, ApiError> {
     }
     let state = datacenter.catalog().state();
     let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
-    Reply::json(&BootstrapTokenView::of(&token, &state))
+    Reply::json(&views::bootstrap_token(&token, &state))
 }
 
 #[cfg(test)]

@@ -8,11 +8,9 @@ pub(crate) mod secrets;
 pub(crate) mod security;
 pub(crate) mod usage;
 
-use std::collections::BTreeMap;
-
 use http::StatusCode;
 use serde::Serialize;
-use serde_json::{Map, json};
+use serde_json::json;
 use usher_catalog::{
     autopilot::{AutopilotChange, AutopilotConfig, StoredAutopilotConfig},
     command::{Command, CommandRefusal},
@@ -21,6 +19,7 @@ use usher_catalog::{
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
 use usher_model::api::AutopilotConfiguration;
+use usher_model::api::{AutopilotServer, AutopilotState};
 use usher_syntax::{duration, values::go_bool};
 
 use crate::handler::{
@@ -124,28 +123,38 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
     let server = |server: &ServerHealth| {
         let view = ServerHealthView::from(server);
         let node = catalog.node(&server.name).value;
-        let own = node.iter().flat_map(|entry| &entry.node.meta).map(|(key, value)| (key.as_str(), value.as_str()));
-        let meta: BTreeMap<&str, &str> = [("consul-network-segment", "")].into_iter().chain(own).collect();
+        let own = node.iter().flat_map(|entry| entry.node.meta.clone());
+        let meta = [("consul-network-segment".to_owned(), String::new())].into_iter().chain(own).collect();
         let status = match server {
             ServerHealth { leader: true, .. } => "leader",
             ServerHealth { voter: true, .. } => "voter",
             _ => "non-voter",
         };
-        json!({
-            "ID": view.id, "Name": view.name, "Address": view.address, "NodeStatus": view.serf_status,
-            "Version": view.version, "LastContact": view.last_contact, "LastTerm": view.last_term,
-            "LastIndex": view.last_index, "Healthy": view.healthy, "StableSince": view.stable_since,
-            "ReadReplica": false, "Status": status, "Meta": meta, "NodeType": "voter",
-        })
+        AutopilotServer {
+            id: view.id.into(),
+            name: view.name.into(),
+            address: view.address.into(),
+            node_status: view.serf_status.into(),
+            version: view.version.into(),
+            last_contact: view.last_contact,
+            last_term: view.last_term,
+            last_index: view.last_index,
+            healthy: view.healthy,
+            stable_since: view.stable_since,
+            read_replica: false,
+            status: status.to_owned(),
+            meta,
+            node_type: "voter".to_owned(),
+        }
     };
-    Reply::json(&json!({
-        "Healthy": healthy,
-        "FailureTolerance": failure_tolerance,
-        "OptimisticFailureTolerance": failure_tolerance,
-        "Servers": servers.iter().map(|it| (it.id.clone(), server(it))).collect::<Map<_, _>>(),
-        "Leader": servers.iter().find(|it| it.leader).map(|it| it.id.as_str()).unwrap_or_default(),
-        "Voters": servers.iter().filter(|it| it.voter).map(|it| it.id.as_str()).collect::<Vec<_>>(),
-    }))
+    Reply::json(&AutopilotState {
+        healthy,
+        failure_tolerance,
+        optimistic_failure_tolerance: failure_tolerance,
+        servers: servers.iter().map(|it| (it.id.clone(), server(it))).collect(),
+        leader: servers.iter().find(|it| it.leader).map(|it| it.id.clone()).unwrap_or_default(),
+        voters: servers.iter().filter(|it| it.voter).map(|it| it.id.clone()).collect(),
+    })
 }
 
 /// `GET /v1/operator/keyring`: the keys, with the number of members that have each.

@@ -10,7 +10,6 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use serde::Serialize;
 use tokio::{sync::oneshot, time::sleep};
 use usher_catalog::acl::{AclChange, AclPolicy, AclTemplatedPolicy, AclToken, Secret};
 use usher_cluster::{agent::security::MemberSecurity, rpc::message::ApiRequest};
@@ -18,6 +17,7 @@ use usher_gossip::{
     event::{NewEvent, RENEWAL_EVENT},
     membership::MemberStatus,
 };
+use usher_model::api::WaitingAgents;
 use uuid::Uuid;
 
 use crate::{
@@ -59,16 +59,6 @@ pub(crate) async fn renew(cx: AgentContext) -> Result<Reply, ApiError> {
     let event = NewEvent { name: RENEWAL_EVENT.to_owned(), ..NewEvent::default() };
     cx.datacenter()?.fire(event).await?;
     Reply::json(&waiting_agents(&cx.api.agent.security_of_members().await))
-}
-
-/// Client agents, by whether their secrets are replaced.
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct WaitingAgents {
-    /// Still have the former ones.
-    waiting: Vec<String>,
-    /// Are down: they need a ticket to join again.
-    down: Vec<String>,
 }
 
 /// Ends the renewal, unless there are agents that would lose their servers.
@@ -222,7 +212,7 @@ fn new_secret() -> Secret {
 
 #[cfg(test)]
 mod tests {
-    use usher_cluster::agent::security::SecuritySettings;
+    use usher_model::api::SecuritySettings;
 
     use super::*;
 

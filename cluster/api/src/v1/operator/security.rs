@@ -8,8 +8,8 @@ use std::{
 };
 
 use jiff::Timestamp;
-use serde::Serialize;
-use usher_cluster::agent::security::{MemberSecurity, SecuritySettings};
+use usher_cluster::agent::security::MemberSecurity;
+use usher_model::api::{AgentSecurity, SecurityDifference, SecuritySettings};
 
 use crate::handler::{
     context::AgentContext,
@@ -27,40 +27,15 @@ const SERVERS_SETTING: &str = "verify_incoming";
 pub(crate) async fn security(cx: AgentContext) -> Result<Reply, ApiError> {
     let members = cx.api.agent.security_of_members().await;
     let differences = differences(&members, SystemTime::now());
-    let views: Vec<AgentSecurityView<'_>> = members
-        .iter()
-        .zip(&differences)
-        .map(|(member, differences)| AgentSecurityView {
-            node: &member.name,
-            server: member.is_server,
-            settings: member.settings.as_ref().ok(),
-            clock_ahead_ms: member.clock_ahead,
-            differences,
-        })
-        .collect();
+    let view = |(member, differences): (MemberSecurity, _)| AgentSecurity {
+        node: member.name,
+        server: member.is_server,
+        settings: member.settings.ok(),
+        clock_ahead_ms: member.clock_ahead,
+        differences,
+    };
+    let views: Vec<_> = members.into_iter().zip(differences).map(view).collect();
     Reply::json(&views)
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct AgentSecurityView<'a> {
-    node: &'a str,
-    server: bool,
-    /// Missing if the agent does not tell them.
-    settings: Option<&'a SecuritySettings>,
-    #[serde(rename = "ClockAheadMs")]
-    clock_ahead_ms: i64,
-    differences: &'a [Difference],
-}
-
-/// A difference between an agent and the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Difference {
-    subject: &'static str,
-    problem: String,
-    /// How to end it.
-    advice: String,
 }
 
 /// The value that most have; of several the first in their order.
@@ -72,7 +47,7 @@ fn most_common<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
 }
 
 /// The differences of each member, in the order of `members`.
-fn differences(members: &[MemberSecurity], now: SystemTime) -> Vec<Vec<Difference>> {
+fn differences(members: &[MemberSecurity], now: SystemTime) -> Vec<Vec<SecurityDifference>> {
     let known = || members.iter().filter_map(|member| Some((member, member.settings.as_ref().ok()?)));
     let has_server = known().any(|(member, _)| member.is_server);
     let servers: Vec<&SecuritySettings> =
@@ -87,10 +62,10 @@ fn differences(members: &[MemberSecurity], now: SystemTime) -> Vec<Vec<Differenc
     members.iter().map(differences).collect()
 }
 
-fn silence(member: &MemberSecurity) -> Difference {
+fn silence(member: &MemberSecurity) -> SecurityDifference {
     let reason = member.settings.as_ref().err().cloned().unwrap_or_default();
-    Difference {
-        subject: "agent",
+    SecurityDifference {
+        subject: "agent".to_owned(),
         problem: format!("it does not report its settings: {reason}"),
         advice: "start it, set the cluster's gossip key there (encrypt), or update it if its version is older"
             .to_owned(),
@@ -127,10 +102,15 @@ impl<'a> ExpectedSettings<'a> {
         })
     }
 
-    fn compare(&self, member: &MemberSecurity, settings: &SecuritySettings, now: SystemTime) -> Vec<Difference> {
+    fn compare(
+        &self,
+        member: &MemberSecurity,
+        settings: &SecuritySettings,
+        now: SystemTime,
+    ) -> Vec<SecurityDifference> {
         let mut found = Vec::new();
-        let mut add = |subject, problem: String, advice: &str| {
-            found.push(Difference { subject, problem, advice: advice.to_owned() });
+        let mut add = |subject: &str, problem: String, advice: &str| {
+            found.push(SecurityDifference { subject: subject.to_owned(), problem, advice: advice.to_owned() });
         };
         if settings.access_control != self.access_control {
             let (own, others) = (&settings.access_control, self.access_control);
@@ -207,8 +187,8 @@ mod tests {
     }
 
     fn found(members: &[MemberSecurity]) -> Vec<String> {
-        let name = |(member, differences): (&MemberSecurity, Vec<Difference>)| {
-            let one = |it: &Difference| format!("{}: {}: {}", member.name, it.subject, it.problem);
+        let name = |(member, differences): (&MemberSecurity, Vec<SecurityDifference>)| {
+            let one = |it: &SecurityDifference| format!("{}: {}: {}", member.name, it.subject, it.problem);
             differences.iter().map(one).collect::<Vec<_>>()
         };
         members.iter().zip(differences(members, UNIX_EPOCH)).flat_map(name).collect()

@@ -14,6 +14,7 @@ macro_rules! api_types {
     };
 }
 
+mod acl;
 mod agent;
 mod catalog;
 mod dns;
@@ -23,7 +24,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Deserializer};
 
-pub use self::{agent::*, catalog::*, dns::*, operator::*};
+pub use self::{acl::*, agent::*, catalog::*, dns::*, operator::*};
 
 /// Header of a response with its warnings.
 pub const WARNING_HEADER: &str = "x-usher-warning";

@@ -1,6 +1,6 @@
 //! Servers, gossip keys, coordinates and usage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::coordinate::Coordinate;
 
@@ -36,6 +36,62 @@ api_types! {
         upgrade_version_tag: String,
         create_index: u64,
         modify_index: u64,
+    }
+
+    /// `/v1/operator/autopilot/state`.
+    pub struct AutopilotState {
+        healthy: bool,
+        failure_tolerance: usize,
+        optimistic_failure_tolerance: usize,
+        /// By ID.
+        servers: BTreeMap<String, AutopilotServer>,
+        leader: String,
+        voters: Vec<String>,
+    }
+
+    pub struct AutopilotServer {
+        #[serde(rename = "ID")]
+        id: String,
+        name: String,
+        address: String,
+        node_status: String,
+        version: String,
+        last_contact: String,
+        last_term: u64,
+        last_index: u64,
+        healthy: bool,
+        stable_since: String,
+        read_replica: bool,
+        /// `leader`, `voter` or `non-voter`.
+        status: String,
+        meta: BTreeMap<String, String>,
+        node_type: String,
+    }
+
+    /// `/v1/operator/security`.
+    pub struct AgentSecurity {
+        node: String,
+        server: bool,
+        /// Missing if the agent does not tell them.
+        settings: Option<SecuritySettings>,
+        clock_ahead_ms: i64,
+        differences: Vec<SecurityDifference>,
+    }
+
+    /// A difference between an agent and the cluster.
+    pub struct SecurityDifference {
+        subject: String,
+        problem: String,
+        /// How to end it.
+        advice: String,
+    }
+
+    /// Client agents whose secrets are not replaced (`/v1/operator/secrets`).
+    pub struct WaitingAgents {
+        /// Still have the former ones.
+        waiting: Vec<String>,
+        /// Are down: they need a ticket to join again.
+        down: Vec<String>,
     }
 
     /// The keys of one gossip pool (`/v1/operator/keyring`).
@@ -101,4 +157,27 @@ impl From<&ApiCoordinate> for Coordinate {
         let vec = std::array::from_fn(|axis| vec.get(axis).copied().unwrap_or_default());
         Self { vec, error: *error, adjustment: *adjustment, height: *height }
     }
+}
+
+/// How an agent is secured.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SecuritySettings {
+    /// `off`, or the policy where no rule applies: `deny` or `allow`, with `, not enforced` if that is so.
+    pub access_control: String,
+    /// The settings of TLS between agents that are on, such as `verify_outgoing`.
+    #[serde(rename = "TLS")]
+    pub tls: BTreeSet<String>,
+    /// Hash of the trusted certificate authorities; empty if there are none.
+    pub authorities: String,
+    /// Hash of the authority with which a server signs certificates; empty if it signs none.
+    pub signer: String,
+    /// Expiry of the certificate for other agents, in seconds since 1970.
+    pub certificate_ends: Option<u64>,
+    /// Hash of the key that gossip is encrypted with; empty if it is not encrypted.
+    pub gossip_key: String,
+    /// Number of keys that gossip is decrypted with.
+    pub gossip_keys: usize,
+    /// Its clock, in milliseconds since 1970.
+    pub clock: u64,
 }
