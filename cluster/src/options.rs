@@ -8,13 +8,12 @@ use std::{
     time::Duration,
 };
 
-use ipnet::IpNet;
 use usher_catalog::{
     acl::Secret,
     authz::{AclSettings, AgentTokens},
     autopilot::AutopilotConfig,
 };
-use usher_gossip::{EncryptionPolicy, GossipTuning};
+use usher_gossip::PoolSettings;
 use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_net::{AddressProvider, tls::TlsConfigurator};
 use usher_raft::RaftTuning;
@@ -35,45 +34,18 @@ pub struct Options {
     pub server: bool,
     /// Number of servers that bootstrap the cluster: 1 bootstraps alone, 0 waits to be added to one.
     pub bootstrap_expect: u32,
-    /// Agents of this datacenter to join; retried until one is reached.
-    pub retry_join: Vec<String>,
-    /// Sources of more agents to join.
-    pub retry_join_providers: Vec<Arc<dyn AddressProvider>>,
-    /// Pause between join attempts.
-    pub retry_interval: Duration,
-    /// Failed join attempts before the agent ends; 0 for no limit.
-    pub retry_max: u32,
-    /// Servers of other datacenters to join; servers only.
-    pub retry_join_wan: Vec<String>,
-    /// Sources of more servers of other datacenters.
-    pub retry_join_wan_providers: Vec<Arc<dyn AddressProvider>>,
-    /// Pause between attempts to join other datacenters.
-    pub retry_interval_wan: Duration,
-    /// Failed attempts to join other datacenters before the agent ends; 0 for no limit.
-    pub retry_max_wan: u32,
-    /// Whether an agent that left joins its former members when it starts again.
-    pub rejoin_after_leave: bool,
+    /// The pool of this datacenter.
+    pub lan: PoolOptions,
+    /// The pool between datacenters; servers only.
+    pub wan: PoolOptions,
     /// The gossip key (base64 of 16, 24 or 32 bytes), used while no key ring is stored.
     pub encrypt: Option<String>,
     /// The gossip key between datacenters, if it differs.
     pub encrypt_wan: Option<String>,
-    /// Whether a member with a gossip key accepts and sends unencrypted gossip.
-    pub encrypt_strictness: EncryptionPolicy,
-    pub gossip_lan: GossipTuning,
-    /// Timing of gossip between datacenters.
-    pub gossip_wan: GossipTuning,
     /// Whether the key ring is kept in memory only.
     pub disable_keyring_file: bool,
-    /// How long reconnecting to a failed member is tried before it is removed.
-    pub reconnect_timeout: Duration,
-    /// The same in the pool between datacenters.
-    pub reconnect_timeout_wan: Duration,
     /// How long other agents try to reconnect to this client agent; `None` for their own `reconnect_timeout`.
     pub advertise_reconnect_timeout: Option<Duration>,
-    /// Networks whose agents may gossip in the datacenter's pool; empty allows all.
-    pub serf_lan_allowed: Vec<IpNet>,
-    /// The same in the pool between datacenters.
-    pub serf_wan_allowed: Vec<IpNet>,
     /// When a leader leaves silent hosts unmarked.
     pub hold_back: HoldBackOptions,
     /// Autopilot's settings until an operator changes them.
@@ -121,13 +93,6 @@ pub struct Options {
     pub tls: TlsConfigurator,
 }
 
-impl Options {
-    /// Whether there are no agents to join, and so none that could know an existing cluster.
-    pub(crate) fn has_no_join_targets(&self) -> bool {
-        self.retry_join.is_empty() && self.retry_join_providers.is_empty()
-    }
-}
-
 /// A client agent on loopback with Consul's timing, without a data directory and join targets.
 impl Default for Options {
     fn default() -> Self {
@@ -139,26 +104,12 @@ impl Default for Options {
             data_dir: None,
             server: false,
             bootstrap_expect: 0,
-            retry_join: Vec::new(),
-            retry_join_providers: Vec::new(),
-            retry_interval: Duration::from_secs(30),
-            retry_max: 0,
-            retry_join_wan: Vec::new(),
-            retry_join_wan_providers: Vec::new(),
-            retry_interval_wan: Duration::from_secs(30),
-            retry_max_wan: 0,
-            rejoin_after_leave: false,
+            lan: PoolOptions::default(),
+            wan: PoolOptions::default(),
             encrypt: None,
             encrypt_wan: None,
-            encrypt_strictness: EncryptionPolicy::default(),
-            gossip_lan: GossipTuning::default(),
-            gossip_wan: GossipTuning::default(),
             disable_keyring_file: false,
-            reconnect_timeout: Duration::from_secs(72 * 3600),
-            reconnect_timeout_wan: Duration::from_secs(72 * 3600),
             advertise_reconnect_timeout: None,
-            serf_lan_allowed: Vec::new(),
-            serf_wan_allowed: Vec::new(),
             hold_back: HoldBackOptions::default(),
             autopilot: AutopilotConfig::default(),
             bind: loopback,
@@ -186,6 +137,45 @@ impl Default for Options {
             version: "0.0.0".to_owned(),
             tls: TlsConfigurator::default(),
         }
+    }
+}
+
+/// Options of a gossip pool.
+#[derive(Clone, Default)]
+pub struct PoolOptions {
+    pub retry_join: RetryJoinOptions,
+    pub gossip: PoolSettings,
+}
+
+/// Agents to join, which is tried until one is reached.
+#[derive(Clone)]
+pub struct RetryJoinOptions {
+    pub addresses: Vec<String>,
+    /// Sources of more addresses.
+    pub providers: Vec<Arc<dyn AddressProvider>>,
+    /// Pause between attempts.
+    pub interval: Duration,
+    /// Failed attempts before the agent ends; 0 for no limit.
+    pub max_attempts: usize,
+}
+
+impl RetryJoinOptions {
+    /// Whether there are no agents to join, and so none that could know an existing cluster.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.addresses.is_empty() && self.providers.is_empty()
+    }
+}
+
+impl Default for RetryJoinOptions {
+    fn default() -> Self {
+        Self { addresses: Vec::new(), providers: Vec::new(), interval: Duration::from_secs(30), max_attempts: 0 }
+    }
+}
+
+impl PoolOptions {
+    /// The defaults, with agents to join.
+    pub fn joining(addresses: Vec<String>, interval: Duration) -> Self {
+        Self { retry_join: RetryJoinOptions { addresses, interval, ..RetryJoinOptions::default() }, ..Self::default() }
     }
 }
 

@@ -5,7 +5,7 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use serde_json::{Map, Value};
-use usher_cluster::agent::{Options, RaftTuning};
+use usher_cluster::agent::Options;
 use usher_model::check::CheckSpec;
 use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
@@ -13,7 +13,7 @@ use super::{
     Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
     address::{self, Interface},
     audit, cluster, definitions, dns, forward, health, http, identity, invalid,
-    keys::{LOG_ROTATE_AGE, Ports, Settings},
+    keys::{LOG_ROTATE_AGE, Ports, Settings, part_options},
     listen::{self, ListenAddresses, enabled_port},
     sources::{self, MergedConfig},
     telemetry, tls, watches,
@@ -46,12 +46,12 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
         bootstrap_expect,
         tagged_addresses: listen::tagged_addresses(&settings, host, &mut warnings)?,
         coordinate_period: if dev { COORDINATE_PERIOD_DEV } else { COORDINATE_PERIOD },
-        ..agent_options(&settings, &addresses, &mut warnings)?
+        ..agent_options(part_options(&value, Options::default())?, &settings, &addresses, &mut warnings)?
     };
     agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
     warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
     let dns = DnsSettings {
-        policy: dns::policy(&settings)?,
+        policy: dns::policy(&settings, &value)?,
         port: enabled_port(settings.ports.dns),
         encrypted: dns::encrypted(&settings, &addresses.dns_ips, &agent.acl.agent_tokens.dns_clients)?,
         addrs: addresses.dns,
@@ -60,10 +60,15 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
     let config = Config {
         dev,
         bootstrap,
-        forward: forward::forward_settings(&settings, &dns.policy, dns.is_enabled())?,
+        forward: forward::forward_settings(
+            &settings,
+            part_options(&value, Default::default())?,
+            &dns.policy,
+            dns.is_enabled(),
+        )?,
         dns,
         http: HttpSettings {
-            options: http::http_options(&settings, dev, &mut warnings)?,
+            options: http::http_options(&settings, part_options(&value, Default::default())?, dev, &mut warnings)?,
             port: enabled_port(settings.ports.http),
             client_addrs: addresses.client,
             addrs: addresses.http,
@@ -100,8 +105,9 @@ fn parse_settings(values: &mut Map<String, Value>, host: &[Interface]) -> Result
     Ok(settings)
 }
 
-/// Options of the agent that depend only on the settings and its addresses.
+/// Completes the options of the agent by those that are derived from settings and its addresses.
 fn agent_options(
+    parsed: Options,
     settings: &Settings,
     addresses: &ListenAddresses,
     warnings: &mut Vec<Warning>,
@@ -129,21 +135,15 @@ fn agent_options(
         serf_lan_port: settings.ports.serf_lan,
         serf_wan_port: enabled_port(settings.ports.serf_wan),
         node_meta: settings.node_meta.clone(),
-        raft: RaftTuning {
-            multiplier: settings.performance.raft_multiplier,
-            snapshot_threshold: settings.raft_snapshot_threshold,
-            trailing_logs: settings.raft_trailing_logs,
-        },
-        rpc_hold: settings.performance.rpc_hold_timeout.to_duration(),
         services,
         checks,
-        health: health::build(settings)?,
+        health: health::complete(parsed.health.clone(), settings)?,
         enable_local_script_checks: allow_local_scripts,
         enable_remote_script_checks: allow_remote_scripts,
         version: VERSION.to_owned(),
         acl: acl::acl_options(settings, warnings)?,
         dnssec: dns::signing(settings)?,
-        ..cluster::cluster_options(settings, warnings)?
+        ..cluster::cluster_options(parsed, settings, warnings)?
     })
 }
 

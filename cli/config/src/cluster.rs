@@ -1,14 +1,13 @@
-//! Settings of cluster membership: joining, gossip keys and timing, timeouts of failed members, autopilot.
+//! Settings of cluster membership: joining, gossip keys and timing, timeouts of failed members.
 //!
 //! Pure: settings in, validated options out. Errors are worded as in Consul.
 
-use std::{num::NonZeroU8, sync::Arc, time::Duration};
+use std::{num::NonZeroU8, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use usher_catalog::autopilot::AutopilotConfig;
 use usher_client::auto_join::{self, JoinEntry};
-use usher_cluster::agent::{HoldBackOptions, Options};
-use usher_gossip::{EncryptionPolicy, GossipTuning};
+use usher_cluster::agent::{Options, PoolOptions, RetryJoinOptions};
+use usher_gossip::GossipTuning;
 use usher_net::AddressProvider;
 
 use super::{
@@ -16,11 +15,8 @@ use super::{
     address::networks,
     invalid,
     key::DurationNs,
-    keys::{Autopilot, GossipPace, Settings},
+    keys::{GossipPace, Settings},
 };
-
-/// Addresses to join, and providers that discover others.
-type RetryJoin = (Vec<String>, Vec<Arc<dyn AddressProvider>>);
 
 /// Minimum of gossip intervals. Shorter ones keep a processor busy.
 const MIN_GOSSIP_INTERVAL: Duration = Duration::from_millis(10);
@@ -30,47 +26,42 @@ const KEY_SIZES: [usize; 3] = [16, 24, 32];
 const PROTOCOLS: std::ops::RangeInclusive<i64> = 2..=3;
 const RAFT_PROTOCOLS: std::ops::RangeInclusive<i64> = 1..=3;
 
-/// Cluster options from the settings. The others have their defaults.
-pub(crate) fn cluster_options(settings: &Settings, warnings: &mut Vec<Warning>) -> Result<Options, ConfigError> {
+/// Completes the options of both gossip pools.
+pub(crate) fn cluster_options(
+    mut options: Options,
+    settings: &Settings,
+    warnings: &mut Vec<Warning>,
+) -> Result<Options, ConfigError> {
     check_protocols(settings)?;
-    let (retry_join, join_providers) =
-        parse_retry_join("retry_join", [&settings.start_join, &settings.retry_join], warnings)?;
-    let (retry_join_wan, join_wan_providers) =
-        parse_retry_join("retry_join_wan", [&settings.start_join_wan, &settings.retry_join_wan], warnings)?;
-    let defaults = Options::default();
+    let Options { lan, wan, .. } = &mut options;
+    add_join_entries(&mut lan.retry_join, "retry_join", [&settings.start_join, &settings.retry_join], warnings)?;
+    add_join_entries(
+        &mut wan.retry_join,
+        "retry_join_wan",
+        [&settings.start_join_wan, &settings.retry_join_wan],
+        warnings,
+    )?;
+    lan.gossip.tuning = gossip_tuning("gossip_lan", &settings.gossip_lan)?;
+    wan.gossip.tuning = gossip_tuning("gossip_wan", &settings.gossip_wan)?;
+    lan.gossip.allowed_networks = networks("serf_lan_allowed_cidrs", &settings.serf_lan_allowed_cidrs)?;
+    wan.gossip.allowed_networks = networks("serf_wan_allowed_cidrs", &settings.serf_wan_allowed_cidrs)?;
+    // These two settings are for both pools.
+    wan.gossip.encryption_policy = lan.gossip.encryption_policy;
+    wan.gossip.rejoin_after_leave = lan.gossip.rejoin_after_leave;
+    for pool in [lan, wan] {
+        let default = PoolOptions::default();
+        if pool.retry_join.interval.is_zero() {
+            pool.retry_join.interval = default.retry_join.interval;
+        }
+        if pool.gossip.reconnect_timeout.is_zero() {
+            pool.gossip.reconnect_timeout = default.gossip.reconnect_timeout;
+        }
+    }
     Ok(Options {
-        retry_join,
-        retry_join_providers: join_providers,
-        retry_interval: settings.retry_interval.positive().unwrap_or(defaults.retry_interval),
-        retry_max: attempts(settings.retry_max),
-        retry_join_wan,
-        retry_join_wan_providers: join_wan_providers,
-        retry_interval_wan: settings.retry_interval_wan.positive().unwrap_or(defaults.retry_interval_wan),
-        retry_max_wan: attempts(settings.retry_max_wan),
-        rejoin_after_leave: settings.rejoin_after_leave,
         encrypt: gossip_key("encrypt", &settings.encrypt)?,
         encrypt_wan: gossip_key("encrypt_wan", &settings.encrypt_wan)?,
-        encrypt_strictness: EncryptionPolicy {
-            verify_incoming: settings.encrypt_verify_incoming,
-            verify_outgoing: settings.encrypt_verify_outgoing,
-        },
-        gossip_lan: gossip_tuning("gossip_lan", &settings.gossip_lan)?,
-        gossip_wan: gossip_tuning("gossip_wan", &settings.gossip_wan)?,
-        disable_keyring_file: settings.disable_keyring_file,
-        reconnect_timeout: settings.reconnect_timeout.positive().unwrap_or(defaults.reconnect_timeout),
-        reconnect_timeout_wan: settings.reconnect_timeout_wan.positive().unwrap_or(defaults.reconnect_timeout_wan),
-        advertise_reconnect_timeout: settings.advertise_reconnect_timeout.positive(),
-        serf_lan_allowed: networks("serf_lan_allowed_cidrs", &settings.serf_lan_allowed_cidrs)?,
-        serf_wan_allowed: networks("serf_wan_allowed_cidrs", &settings.serf_wan_allowed_cidrs)?,
-        hold_back: HoldBackOptions {
-            percent: settings.hold_back.percent,
-            min_hosts: settings.hold_back.min_hosts,
-            max_time: settings.hold_back.max_time.to_duration(),
-        },
-        autopilot: autopilot(&settings.autopilot),
-        disable_coordinates: settings.disable_coordinates,
         history: settings.dns_config.history,
-        ..defaults
+        ..options
     })
 }
 
@@ -96,33 +87,28 @@ fn check_protocols(settings: &Settings) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Maximum number of attempts. Zero or less means no limit.
-fn attempts(number: i64) -> u32 {
-    u32::try_from(number.max(0)).unwrap_or(u32::MAX)
-}
-
 /// Splits join entries into addresses and providers. An unknown cloud provider is ignored with a warning.
-fn parse_retry_join(
+fn add_join_entries(
+    join: &mut RetryJoinOptions,
     key: &str,
     given: [&Vec<String>; 2],
     warnings: &mut Vec<Warning>,
-) -> Result<RetryJoin, ConfigError> {
-    let (mut addresses, mut providers) = RetryJoin::default();
+) -> Result<(), ConfigError> {
     for entry in given.into_iter().flatten().map(|entry| entry.trim()) {
         if entry.is_empty() {
             warnings.push(Warning(format!("{key}: an empty entry has no effect")));
             continue;
         }
         match auto_join::parse_entry(entry).map_err(|problem| invalid(format!("{key}: {problem}")))? {
-            JoinEntry::Address => addresses.push(entry.to_owned()),
-            JoinEntry::Provider(provider) => providers.push(provider),
+            JoinEntry::Address => join.addresses.push(entry.to_owned()),
+            JoinEntry::Provider(provider) => join.providers.push(provider),
             JoinEntry::UnknownProvider(provider) => warnings.push(Warning(format!(
                 "{key}: 'provider={provider}' is not supported and has no effect. Use 'exec=COMMAND' with a program \
                  that prints addresses"
             ))),
         }
     }
-    Ok((addresses, providers))
+    Ok(())
 }
 
 /// Validates a gossip key and returns it without line ends. Empty means none. An error never contains the key.
@@ -155,14 +141,4 @@ fn gossip_tuning(name: &str, settings: &GossipPace) -> Result<GossipTuning, Conf
         retransmit_mult: number(settings.retransmit_mult),
         suspicion_mult: number(settings.suspicion_mult),
     })
-}
-
-fn autopilot(settings: &Autopilot) -> AutopilotConfig {
-    AutopilotConfig {
-        cleanup_dead_servers: settings.cleanup_dead_servers,
-        last_contact_threshold: settings.last_contact_threshold.to_duration(),
-        max_trailing_logs: settings.max_trailing_logs,
-        min_quorum: settings.min_quorum,
-        server_stabilization_time: settings.server_stabilization_time.to_duration(),
-    }
 }

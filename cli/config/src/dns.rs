@@ -7,12 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde_json::{Map, Value};
 use usher_catalog::{acl::Secret, authz::DnsClientMatcher};
 use usher_cluster::agent::{DnssecAlgorithm, DnssecOptions};
 use usher_dns::serve::DatagramBackend;
 use usher_dns_core::{
     answer_config::AnswerConfig,
-    policy::{CompatMode, DnsPolicy, SoaTimers, TcPolicy},
+    policy::{CompatMode, DnsPolicy, TcPolicy},
     zone_file::{IncludeFiles, ZoneFile},
 };
 use usher_model::discoverability::DottedNames;
@@ -21,7 +22,7 @@ use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
 use super::{
     ConfigError, Warning,
     address::{self, AddressError},
-    keys::Settings,
+    keys::{Settings, part_options},
     listen::{enabled_port, socket_addrs},
 };
 
@@ -46,7 +47,7 @@ pub struct EncryptedDns {
     pub authorities: CertificateAuthorities,
 }
 
-pub(crate) fn policy(settings: &Settings) -> Result<DnsPolicy, ConfigError> {
+pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result<DnsPolicy, ConfigError> {
     let dns = &settings.dns_config;
     let zone = |name: &str| name.trim_matches('.').to_lowercase();
     let compat = compat_mode(settings)?;
@@ -60,11 +61,6 @@ pub(crate) fn policy(settings: &Settings) -> Result<DnsPolicy, ConfigError> {
         datacenter: settings.datacenter.clone(),
         domain: zone(&settings.domain),
         alt_domain: zone(&settings.alt_domain),
-        node_ttl: dns.node_ttl.to_duration(),
-        service_ttl: dns.service_ttl.iter().map(|(name, ttl)| (name.clone(), ttl.to_duration())).collect(),
-        failover: dns.failover.iter().map(|(name, others)| (name.clone(), others.clone())).collect(),
-        max_stale: dns.max_stale.to_duration(),
-        only_passing: dns.only_passing,
         truncation: match dns.enable_truncate {
             None => defaults.truncation,
             Some(false) => TcPolicy::Never,
@@ -79,42 +75,27 @@ pub(crate) fn policy(settings: &Settings) -> Result<DnsPolicy, ConfigError> {
         notify: notify_targets(&dns.notify)?,
         zones: settings.zones.iter().map(|(name, path)| zone_file(name, path)).collect::<Result<_, _>>()?,
         cookie_secret: cookie_secret(&dns.cookie_secret)?,
-        log_queries: dns.log_queries,
         history: dns.history,
-        minimal_any: dns.minimal_any,
-        responses_per_second: dns.responses_per_second,
         zone_cuts: dns.zone_cuts.iter().map(|name| zone(name)).collect(),
         name_servers: dns.name_servers.iter().map(|name| zone(name)).collect(),
-        udp_answer_limit: dns.udp_answer_limit,
-        a_record_limit: dns.a_record_limit,
-        disable_compression: dns.disable_compression,
-        node_meta_txt: dns.enable_additional_node_meta_txt,
         translate_wan_addrs: settings.translate_wan_addrs,
-        soa: SoaTimers {
-            refresh: dns.soa.refresh,
-            retry: dns.soa.retry,
-            expire: dns.soa.expire,
-            min_ttl: dns.soa.min_ttl,
-        },
         recursors: recursors(&settings.recursors)?,
         domain_recursors: dns
             .domain_recursors
             .iter()
             .map(|(name, addresses)| Ok((zone(name), recursors(addresses)?)))
             .collect::<Result<_, ConfigError>>()?,
-        recursor_retry_nxdomain: dns.recursor_retry_nxdomain,
         host_resolvers: match &dns.host_resolvers {
             Some(addresses) => host_resolvers(addresses)?,
             None => resolvers_in(&fs::read_to_string(RESOLV_CONF).unwrap_or_default()),
         },
-        recursor_timeout: dns.recursor_timeout.to_duration(),
         recursor_random: parse_choice(
             "dns_config.recursor_strategy",
             &dns.recursor_strategy,
             [("sequential", false), ("random", true)],
         )?,
         recursor_cache_size: dns.recursor_cache_size.unwrap_or(defaults.recursor_cache_size),
-        recursor_stale_max: dns.recursor_stale_max.to_duration(),
+        ..part_options(values, defaults)?
     };
     AnswerConfig::new(policy.clone()).map_err(|error| ConfigError::Invalid(error.to_string()))?;
     Ok(policy)
@@ -380,7 +361,7 @@ mod tests {
             [("Corp.example.".to_owned(), recursors), ("lan".to_owned(), Vec::new())].into();
         let addresses = ["10.0.0.53:53", "10.0.1.53:5353"].map(|text| text.parse().unwrap()).to_vec();
         assert_eq!(
-            policy(&settings).unwrap().domain_recursors,
+            policy(&settings, &Map::new()).unwrap().domain_recursors,
             [("corp.example".to_owned(), addresses), ("lan".to_owned(), Vec::new())]
         );
     }

@@ -16,19 +16,10 @@ pub struct ForwardSettings {
 /// Forwards from the settings. `policy` is that of the agent's DNS, and `has_dns` whether it is enabled.
 pub(crate) fn forward_settings(
     settings: &Settings,
+    options: ForwardOptions,
     policy: &DnsPolicy,
     has_dns: bool,
 ) -> Result<ForwardSettings, ConfigError> {
-    let limits = &settings.forward_config;
-    let options = ForwardOptions {
-        connect_timeout: limits.connect_timeout.to_duration(),
-        wait_timeout: limits.wait_timeout.to_duration(),
-        idle_timeout: limits.idle_timeout.positive(),
-        udp_idle_timeout: limits.udp_idle_timeout.to_duration(),
-        close_failed: limits.close_failed,
-        max_connections: limits.max_connections,
-        max_connections_each: limits.max_connections_each,
-    };
     if settings.forward.is_empty() {
         return Ok(ForwardSettings { forwards: Vec::new(), options });
     }

@@ -8,22 +8,17 @@ use usher_net::{
     dial::tls_client::ClientTlsOptions,
     tls::{CertificateAuthorities, certificate::CertificateFiles},
 };
-use usher_probe::ProbeOptions;
 
 use super::{ConfigError, keys::Settings};
 
 /// Minimum time after which the service of a critical check is removed.
 const DEREGISTER_MIN: Duration = Duration::from_secs(1);
 
-/// Builds the options from the settings.
-pub(crate) fn build(settings: &Settings) -> Result<Options, ConfigError> {
-    Ok(Options {
-        probe: ProbeOptions { output_max_size: settings.check_output_max_size, tls: tls(settings)? },
-        // A negative value means zero, as in Consul.
-        update_interval: settings.check_update_interval.to_duration(),
-        discard_output: settings.discard_check_output,
-        deregister_min: settings.check_deregister_interval_min.to_duration().max(DEREGISTER_MIN),
-    })
+/// Completes the options by those that are derived from settings.
+pub(crate) fn complete(mut options: Options, settings: &Settings) -> Result<Options, ConfigError> {
+    options.probe.tls = tls(settings)?;
+    options.deregister_min = options.deregister_min.max(DEREGISTER_MIN);
+    Ok(options)
 }
 
 /// TLS options of checks. The agent's certificates apply only with `enable_agent_tls_for_checks`.
@@ -60,9 +55,11 @@ mod tests {
     fn nothing_is_removed_within_a_second() {
         let second = Duration::from_secs(1);
         for (nanoseconds, expected) in [(-5, second), (0, second), (5_000_000_000, 5 * second)] {
-            let built =
-                build(&Settings { check_deregister_interval_min: DurationNs(nanoseconds), ..Settings::default() })
-                    .unwrap();
+            let built = complete(
+                Options { deregister_min: DurationNs(nanoseconds).to_duration(), ..Options::default() },
+                &Settings::default(),
+            )
+            .unwrap();
             assert_eq!(built.deregister_min, expected, "{nanoseconds}");
         }
     }
@@ -76,14 +73,17 @@ mod tests {
             enable_agent_tls_for_checks: enabled,
             ..Settings::default()
         };
-        assert_eq!(build(&files("c", "", false)).unwrap().probe.tls, ClientTlsOptions::default());
-        let tls = build(&files("c", "k", true)).unwrap().probe.tls;
+        assert_eq!(
+            complete(Options::default(), &files("c", "", false)).unwrap().probe.tls,
+            ClientTlsOptions::default()
+        );
+        let tls = complete(Options::default(), &files("c", "k", true)).unwrap().probe.tls;
         let identity = tls.identity.unwrap();
         assert_eq!((identity.certificate, identity.key), ("c".into(), "k".into()));
         assert_eq!((tls.authorities.file, tls.authorities.folder), (Some("ca.pem".into()), None));
-        assert!(build(&files("", "", true)).unwrap().probe.tls.identity.is_none());
+        assert!(complete(Options::default(), &files("", "", true)).unwrap().probe.tls.identity.is_none());
         for (cert, key) in [("c", ""), ("", "k")] {
-            let error = build(&files(cert, key, true)).unwrap_err().to_string();
+            let error = complete(Options::default(), &files(cert, key, true)).unwrap_err().to_string();
             assert!(error.contains("cert_file") && error.contains("key_file"), "{error}");
         }
     }

@@ -8,39 +8,22 @@ use super::{
     ConfigError, Warning,
     address::networks,
     dns, invalid,
-    key::DurationNs,
     keys::{RequestLimits, Settings},
     listen::enabled_port,
     telemetry::metrics_sinks,
 };
 
-/// Options of the API from the settings.
+/// Completes the options of the API by those that are derived from settings.
 pub(crate) fn http_options(
     settings: &Settings,
+    parsed: Options,
     dev: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<Options, ConfigError> {
     Ok(Options {
-        response_headers: settings.http_config.response_headers.clone().into_iter().collect(),
-        block_endpoints: settings.http_config.block_endpoints.clone(),
-        host_names: settings.http_config.host_names.clone(),
         allow_write_http_from: networks("allow_write_http_from", &settings.http_config.allow_write_http_from)?,
-        max_header_bytes: settings.http_config.max_header_bytes,
-        idle_timeout: nonzero(settings.http_config.idle_timeout),
-        read_timeout: nonzero(settings.http_config.read_timeout),
-        write_timeout: nonzero(settings.http_config.write_timeout),
-        http_max_request_body_size: settings.limits.http_max_request_body_size,
-        enable_debug: settings.enable_debug,
-        discovery_max_stale: settings.discovery_max_stale.to_duration(),
-        http_max_conns_per_client: usize::try_from(settings.limits.http_max_conns_per_client).unwrap_or(0),
-        https_handshake_timeout: settings.limits.https_handshake_timeout.to_duration(),
-        default_query_time: settings.default_query_time.to_duration(),
-        max_query_time: settings.max_query_time.to_duration(),
-        kv_max_value_size: settings.limits.kv_max_value_size,
-        txn_max_req_len: settings.limits.txn_max_req_len,
         metrics_sinks: metrics_sinks(settings),
         rate_limits: rates(&settings.limits.request_limits)?,
-        session_ttl_min: settings.session_ttl_min.to_duration(),
         translate_wan_addrs: settings.translate_wan_addrs,
         dotted_names: dns::dotted_names(settings)?,
         pretty: dev,
@@ -50,12 +33,8 @@ pub(crate) fn http_options(
             dns_port: enabled_port(settings.ports.dns),
             domain: settings.domain.trim_matches('.').to_lowercase(),
         },
+        ..parsed
     })
-}
-
-/// A timeout. Zero means no limit.
-fn nonzero(time: DurationNs) -> Option<Duration> {
-    Some(time.to_duration()).filter(|time| !time.is_zero())
 }
 
 /// Converts rates to the time between requests. A rate of zero or less means no limit, as in Consul.

@@ -102,7 +102,34 @@ pub enum GossipPool {
     Wan,
 }
 
-/// Settings of a pool member.
+/// The operator's settings of a pool.
+#[derive(Clone, Debug)]
+pub struct PoolSettings {
+    /// Time for which to reconnect to a failed member before it is reaped.
+    pub reconnect_timeout: Duration,
+    /// Treatment of plaintext gossip when there are keys.
+    pub encryption_policy: EncryptionPolicy,
+    /// Intervals and timeouts set by the operator.
+    pub tuning: GossipTuning,
+    /// Whether a member that left gracefully rejoins the known members at its next start.
+    pub rejoin_after_leave: bool,
+    /// Networks that may gossip; empty allows all.
+    pub allowed_networks: Vec<IpNet>,
+}
+
+impl Default for PoolSettings {
+    fn default() -> Self {
+        Self {
+            reconnect_timeout: Duration::from_secs(72 * 3600),
+            encryption_policy: EncryptionPolicy::default(),
+            tuning: GossipTuning::default(),
+            rejoin_after_leave: false,
+            allowed_networks: Vec::new(),
+        }
+    }
+}
+
+/// Start options of a pool member.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub pool: GossipPool,
@@ -118,20 +145,11 @@ pub struct Options {
     /// Key of a tag that this member, while it lacks it, copies from the member it joins. It does so before it announces
     /// itself, so that the pool hears of one record instead of two.
     pub copied_tag: Option<&'static str>,
-    /// Time for which to reconnect to a failed member before it is reaped (Consul: 72 h).
-    pub reconnect_timeout: Duration,
+    pub settings: PoolSettings,
     /// Encryption keys; without any, gossip is plaintext.
     pub keyring: Arc<Keyring>,
-    /// Treatment of plaintext gossip when there are keys.
-    pub encryption_policy: EncryptionPolicy,
-    /// Intervals and timeouts set by the operator.
-    pub tuning: GossipTuning,
     /// File that keeps the known members across restarts; `None` keeps nothing.
     pub snapshot: Option<PathBuf>,
-    /// Whether a member that left gracefully rejoins the known members at its next start.
-    pub rejoin_after_leave: bool,
-    /// Networks that may gossip; empty allows all.
-    pub allowed_networks: Vec<IpNet>,
     /// Owners of member names.
     pub names: NameRegistry,
     /// Decides whether members that are down have left.
@@ -216,9 +234,9 @@ impl Gossip {
             cluster: options.cluster.as_str().into(),
             name: options.name.as_str().into(),
             transport: StreamTransport::new(
-                Envelope::new(&options.cluster, options.keyring.clone(), options.encryption_policy),
+                Envelope::new(&options.cluster, options.keyring.clone(), options.settings.encryption_policy),
                 udp.local_addr().map_or(options.advertise.ip(), |bound| bound.ip()),
-                &options.allowed_networks,
+                &options.settings.allowed_networks,
             ),
             keyring: options.keyring.clone(),
             keyring_guard: options.keyring_guard.clone(),
@@ -259,7 +277,7 @@ impl Gossip {
         if let Some(path) = options.snapshot.clone() {
             tasks.spawn(gossip.clone().write_snapshots(path, started, options.advertise, options.leave_guard));
         }
-        if !known.members.is_empty() && (!known.left || options.rejoin_after_leave) {
+        if !known.members.is_empty() && (!known.left || options.settings.rejoin_after_leave) {
             tasks.spawn(gossip.clone().rejoin(known.members));
         }
         gossip
@@ -561,13 +579,13 @@ impl Gossip {
 fn settings(options: &Options, started: u64) -> CoreSettings {
     CoreSettings {
         pool: options.pool,
-        tuning: options.tuning,
+        tuning: options.settings.tuning,
         name: options.name.clone(),
         node_id: options.node_id.clone(),
         advertise: options.advertise,
         tags: options.tags.clone(),
         started,
-        reap_timeouts: ReapTimeouts { failed: options.reconnect_timeout, left: TOMBSTONE_TIMEOUT },
+        reap_timeouts: ReapTimeouts { failed: options.settings.reconnect_timeout, left: TOMBSTONE_TIMEOUT },
         overhead: OVERHEAD,
         names: options.names.clone(),
         leave_guard: options.leave_guard.clone(),

@@ -30,6 +30,7 @@ use usher_catalog::{
     proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
+use usher_cluster::agent::PoolOptions;
 use usher_cluster::{
     agent::{Agent, ApiHandler, Options, acl},
     rpc::message::{ApiRequest, ApiResponse},
@@ -142,10 +143,11 @@ impl DatacenterSetup {
             data_dir: Some(format!("./{datacenter}-{host}").into()),
             server,
             bootstrap_expect: if server { u32::try_from(self.servers).unwrap() } else { 0 },
-            retry_join: own_servers.collect(),
-            retry_interval: Duration::from_secs(2),
-            retry_join_wan: if server { first_servers.collect() } else { Vec::new() },
-            retry_interval_wan: Duration::from_secs(2),
+            lan: PoolOptions::joining(own_servers.collect(), Duration::from_secs(2)),
+            wan: PoolOptions::joining(
+                if server { first_servers.collect() } else { Vec::new() },
+                Duration::from_secs(2),
+            ),
             serf_wan_port: server.then_some(8302),
             bind: address(position),
             advertise: address(position),

@@ -10,6 +10,7 @@ use std::{
 };
 
 use tokio_util::sync::CancellationToken;
+use usher_cluster::agent::PoolOptions;
 use usher_cluster::agent::{Agent, Options};
 use usher_gossip::{Gossip, GossipPool};
 use usher_model::ServiceDefinition;
@@ -41,8 +42,7 @@ pub(super) fn options(setup: &ClusterSetup, host: Host) -> Options {
         server,
         bootstrap_expect: if server { u32::try_from(setup.servers).unwrap() } else { 0 },
         // Like a DNS name that has both addresses of each server.
-        retry_join: others.flat_map(both_addresses).collect(),
-        retry_interval: Duration::from_secs(2),
+        lan: PoolOptions::joining(others.flat_map(both_addresses).collect(), Duration::from_secs(2)),
         bind: address(host),
         advertise: address(host),
         advertise_wan: address(host),
@@ -150,13 +150,9 @@ pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -
         advertise,
         tags: BTreeMap::new(),
         copied_tag: None,
-        reconnect_timeout: Duration::from_secs(72 * 3600),
+        settings: usher_gossip::PoolSettings::default(),
         keyring: Arc::default(),
-        encryption_policy: usher_gossip::EncryptionPolicy::default(),
-        tuning: usher_gossip::GossipTuning::default(),
         snapshot: None,
-        rejoin_after_leave: false,
-        allowed_networks: Vec::new(),
         names: usher_gossip::NameRegistry::default(),
         keyring_guard: usher_gossip::KeyringGuard::default(),
         security: usher_gossip::SecurityReporter::default(),

@@ -14,6 +14,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use tempfile::TempDir;
+use usher_cluster::agent::PoolOptions;
 use usher_cluster::{
     agent::{Agent, ApiHandler, Options},
     rpc::message::{ApiRequest, ApiResponse},
@@ -249,7 +250,13 @@ pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Options of a server that bootstraps a cluster of its own.
 pub(super) fn stranger(options: Options) -> Options {
-    Options { node_name: STRANGER.to_owned(), server: true, bootstrap_expect: 1, retry_join: Vec::new(), ..options }
+    Options {
+        node_name: STRANGER.to_owned(),
+        server: true,
+        bootstrap_expect: 1,
+        lan: PoolOptions::default(),
+        ..options
+    }
 }
 
 /// The API of a server that nobody asks.

@@ -1,12 +1,12 @@
 //! Auto-join: addresses from providers (a cloud's API, a program) beside the configured ones, and joining them. The
 //! providers themselves are implemented elsewhere.
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use usher_gossip::Gossip;
-use usher_net::AddressProvider;
 
 use super::join::{self, MAX_ADDRESSES};
+use crate::options::RetryJoinOptions;
 
 /// Time limit for one provider's reply.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
@@ -14,29 +14,27 @@ const ANSWER_TIME: Duration = Duration::from_secs(60);
 /// The agents to join.
 #[derive(Clone)]
 pub(super) struct JoinTargets {
-    pub(super) addresses: Vec<String>,
-    /// Sources of more addresses.
-    pub(super) providers: Vec<Arc<dyn AddressProvider>>,
+    pub(super) options: RetryJoinOptions,
     /// This agent's address, which a cloud's API lists, too.
     pub(super) own: IpAddr,
 }
 
 impl JoinTargets {
     pub(super) fn is_empty(&self) -> bool {
-        self.addresses.is_empty() && self.providers.is_empty()
+        self.options.is_empty()
     }
 
     /// The addresses and the providers' names, for the log.
     pub(super) fn names(&self) -> String {
-        let providers = self.providers.iter().map(|provider| provider.name());
-        self.addresses.iter().map(String::as_str).chain(providers).collect::<Vec<_>>().join(", ")
+        let providers = self.options.providers.iter().map(|provider| provider.name());
+        self.options.addresses.iter().map(String::as_str).chain(providers).collect::<Vec<_>>().join(", ")
     }
 
     /// Joins every address. Returns how many agents were reached, or why none was. `Ok(0)` means that there is no other
     /// agent yet.
     pub(super) async fn join(&self, gossip: &Gossip, port: u16) -> Result<usize, String> {
         let (found, problems) = self.discover().await;
-        let addresses: Vec<String> = self.addresses.iter().cloned().chain(found).collect();
+        let addresses: Vec<String> = self.options.addresses.iter().cloned().chain(found).collect();
         match join::join(gossip, port, &addresses).await {
             Ok(joined) if joined > 0 || problems.is_empty() => {
                 for problem in problems {
@@ -52,7 +50,7 @@ impl JoinTargets {
     /// Addresses from all providers, and the errors of those that failed.
     async fn discover(&self) -> (BTreeSet<String>, Vec<String>) {
         let (mut found, mut problems) = (BTreeSet::new(), Vec::new());
-        for provider in &self.providers {
+        for provider in &self.options.providers {
             let failed = |reason: &str| format!("Failed to find agents by {}: {reason}", provider.name());
             match tokio::time::timeout(ANSWER_TIME, provider.addresses()).await {
                 Ok(Ok(addresses)) => found.extend(addresses.into_iter().filter(|it| !self.is_own(it))),
@@ -60,7 +58,7 @@ impl JoinTargets {
                 Err(_) => problems.push(failed("no response in time")),
             }
         }
-        while found.len() + self.addresses.len() > MAX_ADDRESSES {
+        while found.len() + self.options.addresses.len() > MAX_ADDRESSES {
             found.pop_last();
         }
         (found, problems)
@@ -74,6 +72,10 @@ impl JoinTargets {
 #[cfg(test)]
 mod tests {
     use futures_util::{FutureExt, future::BoxFuture};
+
+    use std::sync::Arc;
+
+    use usher_net::AddressProvider;
 
     use super::*;
 
@@ -97,7 +99,8 @@ mod tests {
         let broken = Arc::new(FixedAddresses(Err("it is closed".to_owned()))) as Arc<dyn AddressProvider>;
         let providers =
             vec![list(&["10.0.0.1", "10.0.0.2"]), broken, list(&["10.0.0.1:8301", "10.0.0.3:1", "10.0.0.2"])];
-        let targets = JoinTargets { addresses: vec!["a".to_owned()], providers, own: "10.0.0.1".parse().unwrap() };
+        let options = RetryJoinOptions { addresses: vec!["a".to_owned()], providers, ..RetryJoinOptions::default() };
+        let targets = JoinTargets { options, own: "10.0.0.1".parse().unwrap() };
         let (found, problems) = targets.discover().await;
         assert_eq!(found.into_iter().collect::<Vec<_>>(), ["10.0.0.2", "10.0.0.3:1"]);
         assert_eq!(problems, ["Failed to find agents by a list: it is closed"]);

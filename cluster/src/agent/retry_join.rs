@@ -22,15 +22,12 @@ pub(super) struct RetryJoinTask {
     /// Port for addresses without one.
     pub(super) port: u16,
     pub(super) join_targets: JoinTargets,
-    pub(super) interval: Duration,
-    /// Failed attempts before it gives up; 0 for no limit.
-    pub(super) max: u32,
     /// `LAN` or `WAN`, for the log.
     pub(super) pool: &'static str,
 }
 
 impl RetryJoinTask {
-    /// Runs until an agent is reached, or until `stop`. Fails after `max` attempts.
+    /// Runs until an agent is reached, or until `stop`. Fails after `max_attempts`.
     pub(super) async fn run(&self, stop: CancellationToken) -> Result<(), String> {
         stop.run_until_cancelled(self.until_joined()).await.unwrap_or(Ok(()))
     }
@@ -40,7 +37,7 @@ impl RetryJoinTask {
     pub(super) async fn rejoin_lost_servers(&self, own: &str, mut members: watch::Receiver<Arc<MemberList>>) {
         while members.wait_for(|members| has_lost_servers(members, own)).await.is_ok() {
             // All agents lose their servers at the same time: spread the load.
-            tokio::time::sleep(self.interval.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+            tokio::time::sleep(self.interval().mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
             if !has_lost_servers(&members.borrow(), own) {
                 continue;
             }
@@ -50,17 +47,21 @@ impl RetryJoinTask {
         }
     }
 
+    fn interval(&self) -> Duration {
+        self.join_targets.options.interval
+    }
+
     async fn until_joined(&self) -> Result<(), String> {
         let pool = self.pool;
         tracing::info!(target: "agent", "Joining cluster...: cluster={pool}");
-        let mut attempts = 0_u32;
+        let mut attempts = 0_usize;
         let mut soon = SOON;
         loop {
             let error = match self.join_targets.join(&self.gossip, self.port).await {
                 // A provider may list only this agent: it is the first of its hosts.
-                Ok(0) if !self.join_targets.providers.is_empty() => {
+                Ok(0) if !self.join_targets.options.providers.is_empty() => {
                     tracing::info!(target: "agent", "No other agents to join yet: cluster={pool}");
-                    tokio::time::sleep(self.interval).await;
+                    tokio::time::sleep(self.interval()).await;
                     continue;
                 }
                 Ok(joined) => {
@@ -73,14 +74,14 @@ impl RetryJoinTask {
                 Err(error) => error,
             };
             attempts = attempts.saturating_add(1);
-            if self.max > 0 && attempts >= self.max {
+            if attempts == self.join_targets.options.max_attempts {
                 return Err(format!("agent: max join retry exhausted, exiting ({pool}): {error}"));
             }
             tracing::warn!(
                 target: "agent",
                 error = %error.trim_end(),
                 "Join cluster failed, will retry: cluster={pool} retry_interval={}s",
-                self.interval.as_secs_f64()
+                self.interval().as_secs_f64()
             );
             if let Some(joined) = self.retry_soon(&mut soon).await {
                 tracing::info!(
@@ -95,7 +96,7 @@ impl RetryJoinTask {
     /// Waits for the interval, and tries to join meanwhile as long as the pauses of `soon` fit into it: hosts that start
     /// together should not wait half a minute for each other.
     async fn retry_soon(&self, soon: &mut Backoff) -> Option<usize> {
-        let until = Instant::now() + self.interval;
+        let until = Instant::now() + self.interval();
         loop {
             let pause = soon.next_pause();
             if pause >= until.saturating_duration_since(Instant::now()) {

@@ -1,26 +1,25 @@
 //! Settings in `forward_config { … }`: limits and times of forwarded connections.
 
 use usher_forward::ForwardOptions;
-use usher_syntax::default_of;
 
 use super::super::key::{DurationNs, Reload::Now, settings};
 
 settings! {
     /// Limits and times of forwarded connections.
     pub(crate) struct ForwardConfig {}
-    connect_timeout: DurationNs { default_of: default_of!(ForwardOptions, connect_timeout), reload: Now,
+    connect_timeout: DurationNs => ForwardOptions.connect_timeout { reload: Now,
         help: "Maximum time to connect to one instance before the next one is tried." }
-    wait_timeout: DurationNs { default: "0s", reload: Now,
+    wait_timeout: DurationNs => ForwardOptions.wait_timeout { reload: Now,
         help: "Time for which new connections wait if there is no instance. With 0 they are refused at once." }
-    idle_timeout: DurationNs { default: "0s", reload: Now,
+    idle_timeout: DurationNs => ForwardOptions.idle_timeout { default_text: "`0s`", reload: Now,
         help: "Time without traffic after which a connection is closed. 0 for no limit." }
-    udp_idle_timeout: DurationNs { default_of: default_of!(ForwardOptions, udp_idle_timeout), reload: Now,
+    udp_idle_timeout: DurationNs => ForwardOptions.udp_idle_timeout { reload: Now,
         help: "Time without datagrams after which a UDP session ends." }
-    close_failed: bool { default_of: default_of!(ForwardOptions, close_failed), reload: Now,
+    close_failed: bool => ForwardOptions.close_failed { reload: Now,
         help: "Close connections to an instance when it becomes critical." }
-    max_connections: usize { default_of: default_of!(ForwardOptions, max_connections), reload: Now, min: Some(1),
+    max_connections: usize => ForwardOptions.max_connections { reload: Now, min: Some(1),
         help: "Maximum number of connections of all forwards." }
-    max_connections_each: usize { default_of: default_of!(ForwardOptions, max_connections_each), reload: Now,
+    max_connections_each: usize => ForwardOptions.max_connections_each { reload: Now,
         min: Some(1),
         help: "Maximum number of connections of one forward." }
 }

@@ -10,9 +10,9 @@ mod watch;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use serde_json::{Map, Value};
 use usher_api::{MAX_VALUE_LIMIT, Options as ApiOptions};
-use usher_catalog::autopilot::AutopilotConfig;
-use usher_cluster::agent::{HoldBackOptions, Options as AgentOptions, RaftTuning};
+use usher_cluster::agent::Options as AgentOptions;
 use usher_dns_core::policy::{DnsPolicy, UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
 use usher_model::{
     check::MAX_OUTPUT_BYTES,
@@ -31,6 +31,7 @@ use super::key::{
     Reload::{NotForChecks, Now, Replaced},
     SettingGroup, settings,
 };
+use super::{ConfigError, invalid};
 
 /// Rotation age of log files, also if the configured one is not positive.
 pub(crate) const LOG_ROTATE_AGE: Duration = Duration::from_secs(24 * 3600);
@@ -56,7 +57,8 @@ settings! {
         help: "File with the string that joins a secured agent to its cluster. Only the first start reads it." }
     pid_file: String { flags: &["pid-file"], debug: "PidFile", help: "File that holds the process ID." }
     auto_reload_config: bool { flags: &["auto-reload-config"], help: "Reload the configuration when its files change." }
-    enable_debug: bool { dev: "true", reload: Now, debug: "EnableDebug", help: "Serve profiles at `/debug/pprof/`." }
+    enable_debug: bool => ApiOptions.enable_debug {
+        dev: "true", reload: Now, debug: "EnableDebug", help: "Serve profiles at `/debug/pprof/`." }
     leave_on_terminate: Option<bool> { default_text: "`true` on clients, `false` on servers",
         help: "Leave the cluster on SIGTERM." }
     skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
@@ -93,31 +95,32 @@ settings! {
         help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
         help: "Agents to join. Attempts continue until one is reached, and resume while no server is alive." }
-    retry_interval: DurationNs { default_of: default_of!(AgentOptions, retry_interval), flags: &["retry-interval"],
+    retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],
         debug: "RetryJoinIntervalLAN",
         help: "Time between attempts to join. The first attempts follow each other faster." }
-    retry_max: i64 { default: "0", flags: &["retry-max"], debug: "RetryJoinMaxAttemptsLAN",
+    retry_max: i64 => AgentOptions.lan.retry_join.max_attempts {
+        flags: &["retry-max"], debug: "RetryJoinMaxAttemptsLAN",
         help: "Maximum number of attempts to join before the agent exits. 0 for no limit." }
     start_join: Vec<String> { flags: &["join"], debug: "StartJoinAddrsLAN",
         help: "Older name of `retry_join`, with the same effect." }
-    rejoin_after_leave: bool { flags: &["rejoin"], debug: "RejoinAfterLeave",
+    rejoin_after_leave: bool => AgentOptions.lan.gossip.rejoin_after_leave {
+        flags: &["rejoin"], debug: "RejoinAfterLeave",
         help: "Join the previously known agents at the start, even if this agent has left the cluster." }
-    reconnect_timeout: DurationNs { default_of: default_of!(AgentOptions, reconnect_timeout),
-        debug: "ReconnectTimeoutLAN",
+    reconnect_timeout: DurationNs => AgentOptions.lan.gossip.reconnect_timeout { debug: "ReconnectTimeoutLAN",
         help: "Time after which a failed member is removed. Until then the agent tries to reach it." }
-    advertise_reconnect_timeout: DurationNs {
+    advertise_reconnect_timeout: DurationNs => AgentOptions.advertise_reconnect_timeout {
         help: "Time after which other agents remove this client agent once it has failed. Overrides their `reconnect_timeout`." }
     retry_join_wan: Vec<String> { secret: true, flags: &["retry-join-wan"],
         help: "Servers of other datacenters to join. Attempts continue until one is reached." }
     start_join_wan: Vec<String> { flags: &["join-wan"], debug: "StartJoinAddrsWAN",
         help: "Older name of `retry_join_wan`, with the same effect." }
-    retry_interval_wan: DurationNs { default_of: default_of!(AgentOptions, retry_interval_wan),
+    retry_interval_wan: DurationNs => AgentOptions.wan.retry_join.interval {
         flags: &["retry-interval-wan"], debug: "RetryJoinIntervalWAN",
         help: "Time between attempts to join other datacenters." }
-    retry_max_wan: i64 { default: "0", flags: &["retry-max-wan"], debug: "RetryJoinMaxAttemptsWAN",
+    retry_max_wan: i64 => AgentOptions.wan.retry_join.max_attempts {
+        flags: &["retry-max-wan"], debug: "RetryJoinMaxAttemptsWAN",
         help: "Maximum number of attempts to join other datacenters before the agent exits. 0 for no limit." }
-    reconnect_timeout_wan: DurationNs { default_of: default_of!(AgentOptions, reconnect_timeout_wan),
-        debug: "ReconnectTimeoutWAN",
+    reconnect_timeout_wan: DurationNs => AgentOptions.wan.gossip.reconnect_timeout { debug: "ReconnectTimeoutWAN",
         help: "Time after which a failed server of another datacenter is removed. Until then the agent tries to reach it." }
     serf_lan_allowed_cidrs: Vec<String> { flags: &["serf-lan-allowed-cidrs"], debug: "SerfAllowedCIDRsLAN",
         help: "Networks whose agents may take part in the datacenter's gossip. Must be equal on all agents. Empty for all networks." }
@@ -127,25 +130,26 @@ settings! {
         help: "Gossip key, as generated by `usher keygen`. Only applies until the agent has a key ring." }
     encrypt_wan: String { secret: true, default_text: "`encrypt`",
         help: "Gossip key between datacenters. Needed if each datacenter has its own `encrypt`." }
-    encrypt_verify_incoming: bool { default_of: default_of!(AgentOptions, encrypt_strictness.verify_incoming),
+    encrypt_verify_incoming: bool => AgentOptions.lan.gossip.encryption_policy.verify_incoming {
         debug: "EncryptVerifyIncoming",
         help: "With a gossip key, refuse unencrypted gossip. Use `false` [while keys are rolled out](operations.md#encrypt-gossip)." }
-    encrypt_verify_outgoing: bool { default_of: default_of!(AgentOptions, encrypt_strictness.verify_outgoing),
+    encrypt_verify_outgoing: bool => AgentOptions.lan.gossip.encryption_policy.verify_outgoing {
         debug: "EncryptVerifyOutgoing",
         help: "With a gossip key, send no unencrypted gossip. Use `false` [while keys are rolled out](operations.md#encrypt-gossip)." }
-    disable_keyring_file: bool { flags: &["disable-keyring-file"], debug: "DisableKeyringFile",
+    disable_keyring_file: bool => AgentOptions.disable_keyring_file {
+        flags: &["disable-keyring-file"], debug: "DisableKeyringFile",
         help: "Keep the key ring in memory only." }
     gossip_lan: GossipPace {}
     gossip_wan: GossipPace {}
-    disable_coordinates: bool { debug: "DisableCoordinates",
+    disable_coordinates: bool => AgentOptions.disable_coordinates { debug: "DisableCoordinates",
         help: "Do not publish network coordinates, from which round-trip times are estimated." }
     acl: Acl {}
     primary_datacenter: String { help: "Datacenter where ACL policies, roles and tokens are written." }
     performance: Performance {}
-    raft_snapshot_threshold: u64 { default_of: default_of!(RaftTuning, snapshot_threshold), min: Some(1),
+    raft_snapshot_threshold: u64 => AgentOptions.raft.snapshot_threshold { min: Some(1),
         debug: "RaftSnapshotThreshold",
         help: "Number of log entries between Raft snapshots." }
-    raft_trailing_logs: u64 { default_of: default_of!(RaftTuning, trailing_logs), min: Some(1),
+    raft_trailing_logs: u64 => AgentOptions.raft.trailing_logs { min: Some(1),
         debug: "RaftTrailingLogs",
         help: "Number of log entries that are kept after a Raft snapshot." }
     hold_back: HoldBack {}
@@ -162,15 +166,15 @@ settings! {
         help: "[Places of this host from which connections go to a service](forward.md): `\"127.0.0.1:5432\" = \"db\"`." }
     forward_config: ForwardConfig {}
     http_config: HttpConfig {}
-    default_query_time: DurationNs { default_of: default_of!(ApiOptions, default_query_time), reload: Now,
+    default_query_time: DurationNs => ApiOptions.default_query_time { reload: Now,
         flags: &["default-query-time"], debug: "DefaultQueryTime",
         help: "Wait time of blocking queries that do not set one." }
-    max_query_time: DurationNs { default_of: default_of!(ApiOptions, max_query_time), reload: Now,
+    max_query_time: DurationNs => ApiOptions.max_query_time { reload: Now,
         flags: &["max-query-time"], debug: "MaxQueryTime",
         help: "Maximum wait time of a blocking query." }
-    discovery_max_stale: DurationNs { default: "0s", reload: Now, debug: "DiscoveryMaxStale",
+    discovery_max_stale: DurationNs => ApiOptions.discovery_max_stale { reload: Now, debug: "DiscoveryMaxStale",
         help: "Maximum staleness of responses to reads without a consistency mode. With 0 the leader answers them." }
-    session_ttl_min: DurationNs { default_of: default_of!(ApiOptions, session_ttl_min), reload: Now,
+    session_ttl_min: DurationNs => ApiOptions.session_ttl_min { reload: Now,
         debug: "SessionTTLMin",
         help: "Minimum TTL of a session." }
     limits: Limits {}
@@ -220,17 +224,17 @@ settings! {
         help: "Allow checks to run scripts, including checks that are registered over HTTP." }
     enable_local_script_checks: bool { flags: &["enable-local-script-checks"],
         help: "Allow checks in configuration files to run scripts." }
-    check_output_max_size: usize { default_of: default_of!(AgentOptions, health.probe.output_max_size), min: Some(1),
+    check_output_max_size: usize => AgentOptions.health.probe.output_max_size { min: Some(1),
         max: Some(MAX_OUTPUT_BYTES as i64),
         flags: &["check_output_max_size"], debug: "CheckOutputMaxSize",
         help: "Maximum number of bytes that are kept of a check's output, up to 1 MiB." }
-    check_update_interval: DurationNs { default_of: default_of!(AgentOptions, health.update_interval),
-        debug: "CheckUpdateInterval",
+    check_update_interval: DurationNs => AgentOptions.health.update_interval { debug: "CheckUpdateInterval",
         help: "Maximum delay of a catalog update if only the output of a check has changed." }
-    check_deregister_interval_min: DurationNs { default_of: default_of!(AgentOptions, health.deregister_min),
+    check_deregister_interval_min: DurationNs => AgentOptions.health.deregister_min {
         debug: "CheckDeregisterIntervalMin",
         help: "Minimum of `deregister_critical_service_after`." }
-    discard_check_output: bool { reload: Now, debug: "DiscardCheckOutput", help: "Do not keep the output of checks." }
+    discard_check_output: bool => AgentOptions.health.discard_output {
+        reload: Now, debug: "DiscardCheckOutput", help: "Do not keep the output of checks." }
     watches: Vec<WatchConfig> { reload: Now, help: "List of watches with their handlers." }
     protocol: i64 { flags: &["protocol"] }
     raft_protocol: i64 { flags: &["raft-protocol"] }
@@ -276,10 +280,10 @@ settings! {
 settings! {
     /// Timing of Raft and of requests to the leader.
     pub(crate) struct Performance { ineffective: unsupported::PERFORMANCE }
-    raft_multiplier: u32 { default_of: default_of!(RaftTuning, multiplier), dev: "1", min: Some(1), max: Some(10),
+    raft_multiplier: u32 => AgentOptions.raft.multiplier { dev: "1", min: Some(1), max: Some(10),
         debug: "RaftMultiplier",
         help: "Multiplier for the timing of Raft elections, 1 to 10." }
-    rpc_hold_timeout: DurationNs { default_of: default_of!(AgentOptions, rpc_hold), debug: "RPCHoldTimeout",
+    rpc_hold_timeout: DurationNs => AgentOptions.rpc_hold { debug: "RPCHoldTimeout",
         help: "Maximum time for which a request waits for a leader." }
     leave_drain_time: DurationNs { default: "5s", debug: "LeaveDrainTime",
         help: "Time for which an agent continues to answer after it has left the cluster." }
@@ -288,29 +292,27 @@ settings! {
 settings! {
     /// Hosts that fall silent together.
     pub(crate) struct HoldBack {}
-    percent: usize { default_of: default_of!(HoldBackOptions, percent), min: Some(1), max: Some(100),
+    percent: usize => AgentOptions.hold_back.percent { min: Some(1), max: Some(100),
         help: "Percentage of the hosts of client agents that have to fall silent at once for the leader to [hold back](outages.md#the-servers-lose-their-hosts)." }
-    min_hosts: usize { default_of: default_of!(HoldBackOptions, min_hosts), min: Some(1),
+    min_hosts: usize => AgentOptions.hold_back.min_hosts { min: Some(1),
         help: "Number of hosts that have to be silent for that." }
-    max_time: DurationNs { default_of: default_of!(HoldBackOptions, max_time),
+    max_time: DurationNs => AgentOptions.hold_back.max_time {
         help: "Time after which the leader marks these hosts as failed. With 0 it never holds back." }
 }
 
 settings! {
     /// Management of unhealthy servers.
     pub(crate) struct Autopilot { ineffective: unsupported::AUTOPILOT }
-    cleanup_dead_servers: bool { default_of: default_of!(AutopilotConfig, cleanup_dead_servers),
-        debug: "AutopilotCleanupDeadServers",
+    cleanup_dead_servers: bool => AgentOptions.autopilot.cleanup_dead_servers { debug: "AutopilotCleanupDeadServers",
         help: "Remove dead servers. The settings of autopilot apply until `usher operator autopilot set-config` changes them." }
-    last_contact_threshold: DurationNs { default_of: default_of!(AutopilotConfig, last_contact_threshold),
+    last_contact_threshold: DurationNs => AgentOptions.autopilot.last_contact_threshold {
         debug: "AutopilotLastContactThreshold",
         help: "Maximum time without contact for a healthy server. At least two heartbeats of Raft apply." }
-    max_trailing_logs: u64 { default_of: default_of!(AutopilotConfig, max_trailing_logs),
-        debug: "AutopilotMaxTrailingLogs",
+    max_trailing_logs: u64 => AgentOptions.autopilot.max_trailing_logs { debug: "AutopilotMaxTrailingLogs",
         help: "Maximum number of log entries by which a healthy server may lag." }
-    min_quorum: u64 { default: "0", debug: "AutopilotMinQuorum",
+    min_quorum: u64 => AgentOptions.autopilot.min_quorum { debug: "AutopilotMinQuorum",
         help: "Minimum number of servers that remain when dead ones are removed." }
-    server_stabilization_time: DurationNs { default_of: default_of!(AutopilotConfig, server_stabilization_time),
+    server_stabilization_time: DurationNs => AgentOptions.autopilot.server_stabilization_time {
         debug: "AutopilotServerStabilizationTime",
         help: "Time for which a new server must be healthy before it votes." }
 }
@@ -336,22 +338,23 @@ settings! {
     pub(crate) struct DnsConfig { ineffective: unsupported::DNS_CONFIG }
     compat: String { default: "rfc", reload: Now, debug: "DNSCompat",
         help: "`rfc` or `consul`. With `consul`, responses are Consul's [where the RFCs require something else](consul.md#dns-by-default)." }
-    only_passing: bool { reload: Now, debug: "DNSOnlyPassing", help: "Omit instances with a warning." }
-    node_ttl: DurationNs { default: "0s", reload: Now, debug: "DNSNodeTTL", help: "TTL of records of nodes." }
-    service_ttl: BTreeMap<String, DurationNs> { reload: Now, debug: "DNSServiceTTL",
+    only_passing: bool => DnsPolicy.only_passing {
+        reload: Now, debug: "DNSOnlyPassing", help: "Omit instances with a warning." }
+    node_ttl: DurationNs => DnsPolicy.node_ttl { reload: Now, debug: "DNSNodeTTL", help: "TTL of records of nodes." }
+    service_ttl: BTreeMap<String, DurationNs> => DnsPolicy.service_ttl { reload: Now, debug: "DNSServiceTTL",
         help: "TTL of records of services, by name. `web*` and `*` are patterns, and the most specific one applies." }
-    failover: BTreeMap<String, Vec<String>> { reload: Now, debug: "DNSFailover",
+    failover: BTreeMap<String, Vec<String>> => DnsPolicy.failover { reload: Now, debug: "DNSFailover",
         help: "Datacenters that answer for a service [without instances here](datacenters.md#failover), by its name. `web*` and `*` are patterns, and the most specific one applies." }
-    max_stale: DurationNs { default_of: default_of!(DnsPolicy, max_stale), reload: Now, debug: "DNSMaxStale",
+    max_stale: DurationNs => DnsPolicy.max_stale { reload: Now, debug: "DNSMaxStale",
         help: "Maximum age of the data in answers while there is no leader or server, or another datacenter is not reachable." }
     soa: Soa {}
     zone_cuts: Vec<String> { reload: Now, debug: "DNSZoneCuts",
         help: "Zones that are delegated to this server, each with its own SOA and NS records." }
     name_servers: Vec<String> { default_text: "the servers", reload: Now, debug: "DNSNameServers",
         help: "Host names in NS records." }
-    a_record_limit: usize { default: "0", reload: Now, debug: "DNSARecordLimit",
+    a_record_limit: usize => DnsPolicy.a_record_limit { reload: Now, debug: "DNSARecordLimit",
         help: "Maximum number of A, AAAA or ANY records in a response over any transport. 0 for no limit." }
-    udp_answer_limit: usize { default_of: default_of!(DnsPolicy, udp_answer_limit), reload: Now,
+    udp_answer_limit: usize => DnsPolicy.udp_answer_limit { reload: Now,
         debug: "DNSUDPAnswerLimit",
         help: "Maximum number of answers for a service over UDP to clients without EDNS, up to 8. `a_record_limit` overrides it where it applies." }
     udp_payload_size: Option<u16> { default_text: "`1232`; for clients on this host: their own limit",
@@ -359,14 +362,14 @@ settings! {
         help: "Maximum size of a UDP response in bytes, 512 to 65467." }
     enable_truncate: Option<bool> { default_text: "unset", reload: Now, debug: "DNSEnableTruncate",
         help: "Use of the TC flag. Unset: if the size limit has shortened the response. `true`: also if another limit has. `false`: never." }
-    disable_compression: bool { reload: Now, debug: "DNSDisableCompression",
+    disable_compression: bool => DnsPolicy.disable_compression { reload: Now, debug: "DNSDisableCompression",
         help: "Do not compress names in responses." }
-    enable_additional_node_meta_txt: bool { default_of: default_of!(DnsPolicy, node_meta_txt), reload: Now,
+    enable_additional_node_meta_txt: bool => DnsPolicy.node_meta_txt { reload: Now,
         debug: "DNSNodeMetaTXT",
         help: "Add a node's metadata to its answers." }
-    minimal_any: bool { reload: Now, debug: "DNSMinimalANY",
+    minimal_any: bool => DnsPolicy.minimal_any { reload: Now, debug: "DNSMinimalANY",
         help: "Answer ANY queries with a single HINFO record (RFC 8482)." }
-    responses_per_second: u32 { default: "0", reload: Now, debug: "DNSResponsesPerSecond",
+    responses_per_second: u32 => DnsPolicy.responses_per_second { reload: Now, debug: "DNSResponsesPerSecond",
         help: "Maximum number of equal responses per second over UDP to one network (/24, /56). 0 for no limit." }
     cookie_secret: String { secret: true, default_text: "random", reload: Now,
         help: "Secret of DNS cookies (RFC 9018): 32 hexadecimal digits, equal on servers behind one address." }
@@ -379,7 +382,8 @@ settings! {
         help: "Clients that may [transfer a zone](zone-transfers.md), by zone: networks, `key:NAME`, `cert:NAME`." }
     notify: Vec<String> { reload: Now,
         help: "Name servers that get a NOTIFY message for changes in the zones of `transfers`. The default port is 53." }
-    log_queries: bool { reload: Now, debug: "DNSLogQueries", help: "Write a log line for each query." }
+    log_queries: bool => DnsPolicy.log_queries {
+        reload: Now, debug: "DNSLogQueries", help: "Write a log line for each query." }
     history: bool { default: "true", debug: "DNSHistory",
         help: "Record for an hour [the clients that query each name](dns.md#query-history), and changes of its instances." }
     io_uring: bool { default: "true", debug: "DNSIOUring",
@@ -392,18 +396,18 @@ settings! {
         help: "Private key of the certificate for encrypted DNS." }
     domain_recursors: BTreeMap<String, Vec<String>> { reload: Now,
         help: "DNS servers for the names at and below a domain, instead of `recursors`: `\"corp.example\" = [\"10.0.0.53\"]`. An empty list stands for none." }
-    recursor_retry_nxdomain: bool { reload: Now,
+    recursor_retry_nxdomain: bool => DnsPolicy.recursor_retry_nxdomain { reload: Now,
         help: "Query the next recursor if one answers that the name does not exist." }
     host_resolvers: Option<Vec<String>> { default_text: "those in `/etc/resolv.conf`, and `127.0.0.53`", reload: Now,
         help: "DNS servers that find the addresses of [services at external host names](resolvers.md#services-at-external-host-names) without a recursor. An empty list stands for none." }
     recursor_strategy: String { default: "sequential", reload: Now, debug: "DNSRecursorStrategy",
         help: "Order in which recursors are queried: `sequential` or `random`." }
-    recursor_timeout: DurationNs { default_of: default_of!(DnsPolicy, recursor_timeout), reload: Now,
+    recursor_timeout: DurationNs => DnsPolicy.recursor_timeout { reload: Now,
         debug: "DNSRecursorTimeout",
         help: "Maximum time to wait for a single recursor." }
     recursor_cache_size: Option<usize> { default_text: "`10000`", reload: Now,
         help: "Maximum number of responses of recursors in the cache, of 800 bytes on average. 0 for no cache." }
-    recursor_stale_max: DurationNs { default: "0s", reload: Now, debug: "DNSRecursorStaleMax",
+    recursor_stale_max: DurationNs => DnsPolicy.recursor_stale_max { reload: Now, debug: "DNSRecursorStaleMax",
         help: "Time after its TTL for which a cached response may be sent if no recursor responds." }
 }
 
@@ -424,12 +428,13 @@ settings! {
 settings! {
     /// Timers in the zone's SOA record.
     pub(crate) struct Soa {}
-    min_ttl: u32 { default: "0", reload: Now, help: "Time in seconds for which negative answers may be cached." }
-    refresh: u32 { default_of: default_of!(DnsPolicy, soa.refresh), reload: Now,
+    min_ttl: u32 => DnsPolicy.soa.min_ttl {
+        reload: Now, help: "Time in seconds for which negative answers may be cached." }
+    refresh: u32 => DnsPolicy.soa.refresh { reload: Now,
         help: "Time in seconds between checks for changes by a secondary server." }
-    retry: u32 { default_of: default_of!(DnsPolicy, soa.retry), reload: Now,
+    retry: u32 => DnsPolicy.soa.retry { reload: Now,
         help: "Time in seconds after which a secondary server repeats a failed check." }
-    expire: u32 { default_of: default_of!(DnsPolicy, soa.expire), reload: Now,
+    expire: u32 => DnsPolicy.soa.expire { reload: Now,
         help: "Time in seconds without a successful check after which a secondary server stops answering." }
 }
 
@@ -438,21 +443,22 @@ settings! {
     pub(crate) struct HttpConfig { ineffective: unsupported::HTTP_CONFIG }
     allow_write_http_from: Vec<String> { reload: Now, flags: &["allow-write-http-from"], debug: "AllowWriteHTTPFrom",
         help: "Networks from which writes are accepted. Empty for all." }
-    block_endpoints: Vec<String> { reload: Now, debug: "HTTPBlockEndpoints",
+    block_endpoints: Vec<String> => ApiOptions.block_endpoints { reload: Now, debug: "HTTPBlockEndpoints",
         help: "Prefixes of paths that are refused." }
-    host_names: Vec<String> { reload: Now, debug: "HTTPHostNames",
+    host_names: Vec<String> => ApiOptions.host_names { reload: Now, debug: "HTTPHostNames",
         help: "Public names under which [browsers](web-page.md#safety) may reach the agent." }
-    idle_timeout: DurationNs { default_of: default_of!(ApiOptions, idle_timeout), reload: Now, debug: "HTTPIdleTimeout",
+    idle_timeout: DurationNs => ApiOptions.idle_timeout { reload: Now, debug: "HTTPIdleTimeout",
         help: "Maximum time for which a connection may be idle, or the head of a request may take. 0 for no limit." }
-    max_header_bytes: usize { default_of: default_of!(ApiOptions, max_header_bytes), reload: Now,
+    max_header_bytes: usize => ApiOptions.max_header_bytes { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "HTTPMaxHeaderBytes",
         help: "Maximum size of a request's head in bytes, from 8,192 to 4 MiB." }
-    read_timeout: DurationNs { default_of: default_of!(ApiOptions, read_timeout), reload: Now, debug: "HTTPReadTimeout",
+    read_timeout: DurationNs => ApiOptions.read_timeout { reload: Now, debug: "HTTPReadTimeout",
         help: "Maximum time for the body of a request to arrive. 0 for no limit." }
-    write_timeout: DurationNs { default_of: default_of!(ApiOptions, write_timeout), reload: Now,
+    write_timeout: DurationNs => ApiOptions.write_timeout { reload: Now,
         debug: "HTTPWriteTimeout",
         help: "Maximum time for which a client may leave a response unread, without the wait time of blocking queries. 0 for no limit." }
-    response_headers: BTreeMap<String, String> { reload: Now, debug: "HTTPResponseHeaders",
+    response_headers: BTreeMap<String, String> => ApiOptions.response_headers {
+        reload: Now, debug: "HTTPResponseHeaders",
         help: "Additional headers of every response." }
 }
 
@@ -468,19 +474,19 @@ settings! {
 settings! {
     /// Limits of clients and requests.
     pub(crate) struct Limits { ineffective: unsupported::LIMITS }
-    http_max_conns_per_client: i64 { default_of: default_of!(ApiOptions, http_max_conns_per_client), reload: Now,
+    http_max_conns_per_client: i64 => ApiOptions.http_max_conns_per_client { reload: Now,
         debug: "HTTPMaxConnsPerClient",
         help: "Maximum number of connections from one address. 0 for no limit." }
-    http_max_request_body_size: usize { default_of: default_of!(ApiOptions, http_max_request_body_size), reload: Now,
+    http_max_request_body_size: usize => ApiOptions.http_max_request_body_size { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "HTTPMaxRequestBodySize",
         help: "Maximum size of a request's body in bytes, up to 4 MiB. Values, transactions and snapshots have other limits." }
-    https_handshake_timeout: DurationNs { default_of: default_of!(ApiOptions, https_handshake_timeout), reload: Now,
+    https_handshake_timeout: DurationNs => ApiOptions.https_handshake_timeout { reload: Now,
         debug: "HTTPSHandshakeTimeout",
         help: "Maximum time for the TLS handshake of an API client." }
-    kv_max_value_size: usize { default_of: default_of!(ApiOptions, kv_max_value_size), reload: Now,
+    kv_max_value_size: usize => ApiOptions.kv_max_value_size { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "KVMaxValueSize",
         help: "Maximum size of a value in the key-value store in bytes, up to 4 MiB." }
-    txn_max_req_len: usize { default_of: default_of!(ApiOptions, txn_max_req_len), reload: Now,
+    txn_max_req_len: usize => ApiOptions.txn_max_req_len { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "TxnMaxReqLen",
         help: "Maximum size of a transaction in bytes, up to 4 MiB." }
     request_limits: RequestLimits {}
@@ -591,4 +597,12 @@ settings! {
         help: "Connect to servers over TLS only." }
     verify_server_hostname: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",
         help: "Connect to servers over TLS only, and require a certificate for `server.DATACENTER.DOMAIN` from every server." }
+}
+
+/// The options of a part: `defaults`, with the values of the settings that belong to it.
+pub(crate) fn part_options<T: 'static>(values: &Map<String, Value>, mut defaults: T) -> Result<T, ConfigError> {
+    AGENT_TABLE
+        .set_options(values, &mut defaults)
+        .map_err(|error| invalid(format!("the merged configuration: {error}")))?;
+    Ok(defaults)
 }

@@ -561,7 +561,7 @@ fn templates_stand_for_addresses_in_every_setting() {
         ("10.0.0.5".to_owned(), config.agent.advertise)
     );
     assert!(config.warnings.iter().any(|warning| warning.0.starts_with("advertise_addr_wan: template")));
-    assert_eq!(config.agent.retry_join, ["10.0.0.1", "b"]);
+    assert_eq!(config.agent.lan.retry_join.addresses, ["10.0.0.1", "b"]);
     assert_eq!(config.dns.policy.recursors, ["10.0.0.5:53".parse().unwrap()]);
 }
 
@@ -588,9 +588,15 @@ fn compat_modes_of_dns() {
 #[test]
 fn cluster_settings_apply() {
     let agent = load_valid("").agent;
-    assert_eq!((agent.retry_interval, agent.retry_interval_wan), (Duration::from_secs(30), Duration::from_secs(30)));
-    assert_eq!((agent.retry_max, agent.retry_max_wan, agent.rejoin_after_leave), (0, 0, false));
-    assert_eq!(agent.reconnect_timeout, Duration::from_secs(72 * 3600));
+    assert_eq!(
+        (agent.lan.retry_join.interval, agent.wan.retry_join.interval),
+        (Duration::from_secs(30), Duration::from_secs(30))
+    );
+    assert_eq!(
+        (agent.lan.retry_join.max_attempts, agent.wan.retry_join.max_attempts, agent.wan.gossip.rejoin_after_leave),
+        (0, 0, false)
+    );
+    assert_eq!(agent.lan.gossip.reconnect_timeout, Duration::from_secs(72 * 3600));
     assert_eq!(agent.autopilot, usher_catalog::autopilot::AutopilotConfig::default());
     assert!(agent.encrypt.is_none() && !agent.disable_keyring_file && !agent.server);
 
@@ -604,11 +610,20 @@ fn cluster_settings_apply() {
          autopilot { cleanup_dead_servers = false last_contact_threshold = \"1s\" min_quorum = 3 }",
     );
     let agent = config.agent;
-    assert_eq!((agent.retry_join.join(" "), agent.retry_join_wan.join(" ")), ("a c d:1".into(), "b e".into()));
-    assert_eq!((agent.retry_interval, agent.retry_interval_wan), (Duration::from_secs(1), Duration::from_secs(30)));
-    assert_eq!((agent.retry_max, agent.retry_max_wan, agent.rejoin_after_leave), (3, 0, true));
+    assert_eq!(
+        (agent.lan.retry_join.addresses.join(" "), agent.wan.retry_join.addresses.join(" ")),
+        ("a c d:1".into(), "b e".into())
+    );
+    assert_eq!(
+        (agent.lan.retry_join.interval, agent.wan.retry_join.interval),
+        (Duration::from_secs(1), Duration::from_secs(30))
+    );
+    assert_eq!(
+        (agent.lan.retry_join.max_attempts, agent.wan.retry_join.max_attempts, agent.wan.gossip.rejoin_after_leave),
+        (3, 0, true)
+    );
     let hours = |hours: u64| Duration::from_secs(hours * 3600);
-    assert_eq!((agent.reconnect_timeout, agent.reconnect_timeout_wan), (hours(1), hours(72)));
+    assert_eq!((agent.lan.gossip.reconnect_timeout, agent.wan.gossip.reconnect_timeout), (hours(1), hours(72)));
     assert_eq!(agent.advertise_reconnect_timeout, Some(hours(1) / 6));
     assert!(agent.encrypt.is_some() && agent.disable_keyring_file && agent.disable_coordinates);
     assert!(!agent.autopilot.cleanup_dead_servers && agent.autopilot.min_quorum == 3);
@@ -616,10 +631,13 @@ fn cluster_settings_apply() {
     assert_eq!((agent.autopilot.max_trailing_logs, agent.autopilot.server_stabilization_time.as_secs()), (250, 10));
     let is_warned = |text: &str| config.warnings.iter().any(|warning| warning.0.contains(text));
     assert!(is_warned("retry_join: 'provider=aliyun' is not supported"), "{:?}", config.warnings);
-    assert_eq!((agent.encrypt_strictness.verify_incoming, agent.encrypt_strictness.verify_outgoing), (false, true));
-    assert_eq!(agent.gossip_lan, GossipTuning { suspicion_mult: NonZeroU8::new(8), ..GossipTuning::default() });
     assert_eq!(
-        agent.gossip_wan,
+        (agent.wan.gossip.encryption_policy.verify_incoming, agent.wan.gossip.encryption_policy.verify_outgoing),
+        (false, true)
+    );
+    assert_eq!(agent.lan.gossip.tuning, GossipTuning { suspicion_mult: NonZeroU8::new(8), ..GossipTuning::default() });
+    assert_eq!(
+        agent.wan.gossip.tuning,
         GossipTuning { probe_timeout: Some(Duration::from_secs(1)), ..GossipTuning::default() }
     );
     assert!(!is_warned("gossip"), "{:?}", config.warnings);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use usher_cluster::agent::PoolOptions;
 use usher_cluster::agent::{self, Agent};
 
 use super::{TestResponse, TestServer, agent_options, serve_agent, start_server};
@@ -24,7 +25,10 @@ impl ServerAndClient {
             server: false,
             bootstrap_expect: 0,
             serf_wan_port: None,
-            retry_join: vec![format!("127.0.0.1:{}", server.api.agent.options().serf_lan_port)],
+            lan: PoolOptions::joining(
+                vec![format!("127.0.0.1:{}", server.api.agent.options().serf_lan_port)],
+                std::time::Duration::from_secs(30),
+            ),
             rpc_hold: Duration::from_secs(1),
             ..agent_options()
         };

@@ -14,8 +14,8 @@ use usher_platform::{
 };
 
 use crate::{
-    EncryptionPolicy, Gossip, GossipPool, GossipTuning, JoinError, Keyring, KeyringGuard, KeyringOperation, LeaveGuard,
-    NameRegistry, Options, SecurityReporter, ServerSigner,
+    EncryptionPolicy, Gossip, GossipPool, JoinError, Keyring, KeyringGuard, KeyringOperation, LeaveGuard, NameRegistry,
+    Options, SecurityReporter, ServerSigner,
     envelope::Envelope,
     membership::{Member, MemberList, MemberStatus},
 };
@@ -56,13 +56,9 @@ impl TestMember {
             advertise: tcp.local_addr().unwrap(),
             tags: [("role".to_owned(), "node".to_owned())].into(),
             copied_tag: None,
-            reconnect_timeout: Duration::from_secs(72 * 3600),
+            settings: crate::PoolSettings::default(),
             keyring: Arc::default(),
-            encryption_policy: EncryptionPolicy::default(),
-            tuning: GossipTuning::default(),
             snapshot: None,
-            rejoin_after_leave: false,
-            allowed_networks: Vec::new(),
             names: NameRegistry::default(),
             keyring_guard: KeyringGuard::default(),
             security: SecurityReporter::default(),
@@ -308,7 +304,7 @@ async fn keys_are_never_sent_as_plaintext() {
     let start = |name, key: Option<&str>| {
         let keyring = Arc::new(Keyring::load(key, None).unwrap());
         TestMember::start_with(name, |it| {
-            (it.keyring, it.encryption_policy) =
+            (it.keyring, it.settings.encryption_policy) =
                 (keyring, EncryptionPolicy { verify_incoming: false, verify_outgoing: false });
         })
     };
@@ -331,7 +327,7 @@ async fn a_restarted_agent_rejoins_the_members_it_knew() {
     let file: PathBuf = folder.path().join("serf/local.snapshot");
     let one = TestMember::start("n1").await;
     let start = |rejoin: bool, file: PathBuf| {
-        TestMember::start_with("n2", move |it| (it.snapshot, it.rejoin_after_leave) = (Some(file), rejoin))
+        TestMember::start_with("n2", move |it| (it.snapshot, it.settings.rejoin_after_leave) = (Some(file), rejoin))
     };
     let two = start(false, file.clone()).await;
     two.gossip.join(one.address).await.unwrap();

@@ -12,7 +12,7 @@ use usher_raft::{Consensus, RaftNode};
 
 use crate::{
     agent::{
-        Inner, Options,
+        Inner,
         auto_join::JoinTargets,
         bootstrap::{Bootstrap, JoinFirst},
         cluster_id::CLUSTER_TAG,
@@ -102,18 +102,12 @@ impl Inner {
 
     /// Agents to join in the datacenter.
     fn join_targets(&self) -> JoinTargets {
-        let Options { retry_join, retry_join_providers, advertise, .. } = &self.node.options;
-        JoinTargets { addresses: retry_join.clone(), providers: retry_join_providers.clone(), own: *advertise }
+        JoinTargets { options: self.node.options.lan.retry_join.clone(), own: self.node.options.advertise }
     }
 
     /// Servers to join in the pool between datacenters.
     fn join_targets_wan(&self) -> JoinTargets {
-        let Options { retry_join_wan, retry_join_wan_providers, advertise_wan, .. } = &self.node.options;
-        JoinTargets {
-            addresses: retry_join_wan.clone(),
-            providers: retry_join_wan_providers.clone(),
-            own: *advertise_wan,
-        }
+        JoinTargets { options: self.node.options.wan.retry_join.clone(), own: self.node.options.advertise_wan }
     }
 
     /// Starts the retry-join tasks.
@@ -121,14 +115,8 @@ impl Inner {
         let options = &self.node.options;
         let join_targets = self.join_targets();
         if !join_targets.is_empty() {
-            let retry = RetryJoinTask {
-                gossip: self.lan.clone(),
-                port: options.serf_lan_port,
-                join_targets,
-                interval: options.retry_interval,
-                max: options.retry_max,
-                pool: "LAN",
-            };
+            let retry =
+                RetryJoinTask { gossip: self.lan.clone(), port: options.serf_lan_port, join_targets, pool: "LAN" };
             let inner = self.clone();
             self.node.tasks.spawn(async move {
                 inner.join_or_fail(&retry).await;
@@ -140,14 +128,7 @@ impl Inner {
             && let join_targets = self.join_targets_wan()
             && !join_targets.is_empty()
         {
-            let retry = RetryJoinTask {
-                gossip: wan.clone(),
-                port,
-                join_targets,
-                interval: options.retry_interval_wan,
-                max: options.retry_max_wan,
-                pool: "WAN",
-            };
+            let retry = RetryJoinTask { gossip: wan.clone(), port, join_targets, pool: "WAN" };
             let inner = self.clone();
             self.node.tasks.spawn(async move { inner.join_or_fail(&retry).await });
         }

@@ -41,7 +41,7 @@ fn consensus_options(node: &NodeContext) -> usher_raft::Options {
         node_id: node.node_id.clone(),
         node_name: options.node_name.clone(),
         // With agents to join `bootstrap` joins them first, as they may know a cluster. Development mode stays alone.
-        bootstrap: options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.has_no_join_targets()),
+        bootstrap: options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.lan.retry_join.is_empty()),
         tuning: options.raft,
         transport: node.transport.clone(),
     }

@@ -2,15 +2,15 @@
 //! else is derived from that:
 //!
 //! ```text
-//!   settings! ─┬─► a type that its values are parsed into
+//!   settings! ─┬─► the field of a part's options that its value is parsed into, or else a field of the table's type
 //!              └─► a KeyTable ─► parsing, ranges (schema) · defaults (sources) · flags, help · reload · DebugConfig
 //!                             docs/configuration.md (a test compares them)
 //! ```
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{any::Any, collections::BTreeMap, time::Duration};
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::duration;
 
@@ -44,6 +44,8 @@ pub struct SettingKey {
     pub default: &'static str,
     /// In place of `default`: takes it from the options of the part that the setting belongs to (see [`default_of`]).
     pub default_of: Option<fn() -> String>,
+    /// Parses a value into the field of a part's options, if these are the options that the setting belongs to.
+    pub set_option: Option<SetOption>,
     /// The default with `-dev`, if it differs.
     pub dev: &'static str,
     /// Description of a default that depends on other settings.
@@ -58,6 +60,8 @@ pub struct SettingKey {
     /// Documentation in one line of Markdown.
     pub help: &'static str,
 }
+
+type SetOption = fn(&Value, &mut dyn Any) -> Result<(), serde_json::Error>;
 
 /// The type of a key's value.
 #[derive(Clone, Copy, Debug)]
@@ -122,6 +126,7 @@ impl SettingKey {
         max: None,
         default: "",
         default_of: None,
+        set_option: None,
         dev: "",
         default_text: "",
         reload: Reload::Waits,
@@ -194,6 +199,15 @@ impl KeyTable {
         self.keys().find(|key| self.same(key.name, name) || key.aliases.iter().any(|alias| self.same(alias, name)))
     }
 
+    /// Parses the values of all settings that belong to `options` into them.
+    pub fn set_options(&self, values: &Map<String, Value>, options: &mut dyn Any) -> Result<(), serde_json::Error> {
+        self.effective.iter().try_for_each(|key| match (values.get(key.name), key.set_option, key.value_type) {
+            (Some(value), Some(set), _) => set(value, options),
+            (Some(Value::Object(values)), None, ValueType::Object(table)) => table.set_options(values, options),
+            _ => Ok(()),
+        })
+    }
+
     fn same(&self, known: &str, given: &str) -> bool {
         if known.eq_ignore_ascii_case(given) {
             return true;
@@ -248,17 +262,37 @@ pub trait SettingGroup {
 }
 
 /// Declares a type whose fields are settings: `name: type { attributes that differ from SettingKey::NONE }`.
+///
+/// With `name: type => PartOptions.field { … }` the value goes to that field of a part's options instead
+/// ([`KeyTable::set_options`]), and its default comes from there.
 #[macro_export]
 macro_rules! settings {
+    (@field $type:ty) => { $type };
+    (@field $type:ty => $options:ident) => { serde::de::IgnoredAny };
+    (@attributes $type:ty) => { $crate::schema::key::SettingKey::NONE };
+    (@attributes $type:ty => $options:ident $(.$path:ident)+) => {
+        $crate::schema::key::SettingKey {
+            default_of: $crate::default_of!($options, $($path).+),
+            set_option: Some(|value, options| {
+                if let Some(options) = options.downcast_mut::<$options>() {
+                    let value = <$type as serde::Deserialize>::deserialize(value)?;
+                    options$(.$path)+ = $crate::schema::key::FromSetting::from_setting(value);
+                }
+                Ok(())
+            }),
+            ..$crate::schema::key::SettingKey::NONE
+        }
+    };
     (
         $(#[$about:meta])*
         $visible:vis struct $name:ident { $($option:ident: $given:expr),* $(,)? }
-        $($key:ident: $type:ty { $($field:ident: $value:expr),* $(,)? })*
+        $($key:ident: $type:ty $(=> $options:ident $(.$path:ident)+)? { $($field:ident: $value:expr),* $(,)? })*
     ) => {
         $(#[$about])*
         #[derive(Clone, Debug, Default, serde::Deserialize)]
         #[serde(default)]
-        $visible struct $name { $($visible $key: $type,)* }
+        #[allow(dead_code, reason = "settings that go to the options of a part are not read here")]
+        $visible struct $name { $($visible $key: $crate::settings!(@field $type $(=> $options)?),)* }
 
         #[allow(clippy::needless_update, reason = "a row may give every attribute")]
         impl $crate::schema::key::SettingGroup for $name {
@@ -269,7 +303,7 @@ macro_rules! settings {
                     value_type: <$type as $crate::schema::key::Setting>::VALUE_TYPE,
                     type_range: <$type as $crate::schema::key::Setting>::RANGE,
                     $($field: $value,)*
-                    ..$crate::schema::key::SettingKey::NONE
+                    ..$crate::settings!(@attributes $type $(=> $options $(.$path)+)?)
                 }),*],
                 $($option: $given,)*
                 ..$crate::schema::key::KeyTable::NONE
@@ -287,6 +321,41 @@ macro_rules! default_of {
     };
 }
 pub use default_of;
+
+/// The type of an option that a setting of type `T` is stored in. Negative numbers and durations count as zero.
+pub trait FromSetting<T> {
+    fn from_setting(value: T) -> Self;
+}
+
+impl<T> FromSetting<T> for T {
+    fn from_setting(value: T) -> Self {
+        value
+    }
+}
+
+impl FromSetting<DurationNs> for Duration {
+    fn from_setting(time: DurationNs) -> Self {
+        time.to_duration()
+    }
+}
+
+impl FromSetting<DurationNs> for Option<Duration> {
+    fn from_setting(time: DurationNs) -> Self {
+        time.positive()
+    }
+}
+
+impl FromSetting<i64> for usize {
+    fn from_setting(number: i64) -> Self {
+        Self::try_from(number.max(0)).unwrap_or(Self::MAX)
+    }
+}
+
+impl<T, V: FromSetting<T>> FromSetting<BTreeMap<String, T>> for Vec<(String, V)> {
+    fn from_setting(map: BTreeMap<String, T>) -> Self {
+        map.into_iter().map(|(name, value)| (name, V::from_setting(value))).collect()
+    }
+}
 
 /// A value that can be written as in a file.
 pub trait FileText {
@@ -314,7 +383,20 @@ macro_rules! displayed {
     ($($type:ty),*) => { $(impl FileText for $type { fn file_text(&self) -> String { self.to_string() } })* };
 }
 
-displayed!(bool, u16, u32, u64, usize, String);
+/// Lists and maps are empty by default.
+impl<T> FileText for Vec<T> {
+    fn file_text(&self) -> String {
+        String::new()
+    }
+}
+
+impl FileText for bool {
+    fn file_text(&self) -> String {
+        if *self { "true" } else { "" }.to_owned()
+    }
+}
+
+displayed!(u16, u32, u64, usize, String);
 
 macro_rules! kinds {
     ($($type:ty: $kind:ident,)*) => { $(impl Setting for $type { const VALUE_TYPE: ValueType = ValueType::$kind; })* };
