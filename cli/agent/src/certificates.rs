@@ -25,6 +25,7 @@ use usher_net::tls::{
 };
 use usher_platform::tasks;
 
+use super::ReloadError;
 use super::{AgentError, file_stamps::FileStamps};
 
 /// Interval at which files are checked. A change counts once two checks in a row see the same files, because a
@@ -121,10 +122,10 @@ impl AgentCertificates {
     }
 
     /// Loads the certificates of a configuration that will replace the current one.
-    pub(crate) async fn prepare(&self, config: &Config) -> Result<PendingCertificates, String> {
+    pub(crate) async fn prepare(&self, config: &Config) -> Result<PendingCertificates, ReloadError> {
         let uses = self.uses_of(config);
         let prepared = tokio::task::spawn_blocking(move || prepare(&uses)).await;
-        prepared.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        Ok(prepared??)
     }
 
     /// Uses the certificates for new connections.

@@ -72,6 +72,24 @@ enum AgentError {
     Metrics(String),
 }
 
+/// Reason why a running agent keeps its configuration or its secrets.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+enum ReloadError {
+    Config(#[from] ConfigError),
+    Tls(#[from] TlsError),
+    Certificates(#[from] AgentError),
+    Listen(#[from] BindError),
+    Audit(#[from] AuditError),
+    Registrations(#[from] usher_local::LocalError),
+    Secrets(#[from] secure_error::SecureError),
+    JoinString(#[from] join_strings::JoinStringError),
+    System(#[from] std::io::Error),
+    Task(#[from] tokio::task::JoinError),
+    #[error("the agent has no data directory")]
+    NoDataDirectory,
+}
+
 impl AgentError {
     /// Advice for the operator, if there is any for this error.
     fn hint(&self, config: &Config) -> Option<String> {

@@ -26,7 +26,7 @@ use usher_telemetry::{
 };
 
 use super::{
-    AgentError, auto_reload, banner,
+    AgentError, ReloadError, auto_reload, banner,
     certificates::AgentCertificates,
     dns_updates,
     file_stamps::FileStamps,
@@ -212,8 +212,8 @@ impl RunningAgent {
                     request => return self.handle_termination(request).await,
                 },
                 Some(request) = self.control.recv() => match request {
-                    Control::Reload(sender) => reply(sender, self.reload().await),
-                    Control::RenewSecrets(step, sender) => reply(sender, self.renew_secrets(step).await),
+                    Control::Reload(sender) => reply(sender, self.reload().await.map_err(|it| it.to_string())),
+                    Control::RenewSecrets(step, sender) => reply(sender, self.renew_secrets(step).await.map_err(|it| it.to_string())),
                     Control::Leave(sender) => {
                         let left = self.leave().await;
                         reply(sender, ());
@@ -297,8 +297,8 @@ impl RunningAgent {
     }
 
     /// Reloads the configuration, and notifies the service manager before and after.
-    async fn reload(&mut self) -> Result<(), String> {
-        let since = NotifyState::monotonic_usec_now().map_err(|error| error.to_string())?;
+    async fn reload(&mut self) -> Result<(), ReloadError> {
+        let since = NotifyState::monotonic_usec_now()?;
         notify_service_manager(&[NotifyState::Reloading, since]);
         let result = self.apply_changed_config().await;
         notify_service_manager(&[NotifyState::Ready]);
@@ -306,40 +306,33 @@ impl RunningAgent {
     }
 
     /// Takes a step in replacing the agent's secrets, and uses those that its files have then.
-    async fn renew_secrets(&mut self, step: SecretsStep) -> Result<Option<ClusterSecrets>, String> {
+    async fn renew_secrets(&mut self, step: SecretsStep) -> Result<Option<ClusterSecrets>, ReloadError> {
         let changes_files = !matches!(step, SecretsStep::Read | SecretsStep::Make);
-        let folder = self.config.agent.data_dir.as_ref().ok_or("the agent has no data directory")?.join("secure");
+        let folder = self.config.agent.data_dir.as_ref().ok_or(ReloadError::NoDataDirectory)?.join("secure");
         let (datacenter, domain) = (self.config.agent.datacenter.clone(), self.config.tls.domain.clone());
-        let taken = tokio::task::spawn_blocking(move || {
-            secret_renewal::take_step(&folder, (&datacenter, &domain), step).map_err(|error| error.to_string())
-        });
-        let secrets = taken.await.map_err(|error| error.to_string())??;
+        let taken =
+            tokio::task::spawn_blocking(move || secret_renewal::take_step(&folder, (&datacenter, &domain), step));
+        let secrets = taken.await??;
         if changes_files {
             self.reload().await?;
-            join_strings::write(&self.config).map_err(|error| error.to_string())?;
+            join_strings::write(&self.config)?;
         }
         Ok(secrets)
     }
 
     /// Applies the settings that can change at run time.
-    async fn apply_changed_config(&mut self) -> Result<(), String> {
+    async fn apply_changed_config(&mut self) -> Result<(), ReloadError> {
         info!(target: "agent", "Reloading configuration...");
         let (flags, before) = (self.flags.clone(), self.config.clone());
-        let (next, changes) = tokio::task::spawn_blocking(move || before.reload(&flags))
-            .await
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())?;
+        let (next, changes) = tokio::task::spawn_blocking(move || before.reload(&flags)).await??;
         // Checks keep using the files that were named at the start.
         let tls = self.agent.options().health.probe.tls.clone();
         if next.agent.health.probe.tls != tls {
             warn!(target: "agent", "Checks over TLS use the changed certificate files after a restart");
         }
-        tokio::task::spawn_blocking(move || tls.check())
-            .await
-            .map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())?;
+        tokio::task::spawn_blocking(move || tls.check()).await??;
         let certificates = self.certificates.prepare(&next).await?;
-        let forward_sockets = self.forwards.open(&next, Vec::new()).map_err(|error| error.to_string())?;
+        let forward_sockets = self.forwards.open(&next, Vec::new())?;
         let audit = reopen_audit_log(self.log.clone(), next.audit.clone()).await?;
         let declared = ReloadableConfig {
             services: next.agent.services.clone(),
@@ -357,7 +350,7 @@ impl RunningAgent {
             dns.reconfigure(next.dns.policy.clone());
         }
         let dns = self.dns.as_ref().map(DnsServer::handle);
-        self.forwards.replace(&next, forward_sockets, dns.as_ref()).map_err(|error| error.to_string())?;
+        self.forwards.replace(&next, forward_sockets, dns.as_ref())?;
         self.certificates.activate(certificates);
         self.api.options.store(Arc::new(next.http.options.clone()));
         self.watches.update(&next.watches, &next.http.addrs);
@@ -371,7 +364,7 @@ impl RunningAgent {
 }
 
 /// Opens the files of the audit log, even if its settings are unchanged: another program may have moved them away.
-async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<Option<AuditLog>, String> {
+async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<Option<AuditLog>, ReloadError> {
     let reopen = move || {
         // The events so far come first in a file that stays.
         if let Some(audit) = log.audit_log() {
@@ -379,8 +372,7 @@ async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<
         }
         options.as_ref().map(AuditLog::open).transpose()
     };
-    let opened = tokio::task::spawn_blocking(reopen).await.map_err(|error| error.to_string())?;
-    opened.map_err(|error| error.to_string())
+    Ok(tokio::task::spawn_blocking(reopen).await??)
 }
 
 /// Notifies the service manager, if it expects that (`Type=notify` in systemd).

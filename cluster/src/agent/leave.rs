@@ -30,7 +30,7 @@ pub(super) async fn leave(inner: &Inner) {
         };
         let lan = async {
             let started = inner.lan.started().await;
-            inner.lan.leave(inner.events.leave_signature(&inner.node.node_id, started).await).await;
+            inner.lan.leave(inner.approval.leave_signature(&inner.node.node_id, started).await).await;
         };
         tokio::join!(wan, lan);
     };

@@ -33,6 +33,7 @@ mod retry_join;
 mod revisions;
 mod rpc_handler;
 pub mod security;
+mod server_approval;
 mod snapshot_service;
 mod start;
 pub mod ticket;
@@ -59,7 +60,10 @@ use usher_platform::datadir::{DataDir, DataDirError};
 pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
 
-use self::{coordinate_updates::CoordinateBatch, events::EventService, snapshot_service::SnapshotService};
+use self::{
+    coordinate_updates::CoordinateBatch, events::EventService, server_approval::ServerApproval,
+    snapshot_service::SnapshotService,
+};
 pub use self::{
     datacenter::Datacenter,
     rpc_handler::ServerPort,
@@ -78,7 +82,7 @@ use crate::{
 };
 pub use crate::{
     leader::{AclReplicationStatus, ClusterHealth, ServerHealth},
-    options::{DnssecAlgorithm, DnssecOptions, Options},
+    options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions},
     outage::hold_back::HoldBackOptions,
 };
 
@@ -175,6 +179,7 @@ struct Inner {
     snapshots: SnapshotService,
     lan: Gossip,
     wan: Option<Gossip>,
+    approval: Arc<ServerApproval>,
     events: Arc<EventService>,
     health_report: HealthReport,
     renewals: RenewalService,
@@ -407,7 +412,7 @@ impl Agent {
 
     /// Whether the cluster has access control, also if this agent has not.
     pub fn has_access_control(&self) -> bool {
-        self.inner.events.has_access_control()
+        self.inner.approval.has_access_control()
     }
 
     /// Marks a failed member as left, in both pools or in that between datacenters alone; `prune` removes it at once.
@@ -416,7 +421,7 @@ impl Agent {
         Box::pin(async move {
             let result = match wan_only {
                 true => Err(no_such_node(name)),
-                false => self.inner.lan.force_leave(name, prune, self.inner.events.signer()).await,
+                false => self.inner.lan.force_leave(name, prune, self.inner.approval.signer()).await,
             };
             if let Some(wan) = &self.inner.wan {
                 // In the WAN pool names end in the datacenter. For another datacenter's server `name` is the full one
@@ -433,7 +438,7 @@ impl Agent {
     /// Performs a key operation in each gossip pool of this agent, the LAN pool first.
     pub fn keyring(&self, operation: KeyringOperation) -> BoxFuture<'_, Vec<PoolKeyReport>> {
         async move {
-            let signer = self.inner.events.signer();
+            let signer = self.inner.approval.signer();
             let report = self.inner.lan.apply_keyring_operation(operation.clone(), signer.as_ref()).await;
             let mut pools = vec![PoolKeyReport { wan: false, report }];
             if let Some(wan) = &self.inner.wan {
@@ -490,10 +495,10 @@ impl Agent {
     /// Replaces the registrations of the configuration files, except unchanged ones, and the node's metadata. Without a
     /// data directory registrations by the API are dropped, as nothing stores them (as in Consul). An error changes
     /// nothing.
-    pub fn reload(&self, declared: ReloadableConfig) -> BoxFuture<'_, Result<(), String>> {
+    pub fn reload(&self, declared: ReloadableConfig) -> BoxFuture<'_, Result<(), LocalError>> {
         async move {
             let local = &self.inner.local;
-            let targets = local.reload(declared.services, declared.checks).await.map_err(|error| error.to_string())?;
+            let targets = local.reload(declared.services, declared.checks).await?;
             self.inner.health.reload(declared.discard_check_output);
             local.set_node_meta(|node| node.set_meta(declared.node_meta));
             let pushed = tokio::time::timeout(RELOAD_TIME, local.push_targets(targets, SyncMode::Registration)).await;

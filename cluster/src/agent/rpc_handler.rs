@@ -123,7 +123,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             .boxed(),
             RpcRequest::ServerKey => async {
-                match self.agent.events.key() {
+                match self.agent.approval.key() {
                     Some(key) => Ok(RpcResponse::ServerKey(key.as_bytes().to_vec())),
                     // Without its catalog this server does not know whether the others sign.
                     None if !self.server.node.catalog.is_ready() => Err(ClusterError::Busy),
@@ -134,7 +134,7 @@ impl RpcHandler for ServerRpcHandler {
             RpcRequest::ConfirmLeave { node, node_id, started, token } => async move {
                 self.require(token.reveal(), &Permission::write(Resource::Node, &node))?;
                 let signature =
-                    self.agent.events.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
+                    self.agent.approval.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
                 Ok(RpcResponse::Signature(signature.map(Vec::from).unwrap_or_default()))
             }
             .boxed(),

@@ -184,7 +184,7 @@ async fn a_reload_in_memory_forgets_the_api_and_on_disk_keeps_it() {
         let refused = agent
             .reload(ReloadableConfig { services: vec![ServiceDefinition::default()], ..ReloadableConfig::default() })
             .await;
-        assert_eq!(refused.unwrap_err(), "Failed to register service \"\": Missing service name");
+        assert_eq!(refused.unwrap_err().to_string(), "Failed to register service \"\": Missing service name");
         assert_eq!(n1_entries(&agent), expected);
         agent.shutdown().await;
     }

@@ -14,6 +14,7 @@ use usher_catalog::{
 use usher_platform::clock;
 use uuid::Uuid;
 
+use super::duty_error::DutyError;
 use super::{LeaderContext, RETRY_PAUSES};
 use crate::{options::AclOptions, server_member::ServerMember};
 
@@ -223,15 +224,19 @@ fn follows_restores() -> bool {
 }
 
 /// Takes over the current records of the primary datacenter. Returns their index, and a watch for later ones.
-async fn replicate_once(context: &LeaderContext, primary: &str) -> Result<(u64, TopicWatch), String> {
-    let catalog = context.node.router.catalog(primary).ok_or_else(|| format!("datacenter {primary:?} is not known"))?;
+async fn replicate_once(context: &LeaderContext, primary: &str) -> Result<(u64, TopicWatch), DutyError> {
+    let catalog = context
+        .node
+        .router
+        .catalog(primary)
+        .ok_or_else(|| DutyError::Blocked(format!("datacenter {primary:?} is not known")))?;
     let changed = catalog.watch(Topic::Acl);
     let current = catalog.fetch_current(SubscriptionKey::Access).await.ok();
     let (index, records) = current.and_then(|current| current.state.subscribed_acl()).ok_or_else(|| {
-        format!(
+        DutyError::Blocked(format!(
             "datacenter {primary:?} does not return its policies: does acl.tokens.replication have permission to read \
              them?"
-        )
+        ))
     })?;
     take_over(context, &records).await?;
     Ok((index, changed))
@@ -246,11 +251,12 @@ impl Drop for ReplicationGuard<'_> {
     }
 }
 
-fn note(report: &AclReplicationReport, outcome: Result<u64, String>) {
+fn note(report: &AclReplicationReport, outcome: Result<u64, DutyError>) {
     let mut report = report.0.lock();
     match outcome {
         Ok(index) => (report.index, report.succeeded) = (index, Some(now())),
         Err(error) => {
+            let error = error.to_string();
             if report.error != error || report.succeeded > report.failed {
                 tracing::warn!(
                     target: "agent.server", error,
@@ -262,7 +268,7 @@ fn note(report: &AclReplicationReport, outcome: Result<u64, String>) {
     }
 }
 
-async fn take_over(context: &LeaderContext, records: &[AclRecord]) -> Result<(), String> {
+async fn take_over(context: &LeaderContext, records: &[AclRecord]) -> Result<(), DutyError> {
     let (put, gone) = difference(&context.node.catalog.state(), records);
     let mut changes: Vec<AclChange> = split_into_batches(put, RECORDS_PER_COMMAND)
         .into_iter()
@@ -272,8 +278,8 @@ async fn take_over(context: &LeaderContext, records: &[AclRecord]) -> Result<(),
         changes.push(AclChange::Mirror { put: Vec::new(), gone });
     }
     for change in changes {
-        let applied = context.proposer.propose(Command::Access(change)).await.map_err(|error| error.to_string())?;
-        applied.outcome.map_err(|refusal| refusal.to_string())?;
+        let applied = context.proposer.propose(Command::Access(change)).await?;
+        applied.outcome?;
     }
     Ok(())
 }

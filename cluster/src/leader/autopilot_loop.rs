@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_raft::{RaftPeer, ServerIdentity};
 
+use super::duty_error::DutyError;
 use super::{
     LeaderContext,
     autopilot::{AutopilotInput, AutopilotStep, HealthTracker},
@@ -123,10 +124,10 @@ async fn apply_step(context: &LeaderContext, step: AutopilotStep, attempts: &mut
             attempts.note(server.address, Instant::now());
             admit_server(context, server).await
         }
-        AutopilotStep::Promote(raft_id) => context.consensus.promote(*raft_id).await.map_err(|error| error.to_string()),
+        AutopilotStep::Promote(raft_id) => context.consensus.promote(*raft_id).await.map_err(DutyError::from),
         AutopilotStep::Remove { raft_id, reason } => {
             tracing::info!(target: "agent.server.autopilot", raft_id, "removing a server: {reason}");
-            context.consensus.remove_server(*raft_id).await.map_err(|error| error.to_string())
+            context.consensus.remove_server(*raft_id).await.map_err(DutyError::from)
         }
     };
     match result {
@@ -142,10 +143,13 @@ async fn apply_step(context: &LeaderContext, step: AutopilotStep, attempts: &mut
 }
 
 /// Identifies a server, and adds it or updates its entry in the configuration.
-async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<(), String> {
+async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<(), DutyError> {
     let answer = context.node.connections.call(server.address, &RpcRequest::Identify, IDENTIFY_DEADLINE).await;
-    let RpcResponse::Identity(identity) = answer.map_err(|error| error.to_string())? else {
-        return Err(format!("server {} at {} does not report its identity", server.name, server.address));
+    let RpcResponse::Identity(identity) = answer? else {
+        return Err(DutyError::Blocked(format!(
+            "server {} at {} does not report its identity",
+            server.name, server.address
+        )));
     };
     let peers = context.consensus.status().peers;
     check_admissible(server, &identity, &peers)?;
@@ -158,58 +162,58 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
         let is_own = server.name == context.local_server.name;
         if !is_own && peer_match.has_other_address() && context.consensus.is_reachable(known).await {
             context.consensus.report_duplicate_id(&found, known).await;
-            return Err(format!(
+            return Err(DutyError::Blocked(format!(
                 "server {} at {} has a copy of the data directory of {} at {}: it is added once its folder raft is \
                  removed",
                 found.name, found.address, known.node_name, known.address
-            ));
+            )));
         }
         if is_own || !peer_match.is_other_server() {
-            return context.consensus.update_server(&found).await.map_err(|error| error.to_string());
+            return context.consensus.update_server(&found).await.map_err(DutyError::from);
         }
         if is_alive_at_address(context, known) {
-            return Err(format!(
+            return Err(DutyError::Blocked(format!(
                 "server {} at {} has the data directory of {} at {}, which does not respond, but was alive a moment \
                  ago: it is added once that one has failed",
                 found.name, found.address, known.node_name, known.address
-            ));
+            )));
         }
         // It does not know the promises of its original, so a quorum of the other servers must remove it first.
-        context.consensus.remove_server(known.raft_id).await.map_err(|error| error.to_string())?;
+        context.consensus.remove_server(known.raft_id).await?;
     }
     let is_closed =
         context.node.acl_resolver.settings().enabled && !context.node.catalog.state().server_secret().is_empty();
     if is_closed && !server.has_acl {
-        return Err(format!(
+        return Err(DutyError::Blocked(format!(
             "server {} at {} has no access control, but this cluster has: it is added once acl.enabled is set there",
             found.name, found.address
-        ));
+        )));
     }
     if is_closed && server.acl_allows && context.node.acl_resolver.settings().denies_by_default() {
-        return Err(format!(
+        return Err(DutyError::Blocked(format!(
             "server {} at {} allows requests without a token, but this cluster does not: it is added once \
              acl.default_policy is \"deny\" there, and acl.enforce is not false",
             found.name, found.address
-        ));
+        )));
     }
     // A wiped server joins as a new one. Its old id cannot come back, and would only count against the quorum.
     let is_old = |peer: &&RaftPeer| peer.raft_id != found.raft_id && peer.node_id.eq_ignore_ascii_case(&found.node_id);
     for old in peers.iter().filter(is_old) {
         if old.address != found.address && context.consensus.is_reachable(old).await {
-            return Err(format!(
+            return Err(DutyError::Blocked(format!(
                 "server {} at {} has the node id of {} at {}: it is added once the file node-id in its data directory \
                  is removed",
                 found.name, found.address, old.node_name, old.address
-            ));
+            )));
         }
-        context.consensus.remove_server(old.raft_id).await.map_err(|error| error.to_string())?;
+        context.consensus.remove_server(old.raft_id).await?;
     }
     tracing::info!(
         target: "agent.server",
         "adding server: name={} address={} raft_id={}",
         found.name, found.address, found.raft_id
     );
-    context.consensus.add_learner(&found).await.map_err(|error| error.to_string())
+    context.consensus.add_learner(&found).await.map_err(DutyError::from)
 }
 
 /// Whether gossip reports a server as alive at the address that the configuration has.
@@ -222,20 +226,20 @@ fn is_alive_at_address(context: &LeaderContext, peer: &RaftPeer) -> bool {
 }
 
 /// Checks that a server may be added.
-fn check_admissible(server: &ServerMember, identity: &Identity, peers: &[RaftPeer]) -> Result<(), String> {
+fn check_admissible(server: &ServerMember, identity: &Identity, peers: &[RaftPeer]) -> Result<(), DutyError> {
     let found = &identity.server;
     if !found.node_id.eq_ignore_ascii_case(&server.node_id) {
-        return Err(format!(
+        return Err(DutyError::Blocked(format!(
             "at {} there is node {} ({}), but {} ({}) is expected",
             server.address, found.name, found.node_id, server.name, server.node_id
-        ));
+        )));
     }
     let related = identity.peers.iter().any(|id| peers.iter().any(|peer| peer.raft_id == *id));
     if !identity.pristine && !identity.peers.is_empty() && !related {
-        return Err(format!(
+        return Err(DutyError::Blocked(format!(
             "server {} at {} belongs to another cluster; to add it to this one, stop it and remove its raft folder",
             found.name, server.address
-        ));
+        )));
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use usher_gossip::membership::{Member, MemberList};
 use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_raft::RaftPeer;
 
+use super::duty_error::DutyError;
 use super::{LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile};
 use crate::server_member::ServerMember;
 
@@ -121,7 +122,7 @@ async fn reconcile(
     members: &MemberList,
     absent: &mut FirstSeen,
     census: &mut HostCensus<'_>,
-) -> Result<ReconcileOutcome, String> {
+) -> Result<ReconcileOutcome, DutyError> {
     let mut commands = Vec::new();
     let review = census.review(members, absent.longest(Instant::now()) >= ABSENT_AFTER).await?;
     let mut outcome = if review.is_pending { ReconcileOutcome::Pending } else { ReconcileOutcome::Done };
@@ -159,8 +160,11 @@ async fn reconcile(
         };
         let now = Instant::now();
         absent.observe(plan.missing.iter().map(|entry| entry.node.name.as_str()), now);
-        let removed_after =
-            if is_closed { context.node.options.reconnect_timeout.max(REMOVED_AFTER) } else { REMOVED_AFTER };
+        let removed_after = if is_closed {
+            context.node.options.lan.gossip.reconnect_timeout.max(REMOVED_AFTER)
+        } else {
+            REMOVED_AFTER
+        };
         for entry in plan.missing.iter().filter(|_| !review.is_holding) {
             let name = &entry.node.name;
             let command = match absent.elapsed(name, now) {
@@ -226,16 +230,18 @@ impl MemberWrite {
         Self { member, command, message }
     }
 
-    async fn propose(self, context: &LeaderContext) -> Result<ReconcileOutcome, String> {
+    async fn propose(self, context: &LeaderContext) -> Result<ReconcileOutcome, DutyError> {
         let Self { member, command, message } = self;
-        let applied = context.proposer.propose(command).await.map_err(|error| error.to_string())?;
+        let applied = context.proposer.propose(command).await?;
         match applied.outcome {
             Ok(_) => tracing::info!(target: "agent.server", "{message}: member={member}"),
             Err(refusal) if refusal.is_stale() => {
                 context.node.catalog.wait_for_index(applied.index).await;
                 return Ok(ReconcileOutcome::Overtaken);
             }
-            Err(CommandRefusal::Transaction(_)) => return Err(format!("the node of {member} is changing")),
+            Err(CommandRefusal::Transaction(_)) => {
+                return Err(DutyError::Blocked(format!("the node of {member} is changing")));
+            }
             // An immediate retry would be refused again; the next run repeats it.
             Err(refusal) => {
                 tracing::error!(target: "agent.server", error = %refusal, "cannot reconcile member {member}")

@@ -12,6 +12,7 @@ use usher_gossip::membership::{Member, MemberInfo, MemberList, MemberStatus};
 use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_syntax::duration;
 
+use super::duty_error::DutyError;
 use super::{LeaderContext, first_seen::FirstSeen};
 use crate::outage::{
     hold_back::{HoldBack, HoldChange, HostCount},
@@ -79,7 +80,7 @@ impl<'c> HostCensus<'c> {
     }
 
     /// Decides what may be written of these members. `has_absent` tells whether nodes without a member are to be marked.
-    pub(super) async fn review(&mut self, members: &MemberList, has_absent: bool) -> Result<HostReview, String> {
+    pub(super) async fn review(&mut self, members: &MemberList, has_absent: bool) -> Result<HostReview, DutyError> {
         let mut hosts = self.healthy_hosts(members);
         let count = HostCount { members: hosts.clients.len(), absent: hosts.absent };
         let failed: BTreeSet<String> = hosts.failed.iter().map(|member| member.name.clone()).collect();
@@ -91,7 +92,7 @@ impl<'c> HostCensus<'c> {
             let calling = RollCall::hold(&self.context.gossip, &hosts.clients, SAMPLE_SIZE, &hosts.failed, is_enough);
             // A leader without a quorum would leave its verdicts in the log, where they may be committed much later.
             let (called, confirmed) = tokio::join!(calling, self.context.consensus.read_index());
-            confirmed.map_err(|error| error.to_string())?;
+            confirmed?;
             roll_call = called;
         }
         let change = self.rule.review(Instant::now(), count, &roll_call, &failed);

@@ -20,6 +20,7 @@ mod autopilot_loop;
 mod catalog_maintenance;
 mod dnssec_keys;
 mod dnssec_rollover;
+mod duty_error;
 mod expiration_timers;
 mod first_seen;
 mod health_report;

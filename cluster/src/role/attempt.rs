@@ -41,20 +41,20 @@ pub(super) trait RequestRoute {
 
 /// Whether a request that may have taken effect is sent again.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repetition {
+pub(super) enum RepetitionSafety {
     Harmless,
     /// A second write could undo what others wrote in between.
     Unsafe,
 }
 
 /// The attempts of one request, which begin within its hold time.
-pub(super) struct Attempts {
+pub(super) struct RequestAttempts {
     retries: Retries,
-    repetition: Repetition,
+    repetition: RepetitionSafety,
 }
 
-impl Attempts {
-    pub(super) fn within(hold: Duration, repetition: Repetition) -> Self {
+impl RequestAttempts {
+    pub(super) fn within(hold: Duration, repetition: RepetitionSafety) -> Self {
         Self { retries: Retries::within(hold, PAUSES), repetition }
     }
 
@@ -69,7 +69,7 @@ impl Attempts {
         if has_waited || !error.is_transient() {
             return Err(error);
         }
-        if error.may_have_happened() && self.repetition == Repetition::Unsafe {
+        if error.may_have_happened() && self.repetition == RepetitionSafety::Unsafe {
             return Err(ClusterError::OutcomeUnknown);
         }
         if self.retries.wait().await { Ok(()) } else { Err(route.timeout_error()) }
@@ -94,10 +94,10 @@ async fn call(
 pub(super) async fn call_until_answered(
     route: &impl RequestRoute,
     request: &RpcRequest,
-    repetition: Repetition,
+    repetition: RepetitionSafety,
 ) -> Result<(SocketAddr, RpcResponse), ClusterError> {
     let hold = route.node().options.rpc_hold;
-    let mut attempts = Attempts::within(hold, repetition);
+    let mut attempts = RequestAttempts::within(hold, repetition);
     loop {
         let Some(server) = route.pick_server() else {
             attempts.after(NO_SERVER, route).await?;
@@ -110,7 +110,7 @@ pub(super) async fn call_until_answered(
         };
         if sent_at.elapsed() >= hold {
             // This was a blocking query: the hold time for another server starts here.
-            attempts = Attempts::within(hold, repetition);
+            attempts = RequestAttempts::within(hold, repetition);
         }
         attempts.after(error, route).await?;
     }
@@ -122,7 +122,7 @@ pub(super) async fn forward_api(
     request: ApiRequest,
     leader_only: bool,
 ) -> Result<ApiResponse, ClusterError> {
-    let repetition = if request.method == "GET" { Repetition::Harmless } else { Repetition::Unsafe };
+    let repetition = if request.method == "GET" { RepetitionSafety::Harmless } else { RepetitionSafety::Unsafe };
     match call_until_answered(route, &RpcRequest::Api { request, leader_only }, repetition).await? {
         (_, RpcResponse::Api(response)) => Ok(response),
         (server, _) => Err(unexpected(server)),

@@ -18,7 +18,9 @@ use usher_gossip::{
 
 use super::{
     CommandCaller,
-    attempt::{Attempts, NO_SERVER, Repetition, RequestRoute, call_until_answered, propose_at, unexpected},
+    attempt::{
+        NO_SERVER, RepetitionSafety, RequestAttempts, RequestRoute, call_until_answered, propose_at, unexpected,
+    },
 };
 use crate::{
     archive::SnapshotStream,
@@ -66,7 +68,7 @@ impl ClientRole {
         hold: Duration,
     ) -> Result<AppliedCommand, ClusterError> {
         let (command, _pending) = (Box::new(command), self.pending_writes.begin());
-        let mut attempts = Attempts::within(hold, Repetition::Unsafe);
+        let mut attempts = RequestAttempts::within(hold, RepetitionSafety::Unsafe);
         loop {
             let Some(server) = self.pick_server() else {
                 attempts.after(NO_SERVER, self).await?;
@@ -129,7 +131,7 @@ impl ClientRole {
     /// Has a server judge a user event by the token, and fire it. `None` if the servers' version does not do that.
     pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ClusterError> {
         let request = RpcRequest::FireEvent { event: event.clone(), token };
-        match call_until_answered(self, &request, Repetition::Unsafe).await {
+        match call_until_answered(self, &request, RepetitionSafety::Unsafe).await {
             Ok((_, RpcResponse::Event { id, time })) => Ok(Some(UserEvent { id, time, event })),
             Ok((server, _)) => Err(unexpected(server)),
             Err(ClusterError::UnknownRequest) => Ok(None),
@@ -139,7 +141,7 @@ impl ClientRole {
 
     /// The key that verifies the servers' signatures; `None` if they sign nothing.
     pub(crate) async fn server_key(&self) -> Result<Option<ServerKey>, ClusterError> {
-        match call_until_answered(self, &RpcRequest::ServerKey, Repetition::Harmless).await {
+        match call_until_answered(self, &RpcRequest::ServerKey, RepetitionSafety::Harmless).await {
             Ok((_, RpcResponse::ServerKey(key))) => {
                 Ok(Some(key).filter(|key| !key.is_empty()).map(ServerKey::from_bytes))
             }
@@ -151,7 +153,7 @@ impl ClientRole {
 
     /// Has a server confirm that this agent leaves; `None` if it confirms nothing.
     pub(crate) async fn confirm_leave(&self, request: &RpcRequest) -> Result<Option<ServerSignature>, ClusterError> {
-        match call_until_answered(self, request, Repetition::Harmless).await {
+        match call_until_answered(self, request, RepetitionSafety::Harmless).await {
             Ok((_, RpcResponse::Signature(signature))) => Ok(signature.try_into().ok()),
             Ok((server, _)) => Err(unexpected(server)),
             Err(ClusterError::UnknownRequest) => Ok(None),
@@ -161,7 +163,7 @@ impl ClientRole {
 
     /// Has a server respond to a signed DNS update. `None` if the servers' version does not do that.
     pub(crate) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ClusterError> {
-        match call_until_answered(self, &RpcRequest::DnsUpdate(message), Repetition::Unsafe).await {
+        match call_until_answered(self, &RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await {
             Ok((_, RpcResponse::DnsUpdated(response))) => Ok(Some(response)),
             Ok((server, _)) => Err(unexpected(server)),
             Err(ClusterError::UnknownRequest) => Ok(None),
@@ -176,14 +178,18 @@ impl ClientRole {
         min_change: f64,
         token: String,
     ) -> Result<(), ClusterError> {
-        call_until_answered(self, &RpcRequest::UpdateCoordinate { entry, min_change, token }, Repetition::Harmless)
-            .await
-            .map(drop)
+        call_until_answered(
+            self,
+            &RpcRequest::UpdateCoordinate { entry, min_change, token },
+            RepetitionSafety::Harmless,
+        )
+        .await
+        .map(drop)
     }
 
     /// Has a server take a snapshot.
     pub(crate) async fn fetch_snapshot(&self, token: &str, stale: bool) -> Result<SnapshotStream, ClusterError> {
-        let mut attempts = Attempts::within(self.node.options.rpc_hold, Repetition::Harmless);
+        let mut attempts = RequestAttempts::within(self.node.options.rpc_hold, RepetitionSafety::Harmless);
         loop {
             let Some(server) = self.pick_server() else {
                 attempts.after(NO_SERVER, self).await?;

@@ -11,7 +11,7 @@ use usher_raft::Consensus;
 
 use super::{
     CommandCaller,
-    attempt::{Attempts, COMMIT_TIME, NO_SERVER, Repetition, RequestRoute, propose_at},
+    attempt::{COMMIT_TIME, NO_SERVER, RepetitionSafety, RequestAttempts, RequestRoute, propose_at},
 };
 use crate::{
     context::NodeContext,
@@ -49,7 +49,7 @@ impl ServerRole {
         command: Command,
         hold: Duration,
     ) -> Result<AppliedCommand, ClusterError> {
-        let mut attempts = Attempts::within(hold, Repetition::Unsafe);
+        let mut attempts = RequestAttempts::within(hold, RepetitionSafety::Unsafe);
         let authorizer = match self.authorize(caller, &command).await? {
             Ok(authorizer) => authorizer,
             Err(refusal) => return Ok(refused(refusal)),
@@ -148,7 +148,7 @@ impl ServerRole {
 
     /// Waits until a read of the local catalog is linearizable.
     pub(crate) async fn linearize(&self) -> Result<(), ClusterError> {
-        let mut attempts = Attempts::within(self.node.options.rpc_hold, Repetition::Harmless);
+        let mut attempts = RequestAttempts::within(self.node.options.rpc_hold, RepetitionSafety::Harmless);
         loop {
             match self.read_index().await {
                 Ok(index) => return self.wait_until_applied(index).await,

@@ -30,8 +30,8 @@ use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
 use super::{
-    Agent, AgentStartError, Inner, Options, ServerPort, acl, auto_encrypt, events::EventService, identity,
-    listen::AgentSockets, snapshot_service::SnapshotService,
+    Agent, AgentStartError, Inner, Options, ServerPort, acl, auto_encrypt, identity, listen::AgentSockets,
+    server_approval::ServerApproval, snapshot_service::SnapshotService,
 };
 use crate::{
     archive,
@@ -67,8 +67,8 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     if node.transport.uses_auto_encrypt() {
         node.spawn(auto_encrypt::maintain_certificate(node.transport.clone(), node.servers.clone(), node.identity()));
     }
-    let events = Arc::new(EventService::new(&role));
-    let (lan, wan) = pools::start(&node, &keyrings, (lan, wan), &role, &events, published_members);
+    let approval = Arc::new(ServerApproval::new(&role));
+    let (lan, wan, events) = pools::start(&node, &keyrings, (lan, wan), &role, &approval, published_members);
 
     let history = (node.options.server && node.options.history).then(History::new);
     if let Some(history) = history.clone() {
@@ -86,6 +86,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         snapshots: SnapshotService::new(),
         lan,
         wan,
+        approval,
         events,
         health_report: HealthReport::default(),
         renewals: RenewalService::default(),

@@ -22,6 +22,7 @@ use crate::{
         identity, join_strings,
         listen::PoolSockets,
         security,
+        server_approval::ServerApproval,
     },
     context::NodeContext,
     role::AgentRole,
@@ -54,16 +55,16 @@ pub(super) fn start(
     keyrings: &PoolKeyrings,
     (lan, wan): (PoolSockets, Option<PoolSockets>),
     role: &AgentRole,
-    events: &Arc<EventService>,
+    approval: &Arc<ServerApproval>,
     published: watch::Sender<Arc<MemberList>>,
-) -> (Gossip, Option<Gossip>) {
+) -> (Gossip, Option<Gossip>, Arc<EventService>) {
     let NodeContext { options, node_id, tasks, stop, .. } = node;
     let consensus = role.consensus().cloned();
     let is_new = consensus.as_ref().is_some_and(Consensus::is_pristine);
     let tags = identity::lan_tags(options, node_id);
     let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
-    let lan = start_lan(node, keyrings, cluster_id.tags(), events, lan);
-    tasks.spawn_until(stop, events.clone().start(lan.clone()));
+    let lan = start_lan(node, keyrings, cluster_id.tags(), approval, lan);
+    let events = EventService::start(role.node().clone(), approval.clone(), lan.clone());
     if let Some(data_dir) = options.data_dir.as_deref().filter(|_| options.server) {
         tasks.spawn_until(stop, join_strings::maintain_join_strings(data_dir.into(), keyrings.lan.clone()));
     }
@@ -76,7 +77,7 @@ pub(super) fn start(
     if keyrings.lan.is_encrypting() {
         tasks.spawn_until(stop, recovery.run());
     }
-    let wan = wan.map(|sockets| start_wan(node, keyrings, events, sockets));
+    let wan = wan.map(|sockets| start_wan(node, keyrings, approval, sockets));
     if let Some(wan) = &wan {
         tasks.spawn_until(stop, node.router.clone().track_wan_pool(wan.clone()));
     }
@@ -84,7 +85,7 @@ pub(super) fn start(
     let servers = role.client().cloned();
     let on_other_cluster = move || servers.iter().for_each(|servers| servers.begin_history());
     tasks.spawn_until(stop, cluster_id.run(lan.clone(), consensus, published, on_other_cluster));
-    (lan, wan)
+    (lan, wan, events)
 }
 
 fn serf_file(options: &Options, name: &str) -> Option<PathBuf> {
@@ -109,7 +110,7 @@ fn start_lan(
     node: &NodeContext,
     keyrings: &PoolKeyrings,
     tags: BTreeMap<String, String>,
-    events: &Arc<EventService>,
+    approval: &Arc<ServerApproval>,
     sockets: PoolSockets,
 ) -> Gossip {
     let options = &node.options;
@@ -122,22 +123,23 @@ fn start_lan(
         tags,
         // The tag of a client agent is only shown, so it may be wrong until the agent has chosen its cluster.
         copied_tag: (!options.server).then_some(CLUSTER_TAG),
-        reconnect_timeout: options.reconnect_timeout,
+        settings: options.lan.gossip.clone(),
         keyring: keyrings.lan.clone(),
-        encryption_policy: options.encrypt_strictness,
-        tuning: options.gossip_lan,
         snapshot: serf_file(options, "local.snapshot"),
-        rejoin_after_leave: options.rejoin_after_leave,
-        allowed_networks: options.serf_lan_allowed.clone(),
         names: member_names(options, &node.catalog),
-        leave_guard: events.leave_guard(),
-        keyring_guard: events.keyring_guard(),
+        leave_guard: approval.leave_guard(),
+        keyring_guard: approval.keyring_guard(),
         security: security::reporter(options, &node.transport, keyrings.lan.clone()),
     };
     Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
 }
 
-fn start_wan(node: &NodeContext, keyrings: &PoolKeyrings, events: &Arc<EventService>, sockets: PoolSockets) -> Gossip {
+fn start_wan(
+    node: &NodeContext,
+    keyrings: &PoolKeyrings,
+    approval: &Arc<ServerApproval>,
+    sockets: PoolSockets,
+) -> Gossip {
     let options = &node.options;
     let name = format!("{}.{}", options.node_name, options.datacenter);
     let pool = usher_gossip::Options {
@@ -148,16 +150,12 @@ fn start_wan(node: &NodeContext, keyrings: &PoolKeyrings, events: &Arc<EventServ
         advertise: SocketAddr::new(options.advertise_wan, options.serf_wan_port.unwrap_or_default()),
         tags: identity::wan_tags(options, &node.node_id),
         copied_tag: None,
-        reconnect_timeout: options.reconnect_timeout_wan,
+        settings: options.wan.gossip.clone(),
         keyring: keyrings.wan.clone(),
-        encryption_policy: options.encrypt_strictness,
-        tuning: options.gossip_wan,
         snapshot: serf_file(options, "remote.snapshot"),
-        rejoin_after_leave: options.rejoin_after_leave,
-        allowed_networks: options.serf_wan_allowed.clone(),
         names: NameRegistry::default(),
         leave_guard: LeaveGuard::default(),
-        keyring_guard: events.wan_keyring_guard(name),
+        keyring_guard: approval.wan_keyring_guard(name),
         security: SecurityReporter::default(),
     };
     Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
