@@ -221,13 +221,8 @@ impl Responder {
             let is_unknown = |tsig: &&TsigRecord| !context.config.tsig_keys.has_key_of(tsig);
             return match request.tsig.as_deref().filter(is_unknown).filter(|_| context.catalog.is_complete()) {
                 Some(tsig) => {
-                    EmptyReply::unknown_key(request, tsig, client, context).write(
-                        request,
-                        client,
-                        write_buffers,
-                        context,
-                        out,
-                    );
+                    let reply = EmptyReply::unknown_key(request, tsig, client, context);
+                    reply.write(request, client, write_buffers, context, out);
                     ResponderOutcome::Replied
                 }
                 None => ResponderOutcome::NeedsLookup(AsyncLookup::Update),
@@ -260,13 +255,8 @@ impl Responder {
         let unknown_key = request.tsig.as_deref().filter(|_| !response.forward);
         let outcome = match (unknown_key, AsyncLookup::needed_by(&mut response)) {
             (Some(tsig), _) => {
-                EmptyReply::unknown_key(request, tsig, client, context).write(
-                    request,
-                    client,
-                    write_buffers,
-                    context,
-                    out,
-                );
+                let reply = EmptyReply::unknown_key(request, tsig, client, context);
+                reply.write(request, client, write_buffers, context, out);
                 ResponderOutcome::Replied
             }
             (None, Some(lookup)) => ResponderOutcome::NeedsLookup(lookup),
