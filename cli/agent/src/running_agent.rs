@@ -213,7 +213,9 @@ impl RunningAgent {
                 },
                 Some(request) = self.control.recv() => match request {
                     Control::Reload(sender) => reply(sender, self.reload().await.map_err(|it| it.to_string())),
-                    Control::RenewSecrets(step, sender) => reply(sender, self.renew_secrets(step).await.map_err(|it| it.to_string())),
+                    Control::RenewSecrets(step, sender) => {
+                        reply(sender, self.renew_secrets(step).await.map_err(|it| it.to_string()));
+                    }
                     Control::Leave(sender) => {
                         let left = self.leave().await;
                         reply(sender, ());
