@@ -18,6 +18,8 @@
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
 
+#![forbid(unsafe_code)]
+
 pub mod acl_rules;
 pub mod agent;
 pub mod archive;

@@ -7,8 +7,6 @@
 //!
 //! The crate knows the catalog's read side, and nothing of Raft, gossip or HTTP.
 
-#![deny(unsafe_code)]
-
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod recurse;

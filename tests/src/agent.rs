@@ -10,7 +10,6 @@ use std::{
 };
 
 use hickory_proto::op::Message;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -21,7 +20,7 @@ use crate::{
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, eventually, within},
     ports::{Ports, is_free},
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
 };
 
 /// Attempts to start an agent if another program takes one of its ports.
@@ -39,6 +38,7 @@ pub struct AgentBuilder {
     ports: Option<Ports>,
     variables: Vec<(String, String)>,
     open_files: Option<u64>,
+    binary: Option<PathBuf>,
 }
 
 impl AgentBuilder {
@@ -61,7 +61,14 @@ impl AgentBuilder {
 
     fn with_flags(flags: &[&str]) -> Self {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        Self { flags, config: json!({"bind_addr": "127.0.0.1"}), ports: None, variables: Vec::new(), open_files: None }
+        Self {
+            flags,
+            config: json!({"bind_addr": "127.0.0.1"}),
+            ports: None,
+            variables: Vec::new(),
+            open_files: None,
+            binary: None,
+        }
     }
 
     /// Adds a flag.
@@ -99,6 +106,13 @@ impl AgentBuilder {
         self
     }
 
+    /// Uses this binary instead of the one under test.
+    #[must_use]
+    pub fn binary(mut self, binary: PathBuf) -> Self {
+        self.binary = Some(binary);
+        self
+    }
+
     /// Starts the agent without waiting for it.
     pub fn spawn(&self) -> TestAgent {
         let (mut command, folder, ports) = self.command();
@@ -117,11 +131,12 @@ impl AgentBuilder {
         merge(&mut config, self.config.clone());
         let path = folder.path().join(CONFIG);
         fs::write(&path, config.to_string()).expect("a file can be written");
+        let program = self.binary.as_deref().unwrap_or_else(|| binary::usher());
         let mut command = match self.open_files {
-            None => Command::new(binary::usher()),
+            None => Command::new(program),
             Some(limit) => {
                 let mut shell = Command::new("/bin/sh");
-                shell.args(["-c", "ulimit -Sn \"$0\" && exec \"$@\"", &limit.to_string()]).arg(binary::usher());
+                shell.args(["-c", "ulimit -Sn \"$0\" && exec \"$@\"", &limit.to_string()]).arg(program);
                 shell
             }
         };

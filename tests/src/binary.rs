@@ -45,7 +45,8 @@ pub fn other_build(variable: &str) -> PathBuf {
     path
 }
 
-fn built() -> PathBuf {
+/// The workspace's own binary, whatever `USHER_BIN` says.
+pub fn built() -> PathBuf {
     let told = std::env::var_os(BUILT).map(PathBuf::from);
     told.or_else(beside).expect("`cargo test` runs this, or USHER_BIN names a binary")
 }
@@ -53,6 +54,6 @@ fn built() -> PathBuf {
 /// The binary next to the folder of the test executable. Cargo does not pass the path to tests of other packages.
 fn beside() -> Option<PathBuf> {
     let tests = std::env::current_exe().ok()?;
-    let path = tests.parent()?.parent()?.join("usher");
+    let path = tests.parent()?.parent()?.join("usher").with_extension(std::env::consts::EXE_EXTENSION);
     path.is_file().then_some(path)
 }

@@ -7,11 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::process::Signal;
-
 use crate::{
     poll::within,
-    process::{exit_code, kill_group, send_signal, separate},
+    process::{Signal, exit_code, kill_group, send_signal, separate},
 };
 
 /// Default time limit of a command.

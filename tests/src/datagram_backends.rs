@@ -11,12 +11,14 @@ macro_rules! test_each_datagram_backend {
         $crate::test_each_datagram_backend!(@modules $($name(#[test])())+);
     };
     (@modules $($name:ident($($head:tt)+)($($tail:tt)*))+) => {
+        #[cfg(target_os = "linux")]
         mod recvmmsg {
             $($($head)+ fn $name() {
                 super::$name(super::DatagramBackend::Mmsg) $($tail)*;
             })+
         }
 
+        #[cfg(target_os = "linux")]
         mod io_uring {
             $(#[ignore = "needs io_uring"] $($head)+ fn $name() {
                 super::$name(super::DatagramBackend::IoUring) $($tail)*;

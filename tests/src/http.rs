@@ -8,8 +8,6 @@ use std::{
     fmt,
     io::{self, BufRead, BufReader, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpStream},
-    os::unix::net::UnixStream,
-    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -31,7 +29,8 @@ pub enum HttpClient {
     /// A TCP address, with TLS.
     Tls(SocketAddr, Arc<ClientConfig>),
     /// A unix socket.
-    Unix(PathBuf),
+    #[cfg(unix)]
+    Unix(std::path::PathBuf),
 }
 
 /// An HTTP request.
@@ -184,8 +183,9 @@ impl HttpClient {
                 let stream = connect_tcp(addr, timeout)?;
                 Ok(Connection::Tls(Box::new(StreamOwned::new(session.map_err(io::Error::other)?, stream))))
             }
+            #[cfg(unix)]
             Self::Unix(path) => {
-                let stream = UnixStream::connect(path)?;
+                let stream = std::os::unix::net::UnixStream::connect(path)?;
                 stream.set_read_timeout(Some(timeout))?;
                 stream.set_write_timeout(Some(timeout))?;
                 Ok(Connection::Unix(stream))
@@ -207,6 +207,7 @@ impl fmt::Display for HttpClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tcp(addr) | Self::Tls(addr, _) => addr.fmt(f),
+            #[cfg(unix)]
             Self::Unix(_) => f.write_str("localhost"),
         }
     }
@@ -220,7 +221,8 @@ pub enum Connection {
     /// Over TLS.
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
     /// Over a unix socket.
-    Unix(UnixStream),
+    #[cfg(unix)]
+    Unix(std::os::unix::net::UnixStream),
 }
 
 impl Connection {
@@ -248,6 +250,7 @@ impl Read for Connection {
         match self {
             Self::Tcp(stream) => stream.read(buffer),
             Self::Tls(stream) => stream.read(buffer),
+            #[cfg(unix)]
             Self::Unix(stream) => stream.read(buffer),
         }
     }
@@ -258,6 +261,7 @@ impl Write for Connection {
         match self {
             Self::Tcp(stream) => stream.write(bytes),
             Self::Tls(stream) => stream.write(bytes),
+            #[cfg(unix)]
             Self::Unix(stream) => stream.write(bytes),
         }
     }
@@ -265,7 +269,7 @@ impl Write for Connection {
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Tls(stream) => stream.flush(),
-            Self::Tcp(_) | Self::Unix(_) => Ok(()),
+            _ => Ok(()),
         }
     }
 }

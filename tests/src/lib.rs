@@ -23,10 +23,12 @@ pub mod dns_frontend;
 pub mod doc_examples;
 pub mod file_tree;
 pub mod fuzz_corpus;
+#[cfg(target_os = "linux")]
 pub mod hanging_disk;
 pub mod http;
 pub mod linearizability;
 pub mod open_files;
+#[cfg(target_os = "linux")]
 pub mod podman;
 pub mod poll;
 pub mod ports;
@@ -36,6 +38,7 @@ pub mod recorded_messages;
 pub mod released;
 mod secrets;
 pub mod seed;
+#[cfg(target_os = "linux")]
 pub mod small_disk;
 pub mod test_runner;
 

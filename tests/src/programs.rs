@@ -7,14 +7,13 @@ use std::{
     env,
     ffi::OsString,
     fs,
-    os::unix::fs::symlink,
     path::{Path, PathBuf},
-    sync::LazyLock,
 };
 
 /// Programs that scripts of tests find whatever `PATH` is.
 pub const BASE_PROGRAMS: [&str; 12] =
     ["cat", "dirname", "env", "false", "head", "mv", "rm", "sh", "sleep", "touch", "true", "yes"];
+#[cfg(unix)]
 const BASE_FOLDERS: [&str; 2] = ["/bin", "/usr/bin"];
 /// Folders with server programs that may not be in `PATH`.
 const SERVER_FOLDERS: [&str; 4] = ["/sbin", "/usr/sbin", "/usr/local/sbin", "/usr/lib/systemd"];
@@ -22,7 +21,8 @@ const SERVER_FOLDERS: [&str; 4] = ["/sbin", "/usr/sbin", "/usr/local/sbin", "/us
 const POSTGRESQL_FOLDER: &str = "/usr/lib/postgresql";
 
 /// A temporary folder with links to [`BASE_PROGRAMS`], and to nothing else of their folders.
-static BASE_LINKS: LazyLock<PathBuf> = LazyLock::new(|| {
+#[cfg(unix)]
+static BASE_LINKS: std::sync::LazyLock<PathBuf> = std::sync::LazyLock::new(|| {
     extern "C" fn remove_links() {
         let _ = fs::remove_dir_all(&*BASE_LINKS);
     }
@@ -30,7 +30,7 @@ static BASE_LINKS: LazyLock<PathBuf> = LazyLock::new(|| {
     for name in BASE_PROGRAMS {
         // Systems with other folders have them in `PATH`.
         if let Some(program) = find_in(BASE_FOLDERS.map(PathBuf::from), name) {
-            symlink(program, folder.join(name)).expect("a link can be made");
+            std::os::unix::fs::symlink(program, folder.join(name)).expect("a link can be made");
         }
     }
     // SAFETY: the function takes no arguments and does not unwind. Statics are never dropped.
@@ -40,7 +40,10 @@ static BASE_LINKS: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// The `PATH` for processes of a test: the test's own, and [`BASE_PROGRAMS`].
 pub fn search_path() -> OsString {
-    env::join_paths(own_path().into_iter().chain([BASE_LINKS.clone()])).expect("no folder has a colon")
+    let folders = own_path().into_iter();
+    #[cfg(unix)]
+    let folders = folders.chain([BASE_LINKS.clone()]);
+    env::join_paths(folders).expect("no folder has a colon")
 }
 
 /// The path of a program.
@@ -58,9 +61,17 @@ pub fn find_program(name: &str) -> PathBuf {
     find_in(folders, name).unwrap_or_else(|| panic!("this test needs {name}, which is not installed"))
 }
 
+/// Whether root runs the test.
+pub fn is_root() -> bool {
+    #[cfg(unix)]
+    return rustix::process::geteuid().is_root();
+    #[cfg(not(unix))]
+    false
+}
+
 /// Fails the test unless root runs it.
 pub fn require_root() {
-    assert!(rustix::process::geteuid().is_root(), "this test needs root");
+    assert!(is_root(), "this test needs root");
 }
 
 fn own_path() -> Vec<PathBuf> {

@@ -1,18 +1,15 @@
 //! The sockets of forwards: new ones, or those that the previous process has left.
 
-use std::{
-    io,
-    net::SocketAddr,
-    os::fd::{AsFd as _, OwnedFd},
-};
+use std::{io, net::SocketAddr};
 
-use socket2::{SockAddr, Socket, Type};
+use socket2::{Socket, Type};
 use usher_config::SocketPermissions;
 use usher_dns::serve::expand_wildcard;
 use usher_forward::{ForwardListener, ListenAddress};
+use usher_platform::net::{bind_tcp, bind_udp, local};
 
 use super::{
-    listeners::{BindError, UnixSocketFile, bind_tcp, bind_udp, bind_unix, own_socket_file},
+    listeners::{BindError, UnixSocketFile, bind_unix, own_socket_file},
     socket_handover::leave_forward_sockets,
 };
 
@@ -25,31 +22,33 @@ pub struct InheritedForwardSockets(Vec<Socket>);
 
 impl InheritedForwardSockets {
     /// Keeps the sockets of these forwards. The others are closed, because they may be in the way of new ones.
-    pub(crate) fn new<'a>(descriptors: Vec<OwnedFd>, forwards: impl Iterator<Item = &'a ListenAddress>) -> Self {
-        let mut all = Self(descriptors.into_iter().map(Socket::from).collect());
-        Self(forwards.flat_map(bindings).filter_map(|(kind, address)| all.take(kind, &address)).collect())
+    pub(crate) fn new<'a>(mut sockets: Vec<Socket>, forwards: impl Iterator<Item = &'a ListenAddress> + Clone) -> Self {
+        let is_of = |socket: &Socket, listen: &ListenAddress| match listen {
+            ListenAddress::Unix(path) => local::is_bound_at(socket, path),
+            _ => bindings(listen).into_iter().any(|binding| is_bound_at(socket, binding)),
+        };
+        sockets.retain(|socket| forwards.clone().any(|listen| is_of(socket, listen)));
+        Self(sockets)
     }
 
-    fn take(&mut self, kind: Type, address: &SockAddr) -> Option<Socket> {
-        let is_same = |own: SockAddr| match own.as_pathname() {
-            // Without its file nobody can connect.
-            Some(path) => address.as_pathname() == Some(path) && path.exists(),
-            None => own.as_socket() == address.as_socket(),
-        };
-        let is_wanted = |socket: &Socket| socket.r#type().ok() == Some(kind) && socket.local_addr().is_ok_and(is_same);
+    fn take(&mut self, is_wanted: impl Fn(&Socket) -> bool) -> Option<Socket> {
         let index = self.0.iter().position(is_wanted)?;
         Some(self.0.swap_remove(index))
     }
 }
 
-/// The type and address of each socket of a forward.
-fn bindings(listen: &ListenAddress) -> Vec<(Type, SockAddr)> {
-    let all = |kind, address: SocketAddr| expand_wildcard(&[address]).into_iter().map(move |it| (kind, it.into()));
+/// The type and address of each IP socket of a forward.
+fn bindings(listen: &ListenAddress) -> Vec<(Type, SocketAddr)> {
+    let all = |kind, address| expand_wildcard(&[address]).into_iter().map(|it| (kind, it)).collect();
     match listen {
-        ListenAddress::Tcp(address) => all(Type::STREAM, *address).collect(),
-        ListenAddress::Udp(address) => all(Type::DGRAM, *address).collect(),
-        ListenAddress::Unix(path) => SockAddr::unix(path).into_iter().map(|path| (Type::STREAM, path)).collect(),
+        ListenAddress::Tcp(address) => all(Type::STREAM, *address),
+        ListenAddress::Udp(address) => all(Type::DGRAM, *address),
+        ListenAddress::Unix(_) => Vec::new(),
     }
+}
+
+fn is_bound_at(socket: &Socket, (kind, address): (Type, SocketAddr)) -> bool {
+    socket.r#type().ok() == Some(kind) && socket.local_addr().is_ok_and(|own| own.as_socket() == Some(address))
 }
 
 /// The open sockets of one forward. The file of a unix socket is removed when this is dropped.
@@ -73,23 +72,19 @@ impl ForwardSockets {
 
     fn bind(&mut self, owner: SocketPermissions, inherited: &mut InheritedForwardSockets) -> io::Result<()> {
         if let ListenAddress::Unix(path) = &self.listen {
-            let (socket, file) = match inherited.take(Type::STREAM, &SockAddr::unix(path)?) {
+            let (socket, file) = match inherited.take(|socket| local::is_bound_at(socket, path)) {
                 Some(socket) => (socket, own_socket_file(path, owner)?),
-                None => bind_unix(path, owner).map(|(listener, file)| (listener.into(), file))?,
+                None => bind_unix(path, owner)?,
             };
             (self.sockets, self.file) = (vec![socket], Some(file));
             return Ok(());
         }
         for (kind, address) in bindings(&self.listen) {
-            let ip_address = address.as_socket().ok_or(io::ErrorKind::InvalidInput)?;
-            let socket = match inherited.take(kind, &address) {
+            let socket = match inherited.take(|socket| is_bound_at(socket, (kind, address))) {
                 Some(socket) => socket,
-                None if kind == Type::DGRAM => bind_udp(ip_address)?.into(),
-                None => bind_tcp(ip_address)?.into(),
+                None if kind == Type::DGRAM => bind_udp(address)?,
+                None => bind_tcp(address, BACKLOG)?,
             };
-            if kind == Type::STREAM {
-                socket.listen(BACKLOG)?;
-            }
             self.sockets.push(socket);
         }
         Ok(())
@@ -100,14 +95,14 @@ impl ForwardSockets {
         let listener = |socket: Socket| match self.listen {
             ListenAddress::Tcp(_) => ForwardListener::Tcp(socket.into()),
             ListenAddress::Udp(_) => ForwardListener::Udp(socket.into()),
-            ListenAddress::Unix(_) => ForwardListener::Unix(socket.into()),
+            ListenAddress::Unix(_) => ForwardListener::Unix(socket),
         };
         self.sockets.iter().map(|socket| socket.try_clone().map(listener)).collect()
     }
 
     /// Leaves the sockets to the service manager, if there is one.
     pub(crate) fn hand_over(self) {
-        if leave_forward_sockets(&self.sockets.iter().map(|socket| socket.as_fd()).collect::<Vec<_>>()) {
+        if leave_forward_sockets(&self.sockets) {
             self.file.into_iter().for_each(UnixSocketFile::keep);
         }
     }

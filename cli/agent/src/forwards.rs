@@ -1,6 +1,6 @@
 //! Forwarded ports of the agent: their sockets, and the instances that the agent's DNS finds for them.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
 use tracing::{debug, info, warn};
 use usher_config::Config;
@@ -36,7 +36,7 @@ impl AgentForwards {
 
     /// Opens the sockets of the forwards that are new in `config`, unless they are among those `inherited` from the
     /// previous process.
-    pub(crate) fn open(&self, config: &Config, inherited: Vec<OwnedFd>) -> Result<OpenedSockets, BindError> {
+    pub(crate) fn open(&self, config: &Config, inherited: Vec<socket2::Socket>) -> Result<OpenedSockets, BindError> {
         let all = config.forward.forwards.iter().map(|forward| &forward.listen);
         let new = all.filter(|listen| !self.sockets.contains_key(listen));
         let mut inherited = InheritedForwardSockets::new(inherited, new.clone());

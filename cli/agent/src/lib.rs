@@ -8,6 +8,8 @@
 //!
 //! Only this module holds all parts at once. An error at the start is one line on standard error, with exit code 1.
 
+#![forbid(unsafe_code)]
+
 mod auto_reload;
 mod banner;
 mod certificates;
@@ -116,7 +118,11 @@ pub fn check_files(config: &Config) -> Result<Vec<String>, String> {
 }
 
 /// Runs an agent until it ends.
-pub fn run(mut flags: AgentFlags) -> ExitCode {
+pub fn run(flags: AgentFlags) -> ExitCode {
+    usher_platform::service::run(|| run_to_end(flags)).into()
+}
+
+fn run_to_end(mut flags: AgentFlags) -> u8 {
     let (config, is_secured) = match load_config(&mut flags) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error),
@@ -134,11 +140,11 @@ pub fn run(mut flags: AgentFlags) -> ExitCode {
     let result = run_with(flags, config.clone(), log.clone(), is_secured);
     log.flush();
     match result {
-        Ok(code) => ExitCode::from(code),
+        Ok(code) => code,
         Err(error) => {
             let advice = error.hint(&config).map(|advice| format!(" ({advice})"));
             print_error(&format!("{error}{}", advice.unwrap_or_default()));
-            ExitCode::FAILURE
+            1
         }
     }
 }
@@ -159,9 +165,9 @@ fn load_config(flags: &mut AgentFlags) -> Result<(Config, bool), AgentError> {
     Ok((config::build(merged, flags)?, is_secured))
 }
 
-fn fail(error: &AgentError) -> ExitCode {
+fn fail(error: &AgentError) -> u8 {
     print_error(&error.to_string());
-    ExitCode::FAILURE
+    1
 }
 
 /// Prints one line on standard error. If that fails, nothing else can be done.

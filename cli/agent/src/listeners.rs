@@ -2,21 +2,21 @@
 
 use std::{
     fmt, fs, io,
-    net::{SocketAddr, TcpListener, UdpSocket},
-    os::unix::{
-        fs::{FileTypeExt as _, PermissionsExt as _},
-        net::{UnixListener, UnixStream},
-    },
+    net::SocketAddr,
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
 };
 
-use socket2::{Domain, Socket, Type};
+use socket2::Socket;
 use usher_api::{HttpListener, ListenSocket};
 use usher_config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
 use usher_dns::serve::{InheritedSockets, expand_wildcard};
 use usher_net::tls::TlsConfigurator;
+use usher_platform::{
+    fs::{set_mode, set_owner},
+    net::{self, bind_udp, local},
+};
 
 /// Length of the queue of connections that are not accepted yet.
 const BACKLOG: i32 = 512;
@@ -79,7 +79,7 @@ pub(crate) fn open_http(config: &Config, tls: &TlsConfigurator) -> Result<HttpSo
                     let failed = BindError::at("unix socket", path.display());
                     let (listener, path) = bind_unix(path, config.http.sockets).map_err(failed)?;
                     let failed = BindError::at("unix socket", path.0.display());
-                    add(serve_unix(listener).map_err(failed)?);
+                    add(local::listener(listener).map(ListenSocket::Unix).map_err(failed)?);
                     sockets.socket_files.push(path);
                 }
             }
@@ -94,67 +94,27 @@ pub(crate) fn open_http(config: &Config, tls: &TlsConfigurator) -> Result<HttpSo
 fn open_tcp(address: SocketAddr) -> io::Result<ListenSocket> {
     let listener = bind_tcp(address)?;
     listener.set_nonblocking(true)?;
-    Ok(ListenSocket::Tcp(tokio::net::TcpListener::from_std(listener)?))
+    Ok(ListenSocket::Tcp(tokio::net::TcpListener::from_std(listener.into())?))
 }
 
-pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = socket(address, Type::STREAM)?;
-    // Allows a restart while connections of the last agent are still closing.
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
+fn bind_tcp(address: SocketAddr) -> io::Result<Socket> {
+    net::bind_tcp(address, BACKLOG)
 }
 
-pub(crate) fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = socket(address, Type::DGRAM)?;
-    socket.bind(&address.into())?;
-    Ok(socket.into())
-}
-
-/// A socket for one address family. IPv4 and IPv6 have sockets of their own.
-fn socket(address: SocketAddr, kind: Type) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), kind, None)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    Ok(socket)
-}
-
-fn serve_unix(listener: UnixListener) -> io::Result<ListenSocket> {
-    listener.set_nonblocking(true)?;
-    Ok(ListenSocket::Unix(tokio::net::UnixListener::from_std(listener)?))
-}
-
-pub(crate) fn bind_unix(path: &Path, owner: SocketPermissions) -> io::Result<(UnixListener, UnixSocketFile)> {
-    remove_stale(path)?;
-    let listener = UnixListener::bind(path)?;
-    Ok((listener, own_socket_file(path, owner)?))
+pub(crate) fn bind_unix(path: &Path, owner: SocketPermissions) -> io::Result<(Socket, UnixSocketFile)> {
+    Ok((local::bind(path)?, own_socket_file(path, owner)?))
 }
 
 /// Takes over the file of a unix socket, and sets its owner and mode.
 pub(crate) fn own_socket_file(path: &Path, owner: SocketPermissions) -> io::Result<UnixSocketFile> {
     let path = UnixSocketFile(path.to_owned());
     if let Some(mode) = owner.mode {
-        fs::set_permissions(&path.0, fs::Permissions::from_mode(mode))?;
+        set_mode(&path.0, mode)?;
     }
     if owner.user.is_some() || owner.group.is_some() {
-        std::os::unix::fs::chown(&path.0, owner.user, owner.group)?;
+        set_owner(&path.0, owner.user, owner.group)?;
     }
     Ok(path)
-}
-
-/// Removes the socket file of a killed agent, which is one that accepts no connections.
-fn remove_stale(path: &Path) -> io::Result<()> {
-    match fs::symlink_metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-        Ok(metadata) if !metadata.file_type().is_socket() => {
-            Err(io::Error::new(io::ErrorKind::AlreadyExists, "a file with this name exists and is not a socket"))
-        }
-        Ok(_) if UnixStream::connect(path).is_ok() => Err(io::Error::from(io::ErrorKind::AddrInUse)),
-        Ok(_) => fs::remove_file(path),
-    }
 }
 
 /// Checks that DNS can listen. Its sockets are opened later, when the catalog can answer, except for the inherited ones.
@@ -196,7 +156,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(unix)]
     fn a_stale_socket_is_replaced_a_used_one_and_a_file_are_not() {
+        use std::os::unix::{fs::PermissionsExt as _, net::UnixListener};
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("usher.sock");
         let owner = SocketPermissions { mode: Some(0o600), ..SocketPermissions::default() };
@@ -217,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_port_in_use_is_found_before_dns_starts() {
-        let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap();
         let inherited = InheritedSockets::default();
         let error = probe_dns(&[address], &EncryptedDns::default(), &inherited).unwrap_err().to_string();

@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use sd_notify::NotifyState;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
@@ -18,7 +17,11 @@ use usher_cluster::agent::{Agent, Options, ReloadableConfig};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
-use usher_platform::tasks;
+use usher_platform::{
+    process::{Signal, Signals},
+    service::{self, OwnState},
+    tasks,
+};
 use usher_telemetry::{
     audit::{AuditLog, AuditOptions},
     logging::LogHub,
@@ -26,16 +29,9 @@ use usher_telemetry::{
 };
 
 use super::{
-    AgentError, ReloadError, auto_reload, banner,
-    certificates::AgentCertificates,
-    dns_updates,
-    file_stamps::FileStamps,
-    forwards::AgentForwards,
-    join_strings, listeners,
-    pid_file::PidFile,
-    print_error, secret_renewal,
-    signals::{AgentSignal, AgentSignals},
-    socket_handover, startup_hints,
+    AgentError, ReloadError, auto_reload, banner, certificates::AgentCertificates, dns_updates,
+    file_stamps::FileStamps, forwards::AgentForwards, join_strings, listeners, pid_file::PidFile, print_error,
+    secret_renewal, signals, socket_handover, startup_hints,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
@@ -59,7 +55,7 @@ pub(crate) struct RunningAgent {
     http: JoinHandle<()>,
     stop_http: CancellationToken,
     control: mpsc::Receiver<Control>,
-    signals: AgentSignals,
+    signals: Signals,
     watches: RunningWatches,
     _socket_files: Vec<listeners::UnixSocketFile>,
     _pid_file: Option<PidFile>,
@@ -68,7 +64,7 @@ pub(crate) struct RunningAgent {
 impl RunningAgent {
     /// Starts every part. When this returns, the agent answers queries.
     pub(crate) async fn start(flags: AgentFlags, config: Config, log: LogHub) -> Result<Self, AgentError> {
-        let signals = AgentSignals::listen()?;
+        let signals = signals::listen()?;
         let stamps = FileStamps::read(config_files(&flags));
         config.agent.health.probe.tls.check().map_err(AgentError::Certificates)?;
         let certificates = AgentCertificates::load(&config)?;
@@ -187,7 +183,7 @@ impl RunningAgent {
             info!(target: "agent", address = %listen, network = "tls", "Started HTTPS server");
         }
         self.log.print("==> Usher agent running!");
-        notify_service_manager(&[NotifyState::Ready]);
+        notify_service_manager(OwnState::Ready);
     }
 
     /// Runs until the agent has to end, stops every part and returns the exit code.
@@ -203,8 +199,8 @@ impl RunningAgent {
             let agent = self.agent.clone();
             tokio::select! {
                 request = self.signals.next() => match request {
-                    AgentSignal::Reload => {
-                        info!(target: "agent", signal = request.name(), "Caught");
+                    Signal::Hangup => {
+                        info!(target: "agent", signal = signals::name(request), "Caught");
                         if let Err(error) = self.reload().await {
                             error!(target: "agent", %error, "Failed to reload the configuration");
                         }
@@ -232,10 +228,10 @@ impl RunningAgent {
         }
     }
 
-    async fn handle_termination(&mut self, request: AgentSignal) -> u8 {
-        info!(target: "agent", signal = request.name(), "Caught");
+    async fn handle_termination(&mut self, request: Signal) -> u8 {
+        info!(target: "agent", signal = signals::name(request), "Caught");
         let graceful = match request {
-            AgentSignal::Interrupt => !self.config.process.skip_leave_on_interrupt,
+            Signal::Interrupt => !self.config.process.skip_leave_on_interrupt,
             _ => self.config.process.leave_on_terminate,
         };
         if !graceful {
@@ -260,8 +256,8 @@ impl RunningAgent {
         };
         tokio::select! {
             () = leaving => 0,
-            request = self.signals.next_termination() => {
-                info!(target: "agent", signal = request.name(), "Caught second signal, exiting");
+            request = signals::next_termination(&mut self.signals) => {
+                info!(target: "agent", signal = signals::name(request), "Caught second signal, exiting");
                 1
             }
             () = tokio::time::sleep(LEAVE_TIME + drain) => {
@@ -273,7 +269,7 @@ impl RunningAgent {
 
     /// Stops every part, the HTTP API first. A signal ends the wait.
     async fn stop(self) {
-        notify_service_manager(&[NotifyState::Stopping]);
+        notify_service_manager(OwnState::Stopping);
         info!(target: "agent", "Requesting shutdown");
         self.stop_http.cancel();
         let Self { dns, forwards, agent, http, mut signals, watches, .. } = self;
@@ -292,18 +288,18 @@ impl RunningAgent {
         };
         tokio::select! {
             () = ending => info!(target: "agent", "shutdown complete"),
-            request = signals.next_termination() => {
-                warn!(target: "agent", signal = request.name(), "Caught another signal, exiting before the shutdown is complete");
+            request = signals::next_termination(&mut signals) => {
+                let signal = signals::name(request);
+                warn!(target: "agent", signal, "Caught another signal, exiting before the shutdown is complete");
             }
         }
     }
 
     /// Reloads the configuration, and notifies the service manager before and after.
     async fn reload(&mut self) -> Result<(), ReloadError> {
-        let since = NotifyState::monotonic_usec_now()?;
-        notify_service_manager(&[NotifyState::Reloading, since]);
+        notify_service_manager(OwnState::Reloading);
         let result = self.apply_changed_config().await;
-        notify_service_manager(&[NotifyState::Ready]);
+        notify_service_manager(OwnState::Ready);
         result
     }
 
@@ -377,9 +373,9 @@ async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<
     Ok(tokio::task::spawn_blocking(reopen).await??)
 }
 
-/// Notifies the service manager, if it expects that (`Type=notify` in systemd).
-fn notify_service_manager(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(state) {
+/// Notifies the service manager, if there is one that expects it.
+fn notify_service_manager(state: OwnState) {
+    if let Err(error) = service::notify(state) {
         warn!(target: "agent", %error, "cannot notify the service manager");
     }
 }

@@ -11,9 +11,7 @@
 //! The folder makes the agent a secured one: later starts need neither the flag nor the string.
 
 use std::{
-    fs::{self, DirBuilder},
-    io,
-    os::unix::fs::DirBuilderExt as _,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -119,8 +117,7 @@ fn redeem_ticket(ticket: &JoinTicket, node: &str, file: &Path) -> Result<JoinBun
 
 /// Removes the join string from the environment. Else every check and every handler of a watch would inherit it.
 pub(crate) fn forget_join_string() {
-    // SAFETY: the process has no other thread yet that could read or change its environment.
-    unsafe { std::env::remove_var(JOIN) };
+    usher_platform::process::forget_variable(JOIN);
 }
 
 /// Creates the authority, keys and tokens of a new cluster.
@@ -137,7 +134,7 @@ fn create_cluster() -> Result<JoinBundle, SecureError> {
 fn create_folder(file: &Path) -> Result<PathBuf, SecureError> {
     let folder = file.parent().unwrap_or(Path::new("."));
     let failed = |source| SecureError::File { path: folder.to_owned(), source };
-    DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed)?;
+    usher_platform::datadir::create_directory(folder).map_err(failed)?;
     fs::canonicalize(folder).map_err(failed)
 }
 
@@ -219,6 +216,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn files_are_created_once_for_their_owner_alone() {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();

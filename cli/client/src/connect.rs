@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use rustls::{CertificateError, ClientConfig, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, UnixStream},
+    net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
 
@@ -37,7 +37,9 @@ impl Connector {
     pub async fn connect(&self) -> Result<Box<dyn IoStream>, ClientError> {
         let unreachable = |source| ClientError::Unreachable { address: self.address.to_string(), source };
         match &self.address {
-            ApiAddress::Unix(path) => Ok(Box::new(UnixStream::connect(path).await.map_err(unreachable)?)),
+            ApiAddress::Unix(path) => {
+                Ok(Box::new(usher_platform::net::local::connect(path).await.map_err(unreachable)?))
+            }
             ApiAddress::Tcp { host, port, .. } => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(unreachable)?;
                 stream.set_nodelay(true).map_err(unreachable)?;

@@ -14,6 +14,8 @@
 //!
 //! Does not depend on the commands. Each request opens its own connection, because commands send only a few.
 
+#![forbid(unsafe_code)]
+
 pub mod address;
 pub mod auto_join;
 pub mod connect;
@@ -438,7 +440,6 @@ mod tests {
     use std::{
         io::{Read, Write},
         net::TcpListener,
-        os::unix::net::UnixListener,
         thread::{JoinHandle, spawn},
     };
 
@@ -506,10 +507,11 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg(unix)]
     async fn a_unix_socket() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("http.sock");
-        let listener = UnixListener::bind(&path).unwrap();
+        let listener = std::os::unix::net::UnixListener::bind(&path).unwrap();
         let agent = spawn(move || response(listener.accept().unwrap().0, EMPTY));
         let client = ApiClient::new(settings(&format!("unix://{}", path.display()))).unwrap();
         client.put(client.agent_request("/v1/z"), None).await.unwrap();

@@ -11,12 +11,12 @@ use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
 use super::{
     Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
-    address::{self, Interface},
+    address::{self, HostInterface},
     audit, cluster, definitions, dns, forward, health, http, identity, invalid,
     keys::{LOG_ROTATE_AGE, Ports, Settings, part_options},
     listen::{self, ListenAddresses, enabled_port},
     sources::{self, MergedConfig},
-    telemetry, tls, watches,
+    system, telemetry, tls, watches,
 };
 
 /// Period over which a server gathers coordinates before it writes them, as in Consul.
@@ -24,9 +24,10 @@ const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 const COORDINATE_PERIOD_DEV: Duration = Duration::from_millis(100);
 
 /// Builds the configuration from the merged settings.
-pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Result<Config, ConfigError> {
+pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> Result<Config, ConfigError> {
     let MergedConfig { mut value, mut warnings, refused_definitions, contents, .. } = merged;
     let mut settings = parse_settings(&mut value, host)?;
+    system::check_settings(&settings)?;
     let https = tls::https_options(&settings, &mut warnings)?;
     let internal_rpc = tls::internal_rpc_options(&settings, &mut warnings)?;
     tls::apply_defaults(&mut settings);
@@ -89,12 +90,13 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[Interface]) -> Resu
         interfaces: host.to_vec(),
     };
     listen::check_distinct(&config)?;
+    system::check_listeners(&config)?;
     Ok(config)
 }
 
 /// Parses the merged values after expanding templates and older keys. An error if they ask for protection that is not
 /// built.
-fn parse_settings(values: &mut Map<String, Value>, host: &[Interface]) -> Result<Settings, ConfigError> {
+fn parse_settings(values: &mut Map<String, Value>, host: &[HostInterface]) -> Result<Settings, ConfigError> {
     expand_address_lists(values, host)?;
     acl::apply_legacy_keys(values);
     let settings = sources::parse_settings(values)?;
@@ -224,7 +226,7 @@ fn warn_unused_ports(ports: &Ports, dev: bool, warnings: &mut Vec<Warning>) {
 }
 
 /// Expands the templates in lists of hosts.
-fn expand_address_lists(values: &mut Map<String, Value>, host: &[Interface]) -> Result<(), ConfigError> {
+fn expand_address_lists(values: &mut Map<String, Value>, host: &[HostInterface]) -> Result<(), ConfigError> {
     for key in ["recursors", "retry_join", "retry_join_wan", "start_join", "start_join_wan"] {
         let Some(Value::Array(list)) = values.get_mut(key) else { continue };
         let texts: Vec<String> = list.iter().filter_map(Value::as_str).map(str::to_owned).collect();

@@ -8,7 +8,6 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use usher_client::auto_join::{self, JoinEntry};
 use usher_cluster::agent::{Options, PoolOptions, RetryJoinOptions};
 use usher_gossip::GossipTuning;
-use usher_net::AddressProvider;
 
 use super::{
     ConfigError, Warning,

@@ -18,6 +18,10 @@ use usher_dns_core::{
 };
 use usher_model::discoverability::DottedNames;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
+use usher_platform::{
+    host,
+    system::{IS_LINUX, unavailable},
+};
 
 use super::{
     ConfigError, Warning,
@@ -28,8 +32,6 @@ use super::{
 
 /// Default port of name servers.
 const DNS_PORT: u16 = 53;
-/// The file with the addresses of this host's resolvers.
-const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// The address of systemd-resolved.
 const SYSTEMD_RESOLVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 /// Maximum size of a zone file in bytes: enough for the 4,000,000 records that a zone may have.
@@ -87,7 +89,7 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
             .collect::<Result<_, ConfigError>>()?,
         host_resolvers: match &dns.host_resolvers {
             Some(addresses) => host_resolvers(addresses)?,
-            None => resolvers_in(&fs::read_to_string(RESOLV_CONF).unwrap_or_default()),
+            None => with_systemd_resolved(host::resolver_settings().map(|it| it.servers).unwrap_or_default()),
         },
         recursor_random: parse_choice(
             "dns_config.recursor_strategy",
@@ -187,10 +189,15 @@ fn notify_targets(targets: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
 }
 
 pub(crate) fn backend(settings: &Settings) -> Result<DatagramBackend, ConfigError> {
+    const KEY: &str = "dns_config.udp_backend";
     let dns = &settings.dns_config;
-    let batched = if dns.io_uring { DatagramBackend::IoUring } else { DatagramBackend::Mmsg };
-    let choices = [("batched", batched), ("hickory", DatagramBackend::Hickory)];
-    parse_choice("dns_config.udp_backend", &dns.udp_backend, choices)
+    let choices = [("batched", DatagramBackend::batched(dns.io_uring)), ("hickory", Some(DatagramBackend::Hickory))];
+    match parse_choice(KEY, &dns.udp_backend, choices)? {
+        None if !dns.udp_backend.is_empty() => {
+            Err(ConfigError::Invalid(format!("{KEY}: {}", unavailable("\"batched\""))))
+        }
+        chosen => Ok(chosen.unwrap_or(DatagramBackend::Hickory)),
+    }
 }
 
 /// Reads a zone file.
@@ -261,12 +268,11 @@ fn host_resolvers(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> 
     addresses.iter().map(|text| parse_name_server(text).map_err(|_| wrong(text))).collect()
 }
 
-/// This host's resolvers: those in the content of `resolv.conf`, and the one of systemd-resolved, which answers
-/// programs whatever resolvers that file has.
-fn resolvers_in(resolv_conf: &str) -> Vec<SocketAddr> {
-    let named = |line: &str| line.trim().strip_prefix("nameserver")?.split_whitespace().next()?.parse::<IpAddr>().ok();
-    let mut resolvers: Vec<IpAddr> = resolv_conf.lines().filter_map(named).collect();
-    if !resolvers.contains(&SYSTEMD_RESOLVED) {
+/// This host's resolvers, and on Linux that of systemd-resolved, which answers programs whatever `resolv.conf` has.
+fn with_systemd_resolved(mut resolvers: Vec<IpAddr>) -> Vec<SocketAddr> {
+    // These need an interface, which an address does not have here.
+    resolvers.retain(|address| !matches!(address, IpAddr::V6(it) if it.is_unicast_link_local()));
+    if IS_LINUX && !resolvers.contains(&SYSTEMD_RESOLVED) {
         resolvers.push(SYSTEMD_RESOLVED);
     }
     resolvers.into_iter().map(|address| SocketAddr::new(address, DNS_PORT)).collect()
@@ -368,10 +374,15 @@ mod tests {
 
     #[test]
     fn the_resolvers_of_this_host_are_found() {
-        let found = |text: &str| resolvers_in(text).iter().map(ToString::to_string).collect::<Vec<_>>();
+        let found = |text: &str| {
+            with_systemd_resolved(host::ResolverSettings::parse(text.as_bytes()).servers)
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+        };
         let text = "search corp.example\n# nameserver 10.0.0.9\nnameserver 10.0.0.53\nnameserver\t2001:db8::53 \n\
                     nameserver fe80::1%eth0\noptions edns0\n";
-        assert_eq!(found(text), ["10.0.0.53:53", "[2001:db8::53]:53", "127.0.0.53:53"]);
+        assert_eq!(found(text), ["10.0.0.53:53", "[2001:db8::53]:53", "127.0.0.53:53"][..2 + usize::from(IS_LINUX)]);
         assert_eq!(found("nameserver 127.0.0.53"), ["127.0.0.53:53"]);
     }
 

@@ -1,6 +1,8 @@
 //! Names and IDs: of the node, its datacenter, its metadata, and of users and groups on the host.
 
-use std::{collections::BTreeMap, fs};
+use std::collections::BTreeMap;
+
+use usher_platform::host;
 
 use super::{ConfigError, Warning};
 
@@ -38,7 +40,7 @@ fn datacenter_in(key: &str, name: &str) -> Result<String, ConfigError> {
 pub(crate) fn node_name(given: &str, warnings: &mut Vec<Warning>) -> Result<String, ConfigError> {
     let mut name = given.trim().to_owned();
     if name.is_empty() {
-        name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        name = host::name();
     }
     if name.is_empty() {
         return Err(ConfigError::Invalid("node_name cannot be empty".into()));
@@ -100,34 +102,25 @@ pub(crate) fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), String> 
 
 /// ID of a user, given as a number or a name.
 pub(crate) fn user(text: &str) -> Result<Option<u32>, ConfigError> {
-    account(text, "/etc/passwd", "unix_sockets.user")
+    account(text, host::user_id, "unix_sockets.user")
 }
 
 /// ID of a group, given as a number or a name.
 pub(crate) fn group(text: &str) -> Result<Option<u32>, ConfigError> {
-    account(text, "/etc/group", "unix_sockets.group")
+    account(text, host::group_id, "unix_sockets.group")
 }
 
-fn account(text: &str, file: &str, key: &str) -> Result<Option<u32>, ConfigError> {
+fn account(text: &str, id_of: fn(&str) -> Option<u32>, key: &str) -> Result<Option<u32>, ConfigError> {
     if text.is_empty() {
         return Ok(None);
     }
     if let Ok(id) = text.parse() {
         return Ok(Some(id));
     }
-    let accounts = fs::read_to_string(file).unwrap_or_default();
-    match account_id(&accounts, text) {
+    match id_of(text) {
         Some(id) => Ok(Some(id)),
         None => Err(ConfigError::Invalid(format!("{key}: \"{text}\" is not known on this host"))),
     }
-}
-
-/// The ID in the line `name:password:id:…` of an account.
-fn account_id(accounts: &str, name: &str) -> Option<u32> {
-    accounts.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        (fields.next()? == name).then(|| fields.nth(1)?.parse().ok())?
-    })
 }
 
 #[cfg(test)]
@@ -191,9 +184,6 @@ mod tests {
 
     #[test]
     fn accounts_by_number_or_name() {
-        let file = "root:x:0:0:root:/root:/bin/sh\nweb:x:1001:1002::/:/bin/false\nbroken\n";
-        assert_eq!(account_id(file, "web"), Some(1001));
-        assert_eq!(account_id(file, "broken"), None);
         assert_eq!(user("1234").unwrap(), Some(1234));
         assert!(user("no such user").unwrap_err().to_string().starts_with("unix_sockets.user"));
     }

@@ -10,6 +10,8 @@
 //! A [`Config`] is complete: every default is set and every address is resolved, so its readers check nothing again. It
 //! consists of the options of an agent's parts, which do not depend on this module.
 
+#![forbid(unsafe_code)]
+
 mod acl;
 mod address;
 mod audit;
@@ -30,6 +32,7 @@ pub mod reload;
 mod repeated_keys;
 mod secure;
 mod sources;
+mod system;
 mod telemetry;
 #[cfg(test)]
 mod tests;
@@ -165,7 +168,7 @@ pub struct Config {
     /// The merged settings, by canonical name.
     values: Map<String, Value>,
     /// The host's interfaces, from which addresses were resolved.
-    interfaces: Vec<address::Interface>,
+    interfaces: Vec<address::HostInterface>,
 }
 
 /// Settings of the DNS server.
@@ -239,7 +242,7 @@ pub fn load(flags: &AgentFlags) -> Result<Config, ConfigError> {
 
 /// Validates merged settings as a whole.
 pub fn build(merged: MergedConfig, flags: &AgentFlags) -> Result<Config, ConfigError> {
-    build::build(merged, flags.dev, &address::interface::host_interfaces())
+    build::build(merged, flags.dev, &usher_platform::net::interfaces())
 }
 
 /// Like [`load`], but an invalid service or check is an error. A running agent then keeps what it has.
@@ -254,6 +257,6 @@ fn load_strict(flags: &AgentFlags) -> Result<Config, ConfigError> {
 
 /// Loads the configuration for a host with the interfaces `host`.
 #[cfg(test)]
-fn load_with_interfaces(flags: &AgentFlags, host: &[address::Interface]) -> Result<Config, ConfigError> {
+fn load_with_interfaces(flags: &AgentFlags, host: &[address::HostInterface]) -> Result<Config, ConfigError> {
     build::build(merge(flags, &ConfigFiles::of(flags)?)?, flags.dev, host)
 }

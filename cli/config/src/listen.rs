@@ -9,7 +9,7 @@ use usher_forward::ListenAddress;
 
 use super::{
     Config, ConfigError, HttpListenAddr, SocketPermissions, Warning,
-    address::{self, AddressError, ClientAddress, Interface},
+    address::{self, AddressError, ClientAddress, HostInterface},
     identity, invalid,
     keys::{Settings, UnixSockets},
 };
@@ -36,7 +36,7 @@ pub(crate) struct ListenAddresses {
 impl ListenAddresses {
     pub(crate) fn build(
         settings: &Settings,
-        host: &[Interface],
+        host: &[HostInterface],
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
         let bind = require_one_ip("bind_addr", &settings.bind_addr, host)?;
@@ -107,7 +107,7 @@ pub(crate) fn socket_addrs(ips: &[IpAddr], port: Option<u16>) -> Vec<SocketAddr>
     port.iter().flat_map(|port| ips.iter().map(|ip| SocketAddr::new(*ip, *port))).collect()
 }
 
-fn client_addresses(key: &'static str, text: &str, host: &[Interface]) -> Result<Vec<ClientAddress>, ConfigError> {
+fn client_addresses(key: &'static str, text: &str, host: &[HostInterface]) -> Result<Vec<ClientAddress>, ConfigError> {
     address::client_addresses(text, host).map_err(|source| ConfigError::Address { key, source })
 }
 
@@ -123,7 +123,7 @@ fn no_match(key: &'static str, template: &str) -> ConfigError {
     ConfigError::Address { key, source: AddressError::NoMatch(template.to_owned()) }
 }
 
-fn require_one_ip(key: &'static str, text: &str, host: &[Interface]) -> Result<IpAddr, ConfigError> {
+fn require_one_ip(key: &'static str, text: &str, host: &[HostInterface]) -> Result<IpAddr, ConfigError> {
     match only_ips(key, client_addresses(key, text, host)?)?.as_slice() {
         [one] => Ok(*one),
         [] if address::is_template(text) => Err(no_match(key, text)),
@@ -139,7 +139,7 @@ fn require_one_ip(key: &'static str, text: &str, host: &[Interface]) -> Result<I
 fn optional_ip(
     key: &'static str,
     text: Option<&str>,
-    host: &[Interface],
+    host: &[HostInterface],
     warnings: &mut Vec<Warning>,
 ) -> Result<Option<IpAddr>, ConfigError> {
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(None) };
@@ -155,7 +155,7 @@ fn optional_ip(
 /// Tagged addresses: the configured ones, and those of one address family.
 pub(crate) fn tagged_addresses(
     settings: &Settings,
-    host: &[Interface],
+    host: &[HostInterface],
     warnings: &mut Vec<Warning>,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut tagged = settings.tagged_addresses.clone();

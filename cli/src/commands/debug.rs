@@ -1,9 +1,8 @@
 //! `usher debug`: records an agent's activity in an archive.
 
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -15,6 +14,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use usher_client::{ApiClient, ClientError, flags::HttpFlags, request_target::RequestTarget};
 use usher_model::api::AgentSelf;
+use usher_platform::fs::{IfExists, PRIVATE, create, create_private_folder};
 use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
@@ -96,7 +96,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         return Err(cannot_write(&archive)(io::ErrorKind::AlreadyExists.into()));
     }
     // Only the owner may read the addresses and names in it.
-    DirBuilder::new().mode(0o700).create(&folder).map_err(cannot_write(&folder))?;
+    create_private_folder(&folder).map_err(cannot_write(&folder))?;
     let recording = Recording { client, folder: &folder, interval, parts: &args.capture };
     recording.write_index(args, &agent)?;
     out.step(format!(
@@ -142,7 +142,7 @@ fn with_hint(error: CommandError) -> CommandError {
 /// Packs a folder into an archive, and removes the folder.
 fn pack(folder: &Path, archive: &Path) -> Result<PathBuf, CommandError> {
     let packed = || {
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(archive)?;
+        let file = create(archive, IfExists::Fail, PRIVATE)?;
         let mut builder = tar::Builder::new(GzEncoder::new(file, Compression::default()));
         builder.append_dir_all(folder.file_name().unwrap_or_default(), folder)?;
         builder.into_inner()?.finish()?.sync_all()?;
@@ -204,7 +204,7 @@ impl Recording<'_> {
     fn file(&self, name: &str) -> Result<File, CommandError> {
         let path = self.folder.join(name);
         let folder = path.parent().unwrap_or(self.folder);
-        let file = fs::create_dir_all(folder).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
+        let file = fs::create_dir_all(folder).and_then(|()| File::options().create(true).append(true).open(&path));
         file.map_err(cannot_write(&path))
     }
 

@@ -9,7 +9,7 @@ use usher_client::{
     flags::{ClusterFlags, HttpFlags},
     mirror::{self, Options, sync_status::SyncStatus},
     settings::ClientSettings,
-    subprocess::CommandSignals,
+    subprocess::listen_for_signals,
 };
 use usher_model::api::AgentSelf;
 
@@ -92,8 +92,7 @@ pub async fn run(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exi
     }
     let options = Options { both: args.both, keys: args.keys.clone(), keys_back: args.keys_back.clone() };
     let sync_status = SyncStatus::default();
-    let mut signals =
-        CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+    let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
         () = mirror::run(&consul, usher, &options, &sync_status) => {}
         () = wait_until_in_sync(&sync_status), if args.once => {}

@@ -7,7 +7,7 @@ use usher_agent::{
     forwards::instance_set,
     open_files,
 };
-use usher_client::{ApiClient, flags::HttpFlags, subprocess::CommandSignals};
+use usher_client::{ApiClient, flags::HttpFlags, subprocess::listen_for_signals};
 use usher_config::SocketPermissions;
 use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
 use usher_model::api::{ForwardClient, ForwardReport, InstanceList};
@@ -102,7 +102,7 @@ fn render_clients(forwards: &[ForwardReport]) -> Option<String> {
 
 /// Forwards until a signal arrives.
 async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let mut signals = CommandSignals::listen().map_err(|error| CommandError::Other(error.to_string()))?;
+    let mut signals = listen_for_signals().map_err(|error| CommandError::Other(error.to_string()))?;
     open_files::raise_limit();
     let forwarder = Forwarder::default();
     let (mut opened, mut all_sockets) = (Vec::new(), Vec::new());

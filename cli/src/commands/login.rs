@@ -12,6 +12,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 use usher_model::api::TokenView;
 use usher_net::error_text;
+use usher_platform::fs::{IfExists, PRIVATE, create};
 
 use super::{
     CommandError, IgnoredArgs,
@@ -104,8 +105,7 @@ impl<'a> TokenSink<'a> {
         }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         fs::create_dir_all(folder)?;
-        // Only the owner can read temporary files.
-        Ok(Self { path, file: NamedTempFile::new_in(folder)? })
+        Ok(Self { path, file: tempfile::Builder::new().make_in(folder, |path| create(path, IfExists::Fail, PRIVATE))? })
     }
 
     fn persist(mut self, secret: &str) -> io::Result<()> {
@@ -117,6 +117,7 @@ impl<'a> TokenSink<'a> {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 

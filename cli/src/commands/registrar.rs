@@ -8,7 +8,7 @@ use usher_client::{
     flags::HttpFlags,
     registrar::{Registrar, RegistrarReport, container::Options},
     settings::{ClientSettings, EnvLookup, TlsSettings, process_environment},
-    subprocess::CommandSignals,
+    subprocess::listen_for_signals,
 };
 
 use super::{CommandError, agent_client, block_on};
@@ -102,14 +102,13 @@ async fn docker(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exit
     let docker = settings.and_then(ApiClient::new).map_err(CommandError::Client)?;
     let options = Options {
         owner: format!("docker {address}"),
-        host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        host: usher_platform::host::name(),
         address: args.ip.clone(),
         internal: args.internal,
         explicit: args.explicit,
         tags: args.tag.clone(),
     };
-    let mut signals =
-        CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+    let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     let mut report = |report| match report {
         // The registrar goes on without a reader.
         RegistrarReport::Change(line) => drop(out.line(line)),

@@ -2,7 +2,6 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use tokio::signal::unix::{SignalKind, signal};
 use usher_client::{
     ApiClient, ClientError,
     flags::ClusterFlags,
@@ -13,6 +12,7 @@ use usher_client::{
         spec::{WatchParameters, WatchSpec},
     },
 };
+use usher_platform::process::{Signal, Signals};
 use usher_syntax::values::go_bool;
 
 use super::error::{CommandError, ErrorContext};
@@ -83,14 +83,13 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let command = ChildCommand::from_words(&args.child, args.shell);
     let mut observer = CommandObserver { command, out };
     let cannot_listen = |error| CommandError::Other(format!("cannot listen for signals: {error}"));
-    let mut terminated = signal(SignalKind::terminate()).map_err(cannot_listen)?;
+    let mut signals = Signals::listen(&[Signal::Interrupt, Signal::Terminate]).map_err(cannot_listen)?;
     tokio::select! {
         error = engine::run(client, &watch, &mut observer) => {
             Err(CommandError::Other(format!("Error executing handler: {error}")))
         }
         // The command ends with the watch.
-        _ = tokio::signal::ctrl_c() => Ok(ExitCode::SUCCESS),
-        _ = terminated.recv() => Ok(ExitCode::SUCCESS),
+        _ = signals.next() => Ok(ExitCode::SUCCESS),
     }
 }
 

@@ -9,6 +9,8 @@
 //! [`handler`] has what all handlers share, [`jwt`] verifies the tokens of logins. The crate knows the agent's handle, and
 //! nothing of the command line or of configuration files.
 
+#![forbid(unsafe_code)]
+
 mod eureka;
 mod handler;
 mod jwt;

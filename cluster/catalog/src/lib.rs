@@ -34,6 +34,8 @@
 //! [`Command`](command::Command), and the records in [`SnapshotRecord`]. With a new field or variant, the compiler asks for
 //! the rest.
 
+#![forbid(unsafe_code)]
+
 pub mod acl;
 mod apply;
 pub mod authz;

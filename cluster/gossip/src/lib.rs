@@ -10,6 +10,8 @@
 //! foca detects failures by datagrams. Names and tags are Usher's own: they travel as foca's custom broadcasts and by
 //! push/pull over TCP, which also repairs the loss of datagrams. Member statuses are serf's.
 
+#![forbid(unsafe_code)]
+
 /// Logs under the target of a pool: `pool_log!(pool, info, "...")`.
 macro_rules! pool_log {
     ($pool:expr, $level:ident, $($message:tt)*) => {

@@ -13,6 +13,8 @@
 //!
 //! Changes of one service are serialised: the catalog never gets an older state of it after a newer one.
 
+#![forbid(unsafe_code)]
+
 mod anti_entropy;
 pub mod catalog_sync;
 mod check_results;

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 pub use usher_model::discoverability::is_dns_label;
 use usher_model::{
     HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
-    check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES, systemd_unit_command},
+    check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES},
     discoverability::{self, DottedNames},
 };
 
@@ -262,8 +262,7 @@ pub(crate) fn validate_script_allowed(
     source: RegistrationSource,
     scripts: ScriptPolicy,
 ) -> Result<(), LocalError> {
-    let asks_for_unit = check.args.last().is_some_and(|unit| check.args == systemd_unit_command(unit));
-    if !check.args.is_empty() && !asks_for_unit && !scripts.allows(source) {
+    if !check.args.is_empty() && check.os_service_name().is_none() && !scripts.allows(source) {
         return Err(LocalError::ScriptsDisabled(source));
     }
     Ok(())
@@ -468,6 +467,7 @@ mod tests {
 
     #[test]
     fn asking_for_a_unit_is_no_script() {
+        use usher_model::check::systemd_unit_command;
         let asks = |args: Vec<String>| with_check(|it| (it.args, it.interval) = (args, SECOND));
         assert_eq!(refusal(&asks(systemd_unit_command("nginx.service"))), "");
         let mut more = systemd_unit_command("nginx.service");

@@ -11,11 +11,14 @@
 //!
 //! Only HTTP checks use the proxies in the environment. [`output_tail`] keeps the end of a program's output.
 
+#![forbid(unsafe_code)]
+
 mod dns;
 mod docker;
 mod grpc;
 mod h2ping;
 mod http;
+mod os_service;
 pub mod output_tail;
 mod script;
 mod tcp;
@@ -25,7 +28,6 @@ use std::{error::Error, io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use rustix::io::Errno;
 use usher_model::check::{CheckKind, CheckSpec, HealthStatus};
 use usher_net::dial::{
     TimeLimit,
@@ -33,8 +35,8 @@ use usher_net::dial::{
 };
 
 use self::{
-    dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe, script::ScriptProbe,
-    tcp::TcpProbe, udp::UdpProbe,
+    dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe,
+    os_service::OsServiceProbe, script::ScriptProbe, tcp::TcpProbe, udp::UdpProbe,
 };
 
 /// Timeout of a run without a configured one (Consul's: 10 s, scripts 30 s).
@@ -119,7 +121,10 @@ impl Probe {
             CheckKind::Grpc => Box::new(GrpcProbe::parse(spec, options)?),
             CheckKind::Dns => Box::new(DnsProbe::parse(spec, options)?),
             CheckKind::Docker => Box::new(DockerProbe::parse(spec, options)?),
-            CheckKind::Script => Box::new(ScriptProbe::parse(spec, options)?),
+            CheckKind::Script => match spec.os_service_name() {
+                Some(name) => Box::new(OsServiceProbe(name.into())),
+                None => Box::new(ScriptProbe::parse(spec, options)?),
+            },
             CheckKind::Alias | CheckKind::Ttl => return Ok(None),
         };
         let default_timeout = if kind.runs_program() { DEFAULT_SCRIPT_TIMEOUT } else { DEFAULT_TIMEOUT };
@@ -161,18 +166,15 @@ fn critical(output: String) -> CheckOutcome {
 /// Critical for this error. Inconclusive if this host has no file descriptors or memory left, or cannot read its
 /// certificates.
 fn error_outcome(output: String, error: &(dyn Error + 'static)) -> CheckOutcome {
-    let resource_errors = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM];
     let mut chain = std::iter::successors(Some(error), |error| Error::source(*error));
     let inconclusive = chain.any(|error| {
-        error.is::<TlsFilesError>() || system_error(error).is_some_and(|code| resource_errors.contains(&code))
+        error.is::<TlsFilesError>() || system_error(error).is_some_and(usher_platform::error_codes::is_exhausted)
     });
     CheckOutcome { inconclusive, ..critical(output) }
 }
 
-fn system_error(error: &(dyn Error + 'static)) -> Option<Errno> {
-    let shared = || error.downcast_ref::<Arc<io::Error>>().map(AsRef::as_ref);
-    let code = error.downcast_ref::<io::Error>().or_else(shared)?.raw_os_error()?;
-    Some(Errno::from_raw_os_error(code))
+fn system_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
+    error.downcast_ref::<io::Error>().or_else(|| error.downcast_ref::<Arc<io::Error>>().map(AsRef::as_ref))
 }
 
 #[cfg(test)]

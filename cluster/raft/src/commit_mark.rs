@@ -12,7 +12,6 @@
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::FileExt,
     path::Path,
     sync::Arc,
     time::Duration,
@@ -20,6 +19,7 @@ use std::{
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use usher_platform::datadir::{create_file, sync_file};
+use usher_platform::fs::FileExt as _;
 
 use super::{
     RaftStartError,

@@ -1,8 +1,9 @@
 //! Locations of the entries in the log's segments, and a reader that works while entries are written.
 
-use std::{collections::VecDeque, fs::File, io, ops::Range, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
+use std::{collections::VecDeque, fs::File, io, ops::Range, path::PathBuf, sync::Arc};
 
 use parking_lot::RwLock;
+use usher_platform::fs::FileExt as _;
 
 /// Index and encoded record of an entry.
 pub(super) type EntryRecord = (u64, Arc<[u8]>);

@@ -21,6 +21,8 @@
 //!
 //! Depends on the catalog's commands and state, and on `usher_net::transport`; not on agents, DNS or HTTP.
 
+#![forbid(unsafe_code)]
+
 mod bootstrap;
 mod codec;
 mod commit_mark;

@@ -37,6 +37,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use usher_catalog::{CatalogState, ChangeSet};
 use usher_platform::datadir::{sync_directory, write_atomically};
+use usher_platform::fs::rename;
 
 use super::{
     RaftStartError, codec,
@@ -169,8 +170,8 @@ pub(super) fn recover(
         plan_recovery(path, peers_file, input, |range| reader.read(range))?;
     snapshots.save(&meta, state.clone()).map_err(|error| RaftStartError::io(path, error))?;
     wal.commit(batch).map_err(|error| RaftStartError::io(path, error))?;
-    let done = fs::rename(path, path.with_extension("json.applied"))
-        .and_then(|()| path.parent().map_or(Ok(()), sync_directory));
+    let done =
+        rename(path, path.with_extension("json.applied")).and_then(|()| path.parent().map_or(Ok(()), sync_directory));
     done.map_err(|error| RaftStartError::io(path, error))?;
     Ok((recovered, Some((meta, state))))
 }

@@ -13,12 +13,14 @@
 use std::{
     fs::File,
     io,
-    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
-use rustix::{fs::FallocateFlags, io::Errno};
-use usher_platform::datadir::{FILE_MODE, free_space, sync_directory, sync_file};
+use usher_platform::{
+    datadir::{free_space, sync_directory, sync_file},
+    error_codes,
+    fs::{self, FileExt as _, IfExists, PRIVATE, allocate},
+};
 
 use super::{
     codec::{self, RecordKind, SegmentHeader as Head},
@@ -225,9 +227,18 @@ impl Segment {
             file.write_all_at(batch, SECTOR as u64)?;
             file.sync_all()
         })?;
-        space.retry_while_full(|| std::fs::rename(folder.join(UNFINISHED), path(folder, number)))?;
+        space.retry_while_full(|| fs::rename(folder.join(UNFINISHED), path(folder, number)))?;
         space.retry_while_full(|| sync_directory(folder))?;
         Ok((Self { number, file, salt, end: SECTOR + batch.len(), length }, SECTOR))
+    }
+
+    /// Renames the folder of a log with this one segment. Its file is closed meanwhile, as Windows demands.
+    pub(super) fn rename_folder(self, from: &Path, to: &Path) -> io::Result<Self> {
+        let Self { number, file, salt, end, length } = self;
+        drop(file);
+        fs::rename(from, to)?;
+        let file = File::options().read(true).write(true).open(path(to, number))?;
+        Ok(Self { number, file, salt, end, length })
     }
 
     /// Bytes of records that still fit.
@@ -259,15 +270,15 @@ impl Segment {
 /// space it has.
 pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
     let path = folder.join(UNFINISHED);
-    let file = File::options().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(&path)?;
+    let file = fs::create(&path, IfExists::Keep, PRIVATE)?;
     let metadata = file.metadata()?;
     if metadata.len() > SEGMENT_BYTES as u64 {
         file.set_len(SEGMENT_BYTES as u64)?;
     }
-    let missing = (SEGMENT_BYTES as u64).saturating_sub(metadata.blocks() * 512);
+    let missing = (SEGMENT_BYTES as u64).saturating_sub(fs::allocated_bytes(&metadata));
     // Checked first, since a file system may allocate all free space before it reports an error.
     if missing > 0 && free_space(folder)? < missing + SPARE_BYTES {
-        return Err(Errno::NOSPC.into());
+        return Err(error_codes::disk_full());
     }
     allocate(&file, SEGMENT_BYTES as u64)?;
     sync_file(&file)?;
@@ -282,13 +293,4 @@ pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
 /// Number of the segment with that file name.
 pub(super) fn number(name: &str) -> Option<u64> {
     u64::from_str_radix(name, 16).ok().filter(|number| format!("{number:016x}") == name)
-}
-
-/// Sets a file's length and allocates its disk space.
-fn allocate(file: &File, length: u64) -> io::Result<()> {
-    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, length) {
-        // Some file systems cannot allocate: there a commit may find the disk full and wait, and costs more.
-        Err(Errno::OPNOTSUPP) => file.set_len(length),
-        taken => taken.map_err(io::Error::from),
-    }
 }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use usher_catalog::CatalogState;
 use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory, sync_file};
+use usher_platform::fs::rename;
 
 use super::{
     RaftStartError,
@@ -168,7 +169,7 @@ impl SnapshotStore {
         if !*open {
             return Err(io::Error::other("Raft is stopping"));
         }
-        fs::rename(received, files.directory.join(file_name(meta)))?;
+        rename(received, files.directory.join(file_name(meta)))?;
         sync_directory(&files.directory)?;
         remove_older(&files.directory, SNAPSHOTS_KEPT).map(drop)
     }
@@ -254,7 +255,7 @@ fn write(path: &Path, meta: &SnapshotMeta, state: &CatalogState) -> io::Result<(
     let written = create_file(&unfinished).and_then(|file| {
         let file = write_to(BufWriter::new(file), meta, state)?;
         sync_file(&file.into_inner().map_err(io::IntoInnerError::into_error)?)?;
-        fs::rename(&unfinished, path)
+        rename(&unfinished, path)
     });
     if written.is_err() {
         // Frees the disk space. If this fails, the next start removes the file.

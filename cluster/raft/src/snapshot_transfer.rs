@@ -28,7 +28,10 @@ use usher_net::transport::{
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
 };
-use usher_platform::datadir::{FILE_MODE, free_space};
+use usher_platform::{
+    blocking,
+    datadir::{create_file, free_space},
+};
 
 use super::{
     Raft,
@@ -213,7 +216,8 @@ async fn wait_for_space(path: &Path, length: u64) -> io::Result<()> {
 }
 
 async fn receive_file<R: AsyncRead + Unpin>(frames: &mut FrameReader<R>, path: &Path, length: u64) -> io::Result<()> {
-    let mut file = File::options().write(true).create(true).truncate(true).mode(FILE_MODE).open(path).await?;
+    let path = path.to_owned();
+    let mut file = File::from_std(blocking::run(move || create_file(&path)).await??);
     receive_chunks(frames, &mut file, length).await?;
     file.sync_all().await
 }

@@ -8,6 +8,8 @@
 //!
 //! Linux only: elsewhere simulations run, but a seed does not replay them.
 
+#![allow(unsafe_code, reason = "it takes the place of a function of the C library")]
+
 use std::cell::Cell;
 
 thread_local! {
@@ -20,6 +22,7 @@ pub(super) fn seed(seed: u64) {
 }
 
 /// SplitMix64: visits every state once, so that every seed is equally good.
+#[cfg(target_os = "linux")]
 fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut mixed = *state;
@@ -29,6 +32,7 @@ fn next(state: &mut u64) -> u64 {
 }
 
 /// Fills `buffer` from this thread's seed; `false` if it has none.
+#[cfg(target_os = "linux")]
 fn fill(buffer: &mut [u8]) -> bool {
     let Some(mut state) = STATE.get() else {
         return false;

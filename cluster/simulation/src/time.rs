@@ -8,11 +8,15 @@
 //!
 //! Linux only: elsewhere simulations run, but a seed does not replay them.
 
+#![allow(unsafe_code, reason = "it takes the place of a function of the C library")]
+
 use std::{cell::Cell, time::Duration};
 
+#[cfg(target_os = "linux")]
 use usher_platform::simulation::EPOCH;
 
 /// Monotonic clock at the start of a simulation: more than any duration that is subtracted from it.
+#[cfg(target_os = "linux")]
 const BEGIN: Duration = Duration::from_secs(1_000_000);
 
 thread_local! {

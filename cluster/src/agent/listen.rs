@@ -61,7 +61,7 @@ async fn bind_both(bind: IpAddr, wanted: u16) -> Result<(PoolSockets, u16), Agen
         attempts -= 1;
         let (tcp, port) = bind_tcp(bind, wanted).await?;
         let address = SocketAddr::new(bind, port);
-        match UdpSocket::bind(address).await {
+        match usher_platform::net::listen_udp(address).await {
             Ok(udp) => return Ok((PoolSockets { udp, tcp }, port)),
             Err(_) if attempts > 0 => {}
             Err(source) => return Err(cannot_listen("udp", address, source)),

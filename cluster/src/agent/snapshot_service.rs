@@ -256,7 +256,7 @@ impl<'a> FileFromStart<'a> {
 
 impl io::Read for FileFromStart<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = std::os::unix::fs::FileExt::read_at(self.file, buffer, self.at)?;
+        let read = usher_platform::fs::FileExt::read_at(self.file, buffer, self.at)?;
         self.at += read as u64;
         Ok(read)
     }

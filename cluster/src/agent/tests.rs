@@ -124,6 +124,7 @@ async fn everything_is_there_after_a_restart_and_nothing_is_written_again() {
 }
 
 #[tokio::test]
+#[cfg(target_os = "linux")]
 async fn a_new_address_is_written_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let agent = start(with_data_dir(&directory)).await;

@@ -77,6 +77,5 @@ fn timed_out(text: &str, time: Duration) -> io::Error {
 /// Whether the error is this host's: then other instances cannot be reached either. `EADDRNOTAVAIL` is not: it concerns
 /// one address family, or the ports for one destination.
 pub(crate) fn is_own_error(error: &io::Error) -> bool {
-    let exhausted = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM];
-    error.raw_os_error().is_some_and(|code| exhausted.contains(&code))
+    usher_platform::error_codes::is_exhausted(error)
 }

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     io,
     net::{TcpListener, UdpSocket},
-    os::unix::net::UnixListener,
     pin::Pin,
     sync::{Arc, Weak, atomic::Ordering},
     thread,
@@ -41,7 +40,7 @@ const MAX_THREADS: usize = 16;
 pub enum ForwardListener {
     Tcp(TcpListener),
     Udp(UdpSocket),
-    Unix(UnixListener),
+    Unix(socket2::Socket),
 }
 
 impl ForwardListener {
@@ -213,10 +212,8 @@ struct FileBudget {
 impl FileBudget {
     /// The budget for the current limit of this process.
     fn of_process() -> Self {
-        let mut limit = libc::rlimit { rlim_cur: libc::RLIM_INFINITY, rlim_max: libc::RLIM_INFINITY };
-        // SAFETY: the call writes to `limit` alone. It fails only for an unknown resource.
-        unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) };
-        let files = usize::try_from(limit.rlim_cur).unwrap_or(usize::MAX);
+        let files =
+            usher_platform::process::open_file_limit().and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
         Self { connections: files / 4, pipes: MAX_PIPES.min(files / 64) }
     }
 }

@@ -9,6 +9,8 @@
 //! The crate knows neither DNS nor the catalog. [`balancer`] is pure. All connections run in a runtime of their own, so
 //! that no load on these ports delays the rest of the agent.
 
+#![forbid(unsafe_code)]
+
 mod balancer;
 mod connections;
 mod connector;

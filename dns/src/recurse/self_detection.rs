@@ -4,13 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The addresses of this host's interfaces; none if the system does not report them.
 pub(crate) fn interface_addresses() -> Vec<IpAddr> {
-    match if_addrs::get_if_addrs() {
-        Ok(interfaces) => interfaces.iter().map(if_addrs::Interface::ip).collect(),
-        Err(error) => {
-            tracing::debug!(%error, "the addresses of this host are not known");
-            Vec::new()
-        }
-    }
+    usher_platform::net::interfaces().iter().map(|each| each.address.addr()).collect()
 }
 
 /// Whether `address` reaches an agent that listens on `listening`, on a host with these interfaces.

@@ -7,7 +7,7 @@
 //!
 //! Only plain DNS has them. A queue has room for as many queries as that of any other UDP socket.
 
-use std::{net::SocketAddr, os::fd::OwnedFd};
+use std::net::SocketAddr;
 
 use socket2::{Socket, Type};
 
@@ -16,10 +16,10 @@ use socket2::{Socket, Type};
 pub struct InheritedSockets(Vec<(Type, SocketAddr, Socket)>);
 
 impl InheritedSockets {
-    /// Takes over the sockets among these file descriptors. Others are closed.
-    pub fn new(descriptors: impl IntoIterator<Item = OwnedFd>) -> Self {
+    /// Takes over the sockets of IP. Others are closed.
+    pub fn new(sockets: Vec<Socket>) -> Self {
         let describe = |socket: Socket| Some((socket.r#type().ok()?, socket.local_addr().ok()?.as_socket()?, socket));
-        Self(descriptors.into_iter().filter_map(|descriptor| describe(descriptor.into())).collect())
+        Self(sockets.into_iter().filter_map(describe).collect())
     }
 
     /// Whether there are no sockets.

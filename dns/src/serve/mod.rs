@@ -2,7 +2,7 @@
 //!
 //! | | threads and tasks | limits |
 //! |---|---|---|
-//! | UDP | [`udp`]: one thread per core (at most 16) and address | batches of 64 requests, 1472 bytes of each |
+//! | UDP | [`udp`]: one thread per address, and on Linux per core (at most 16) | batches of 64 requests, 1472 bytes of each |
 //! | TCP | [`mod@tcp`]: one task per connection | 8,192 connections, 10 s between requests; more in [`mod@tcp`] |
 //! | TLS | [`mod@tcp`]: one task per connection | as TCP |
 //! | HTTPS | [`mod@tcp`]: one task per connection and request | as TCP; 100 concurrent requests per connection |
@@ -40,19 +40,15 @@ mod zone_transfer;
 
 use std::{
     collections::BTreeSet,
-    io::{self, PipeWriter, Write},
+    io,
     net::{SocketAddr, UdpSocket},
     num::NonZeroUsize,
-    os::fd::OwnedFd,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     thread::{self, JoinHandle},
     time::Duration,
 };
 
-use socket2::Type;
+use socket2::{Socket, Type};
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle as TaskHandle};
 use usher_dns_core::policy::DnsPolicy;
 
@@ -65,6 +61,7 @@ pub use self::{
     instance_follower::InstanceFollower,
     server_state::DnsSources,
     tls_identity::TlsIdentity,
+    udp::DatagramBackend,
     update_route::{DeriveUpdate, UpdateForwarder, UpdateRoute, UpdateWriter},
 };
 use self::{
@@ -72,25 +69,13 @@ use self::{
     server_state::DnsServerState,
     shared_counters::{MetricsReporter, SharedCounters},
     tcp::StreamProtocol,
-    udp::UdpWorker,
+    udp::{UdpWorker, WorkerStop},
 };
 
 /// Maximum number of threads for one address.
 const THREADS_MAX: usize = 16;
 /// Interval of metrics reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-
-/// The system interface for UDP datagrams.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DatagramBackend {
-    /// io_uring (Linux 6.1 and newer). [`Self::Mmsg`] takes its place if the kernel does not allow it, or if it fails.
-    #[default]
-    IoUring,
-    /// `recvmmsg` and `sendmmsg`.
-    Mmsg,
-    /// hickory-server, one datagram at a time.
-    Hickory,
-}
 
 /// An address cannot be listened on.
 #[derive(Debug, thiserror::Error)]
@@ -128,8 +113,8 @@ pub struct DnsListeners<'a> {
 /// A running DNS server. Dropping it stops it without waiting.
 pub struct DnsServer {
     state: Arc<DnsServerState>,
-    stop: Arc<AtomicBool>,
-    shutdown_pipe: PipeWriter,
+    backend: DatagramBackend,
+    stop: Arc<WorkerStop>,
     sockets: Vec<Arc<UdpSocket>>,
     threads: Vec<JoinHandle<DatagramBackend>>,
     tcp: tcp::TcpServer,
@@ -148,7 +133,7 @@ impl DnsServer {
         sources: DnsSources,
     ) -> Result<Self, DnsListenError> {
         let listeners = DnsListeners { plain: addresses, ..DnsListeners::default() };
-        Self::start_with(DatagramBackend::IoUring, listeners, policy, sources).await
+        Self::start_with(DatagramBackend::default(), listeners, policy, sources).await
     }
 
     /// Like [`Self::start`], with a choice of the datagram backend and of further listeners.
@@ -182,14 +167,15 @@ impl DnsServer {
     }
 
     /// Opens the sockets that queue queries and connections after this server has stopped, for the next process. Must be
-    /// called directly before that, because nobody answers what they receive until then.
-    pub fn open_successor_sockets(&self) -> io::Result<Vec<OwnedFd>> {
+    /// called directly before that, because nobody answers what they receive until then. Only Linux lets them share an
+    /// address with those of this server.
+    pub fn open_successor_sockets(&self) -> io::Result<Vec<Socket>> {
         let addresses: BTreeSet<SocketAddr> =
             self.sockets.iter().map(|socket| socket.local_addr()).collect::<io::Result<_>>()?;
         let mut sockets = self.tcp.duplicate_plain_listeners()?;
         for address in addresses {
             // The threads' own sockets cannot be used: stopping shuts them down.
-            sockets.push(udp::bind(address)?.into());
+            sockets.push(self.backend.bind(address)?.into());
         }
         for socket in &self.sockets {
             // A connected socket no longer gets a share of the queries. The thread answers those that it has.
@@ -217,13 +203,10 @@ impl DnsServer {
     }
 
     fn halt(&self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.stop.set();
         self.tcp.halt();
         self.quic.halt();
-        // Workers are woken by the byte in the pipe or the shutdown of their socket. They also check the flag
-        // regularly.
-        let _ = (&self.shutdown_pipe).write(&[0]);
-        self.sockets.iter().for_each(|socket| udp::wake(socket));
+        self.sockets.iter().for_each(|socket| self.backend.wake(socket));
         self.reporter.abort();
         self.failover_prefetch.abort();
         self.zone_publisher.abort();
@@ -256,9 +239,7 @@ impl BoundSockets {
         encrypted: Option<&EncryptedListeners>,
         mut inherited: InheritedSockets,
     ) -> Result<Self, DnsListenError> {
-        let is_hickory = backend == DatagramBackend::Hickory;
-        let workers =
-            if is_hickory { 1 } else { thread::available_parallelism().map_or(1, NonZeroUsize::get).min(THREADS_MAX) };
+        let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(THREADS_MAX);
         let mut bound = Self { workers, ..Self::default() };
         for &address in addresses {
             let listener = match inherited.take(Type::STREAM, address) {
@@ -266,11 +247,11 @@ impl BoundSockets {
                 None => tcp::bind(address),
             };
             bound.tcp.push((listener.map_err(failed("tcp", address))?, StreamProtocol::Dns));
-            for address in if is_hickory { udp::hickory::addresses_for(address) } else { vec![address; workers] } {
+            for address in backend.socket_addresses(address, workers) {
                 let socket = match inherited.take(Type::DGRAM, address) {
                     // The previous process may have had another backend.
                     Some(socket) => socket.set_nonblocking(false).map(|()| socket.into()),
-                    None => udp::bind(address),
+                    None => backend.bind(address),
                 };
                 bound.udp.push((address, socket.map_err(failed("udp", address))?));
             }
@@ -302,11 +283,8 @@ impl BoundSockets {
         state: Arc<DnsServerState>,
         node: String,
     ) -> Result<DnsServer, DnsListenError> {
-        let stop = Arc::new(AtomicBool::new(false));
         let first = self.udp.first().map_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0)), |(address, _)| *address);
-        let (shutdown_reader, shutdown_pipe) =
-            io::pipe().map_err(|source| DnsListenError { protocol: "udp", address: first, source })?;
-        let shutdown_reader = Arc::new(shutdown_reader);
+        let stop = Arc::new(WorkerStop::new().map_err(failed("udp", first))?);
         let udp_counters: Vec<_> = self.udp.iter().map(|_| Arc::new(SharedCounters::default())).collect();
         let counters_to_report = udp_counters.iter().chain([&state.udp_lookup_counters]).cloned().collect();
         let failover_prefetch = tokio::spawn(failover_prefetch::run(state.clone()));
@@ -326,7 +304,7 @@ impl BoundSockets {
         let mut server = DnsServer {
             state,
             stop,
-            shutdown_pipe,
+            backend,
             sockets,
             threads,
             tcp,
@@ -344,12 +322,9 @@ impl BoundSockets {
                 state: server.state.clone(),
                 counters,
                 stop: server.stop.clone(),
-                shutdown_pipe: shutdown_reader.clone(),
                 runtime: Handle::current(),
-                seed: rand::random(),
                 workers: self.workers,
                 backend,
-                limits: udp::OverloadLimits::default(),
             };
             server.sockets.push(socket);
             let thread = thread::Builder::new().name(format!("dns-udp-{number}")).spawn(move || worker.run());

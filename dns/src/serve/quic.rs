@@ -30,7 +30,6 @@ use quinn::{
     ServerConfig, TokioRuntime, TransportConfig, VarInt, crypto::rustls::QuicServerConfig,
 };
 use rustls::pki_types::CertificateDer;
-use socket2::{Domain, Socket, Type};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::{JoinError, JoinSet},
@@ -107,11 +106,7 @@ pub(super) struct BoundQuicSocket {
 /// Binds a socket for DNS over QUIC.
 pub(super) fn bind(address: SocketAddr, identity: &TlsIdentity) -> io::Result<BoundQuicSocket> {
     let config = config(identity)?;
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(socket2::Protocol::UDP))?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.bind(&address.into())?;
+    let socket = usher_platform::net::bind_udp(address)?;
     Ok(BoundQuicSocket { socket: socket.into(), config, identity: identity.clone() })
 }
 

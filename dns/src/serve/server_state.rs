@@ -177,6 +177,7 @@ impl AnswerSnapshot {
     }
 
     /// The permissions of a client; `None` if all clients have the same.
+    #[cfg(target_os = "linux")]
     pub(crate) fn read_scope_of(&self, client: &DnsClient) -> Option<ReadScope<'_>> {
         let permissions =
             self.acl_snapshot.as_ref().filter(|permissions| !permissions.client_authorizers.is_empty())?;

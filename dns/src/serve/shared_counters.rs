@@ -38,6 +38,7 @@ impl Default for SharedCounters {
 
 impl SharedCounters {
     /// Publishes the counters of the thread that owns this.
+    #[cfg(target_os = "linux")]
     pub(crate) fn set(&self, mut counters: QueryCounters) {
         for (slot, number) in self.numbers.iter().zip(counters.numbers()) {
             slot.store(*number, Ordering::Relaxed);
@@ -53,6 +54,7 @@ impl SharedCounters {
 
     /// Takes the per-service counters if they were requested since the last call. `seen` is the request number of that
     /// call.
+    #[cfg(target_os = "linux")]
     pub(crate) fn add_services_if_requested(&self, service_counters: &mut ServiceCounters, seen: &mut u32) {
         let requested = self.services_requested.load(Ordering::Relaxed);
         if requested != *seen {
@@ -69,6 +71,7 @@ impl SharedCounters {
     }
 
     /// Counts queries dropped because of overload.
+    #[cfg(target_os = "linux")]
     pub(crate) fn add_overloaded(&self, count: u64) {
         self.overloaded.fetch_add(count, Ordering::Relaxed);
     }

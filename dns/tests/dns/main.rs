@@ -4,6 +4,10 @@
 //! their own, because they need their own allocator.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "for tests alone")]
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, unused_imports, reason = "helpers of the tests that need Linux")
+)]
 
 mod aliases;
 mod answers;

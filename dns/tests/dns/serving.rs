@@ -412,12 +412,14 @@ async fn lookups_are_cancelled_at_shutdown(backend: DatagramBackend) {
 
 #[tokio::test]
 #[ignore = "needs IPv6"]
+#[cfg(target_os = "linux")]
 async fn recvmmsg_serves_ipv6_and_several_addresses() {
     ipv6_and_several_addresses(DatagramBackend::Mmsg).await;
 }
 
 #[tokio::test]
 #[ignore = "needs IPv6 and io_uring"]
+#[cfg(target_os = "linux")]
 async fn io_uring_serves_ipv6_and_several_addresses() {
     ipv6_and_several_addresses(DatagramBackend::IoUring).await;
 }

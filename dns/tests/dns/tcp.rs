@@ -164,7 +164,7 @@ pub(crate) async fn serve(
     let catalog = Catalog::default();
     catalog.publish(fixture.state.clone(), ChangeSet::default());
     let listeners = DnsListeners { plain, encrypted, ..DnsListeners::default() };
-    DnsServer::start_with(DatagramBackend::IoUring, listeners, policy, Arc::new(catalog).into()).await.unwrap()
+    DnsServer::start_with(DatagramBackend::default(), listeners, policy, Arc::new(catalog).into()).await.unwrap()
 }
 
 /// A recursor that reports each query, and holds the reply back until the test sends it.
@@ -269,6 +269,7 @@ async fn the_largest_messages_go_both_ways() {
 }
 
 #[tokio::test]
+#[cfg(unix)]
 async fn a_client_that_reads_slowly_gets_everything() {
     let (server, test_server) = start(DnsPolicy::consul_defaults(), &fixture()).await;
     // With small segments and a small window the system buffers less than one of these responses.

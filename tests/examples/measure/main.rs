@@ -11,31 +11,48 @@
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
 //! depend on the machine and its disk, so only figures of one run are comparable.
 
+#[cfg(target_os = "linux")]
 mod agent;
+#[cfg(target_os = "linux")]
 mod cluster;
+#[cfg(target_os = "linux")]
 mod datacenters;
+#[cfg(target_os = "linux")]
 mod dns;
+#[cfg(target_os = "linux")]
 mod figures;
+#[cfg(target_os = "linux")]
 mod forward;
+#[cfg(target_os = "linux")]
 mod health;
+#[cfg(target_os = "linux")]
 mod keys;
+#[cfg(target_os = "linux")]
 mod many;
+#[cfg(target_os = "linux")]
 mod page;
+#[cfg(target_os = "linux")]
 mod stand_ins;
 
+#[cfg(target_os = "linux")]
 use std::{
     net::UdpSocket,
     time::{Duration, Instant},
 };
 
+#[cfg(target_os = "linux")]
 use agent::Agent;
+#[cfg(target_os = "linux")]
 use anyhow::{Context, Result, bail, ensure};
 
+#[cfg(target_os = "linux")]
 const ROUNDS: usize = 5;
 
 /// A measurement of other figures.
+#[cfg(target_os = "linux")]
 type Comparison = fn(&[String]) -> Result<()>;
 
+#[cfg(target_os = "linux")]
 const PARTS: [(&str, Comparison); 7] = [
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
@@ -46,6 +63,7 @@ const PARTS: [(&str, Comparison); 7] = [
     (page::PART, page::compare),
 ];
 
+#[cfg(target_os = "linux")]
 fn main() -> Result<()> {
     let binaries: Vec<String> = std::env::args().skip(1).collect();
     if let [flag, port] = binaries.as_slice()
@@ -84,6 +102,7 @@ fn main() -> Result<()> {
 }
 
 #[derive(Clone, Default)]
+#[cfg(target_os = "linux")]
 struct Samples {
     start_ms: Vec<f64>,
     rss_mib: Vec<f64>,
@@ -91,6 +110,7 @@ struct Samples {
     many: Vec<f64>,
 }
 
+#[cfg(target_os = "linux")]
 fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -98,6 +118,7 @@ fn median(values: &[f64]) -> f64 {
 }
 
 /// Milliseconds from spawning `agent -dev` until a query for its own node returns NOERROR.
+#[cfg(target_os = "linux")]
 fn time_to_first_answer(binary: &str) -> Result<f64> {
     let directory = tempfile::tempdir()?;
     let began = Instant::now();
@@ -120,6 +141,7 @@ fn time_to_first_answer(binary: &str) -> Result<f64> {
     bail!("{binary}: no answer from DNS within 30 s")
 }
 
+#[cfg(target_os = "linux")]
 fn measure_server(binary: &str, sample: &mut Samples) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("data");
@@ -131,4 +153,9 @@ fn measure_server(binary: &str, sample: &mut Samples) -> Result<()> {
     sample.single.push(agent.registrations(1)?);
     sample.many.push(agent.registrations(32)?);
     Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> anyhow::Result<()> {
+    anyhow::bail!("the measurements need Linux")
 }

@@ -11,10 +11,12 @@
 //! for the test. Dropping a server stops it.
 
 pub mod dns;
+#[cfg(unix)]
 pub mod docker;
 pub mod grpc;
 pub mod http;
 pub mod response_body;
+#[cfg(unix)]
 pub mod script;
 pub mod tls;
 pub mod udp;
@@ -156,6 +158,7 @@ pub fn silent() -> TcpBackend {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use std::{
         io::{self, Read as _},

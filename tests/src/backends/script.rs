@@ -3,13 +3,11 @@
 //! A script reads its commands from a file beside it, which the test may replace at any time; the size of another file
 //! counts the runs. Nothing is kept in memory, since scripts and test are different processes.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::PathBuf};
 
 use tempfile::TempDir;
 
+pub use crate::process::is_running;
 use crate::process::write_script;
 
 /// A script for a check.
@@ -79,14 +77,6 @@ impl CheckScript {
         let text = fs::read_to_string(self.folder.path().join("children")).unwrap_or_default();
         text.lines().filter_map(|line| line.trim().parse().ok()).collect()
     }
-}
-
-/// Whether a process runs. Zombies do not count.
-pub fn is_running(id: u32) -> bool {
-    let stat = fs::read_to_string(Path::new("/proc").join(id.to_string()).join("stat")).unwrap_or_default();
-    // The process name may contain blanks; the state follows it.
-    let state = stat.rsplit(')').next().and_then(|rest| rest.split_whitespace().next());
-    state.is_some_and(|state| state != "Z" && state != "X")
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use std::{
 };
 
 use hickory_proto::op::Message;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::{
@@ -19,7 +18,7 @@ use crate::{
     dns,
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, eventually},
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
 };
 
 const HTTP: u16 = 8500;
@@ -172,6 +171,7 @@ impl ClusterHost {
     }
 
     /// CPU time used so far by all of its threads.
+    #[cfg(target_os = "linux")]
     pub fn processor_time(&self) -> Duration {
         let pid = libc::pid_t::try_from(self.id()).expect("it is a process id");
         let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });

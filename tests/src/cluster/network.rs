@@ -12,13 +12,13 @@
 
 use std::{
     net::Ipv4Addr,
-    os::unix::net::UnixStream,
     path::Path,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU32, Ordering},
 };
 
 use rand::RngExt as _;
+use socket2::{Domain, SockAddr, Socket, Type};
 use tempfile::TempDir;
 
 use crate::poll::{MAX_WAIT, within};
@@ -131,7 +131,9 @@ impl NamespaceNetwork {
         let hub = start("vde_switch", &["--hub", "--tap", &near, "--sock", switch])?;
         // The folder exists before the switch listens in it.
         within(MAX_WAIT, || {
-            UnixStream::connect(sockets.path().join("switch/ctl")).map(drop).map_err(|it| it.to_string())
+            SockAddr::unix(sockets.path().join("switch/ctl"))
+                .and_then(|control| Socket::new(Domain::UNIX, Type::STREAM, None)?.connect(&control))
+                .map_err(|it| it.to_string())
         })?;
         let filter =
             start("wirefilter", &["-v", &format!("{switch}:tap://{far}"), "-d", &format!("{milliseconds}+0")])?;
@@ -244,7 +246,7 @@ fn rules(namespace: &str, rule: &str) {
 
 /// Returns the prefix for the names of a new network's namespaces and links, or why this machine does not support them.
 pub(super) fn new_network_id() -> Result<String, String> {
-    if !rustix::process::geteuid().is_root() {
+    if !crate::programs::is_root() {
         return Err("network namespaces need root".to_owned());
     }
     run("ip", &["-V"]).map_err(|error| format!("ip is needed: {error}"))?;

@@ -17,6 +17,11 @@ use super::case::{CaseStep, RecordedCase, StepAction};
 /// Environment variable. With `off` every step counts, to test another implementation or to see all differences.
 pub const USHER_PENDING: &str = "USHER_PENDING";
 
+/// The lists of steps that differ: always, without `compat = "consul"`, and if hickory-server serves UDP.
+pub const PENDING_STEPS: &str = "pending.json";
+pub const COMPAT_STEPS: &str = "compat.json";
+pub const HICKORY_STEPS: &str = "hickory.json";
+
 /// An entry of a list.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,38 +68,23 @@ impl PendingSteps {
     }
 }
 
-/// Reads the list of differences that exist in every mode.
-pub fn load() -> anyhow::Result<Vec<PendingEntry>> {
-    read("pending.json")
-}
-
-/// Reads the list of steps that pass only in Consul mode.
-pub fn load_compat() -> anyhow::Result<Vec<PendingEntry>> {
-    read("compat.json")
-}
-
-fn read(name: &str) -> anyhow::Result<Vec<PendingEntry>> {
+/// Reads one of the lists.
+pub fn load(name: &str) -> anyhow::Result<Vec<PendingEntry>> {
     let path = super::folder().join(name);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     serde_json::from_str(&text).with_context(|| path.display().to_string())
 }
 
-/// The steps of a case that differ in every mode. None if [`USHER_PENDING`] is `off`.
-pub fn pending_steps(file: &str) -> anyhow::Result<PendingSteps> {
-    if is_off() {
-        return Ok(PendingSteps::Nothing);
-    }
-    pick(&load()?, file)
+/// The steps of a file that are expected to differ, by these lists.
+pub fn pending_steps(file: &str, lists: &[&str]) -> anyhow::Result<PendingSteps> {
+    let entries: Vec<Vec<PendingEntry>> =
+        lists.iter().filter(|_| !is_off()).map(|name| load(name)).collect::<Result<_, _>>()?;
+    pick(&entries.into_iter().flatten().collect::<Vec<_>>(), file)
 }
 
-/// The steps of a case that differ in RFC mode, including those that always do. `None` if the mode makes no difference.
-pub fn pending_in_rfc_mode(file: &str) -> anyhow::Result<Option<PendingSteps>> {
-    let mut list = load_compat()?;
-    if is_off() || list.iter().all(|entry| entry.file != file) {
-        return Ok(None);
-    }
-    list.extend(load()?);
-    pick(&list, file).map(Some)
+/// Whether a file has steps that pass only with `compat = "consul"`.
+pub fn differs_in_rfc_mode(file: &str) -> anyhow::Result<bool> {
+    Ok(!is_off() && load(COMPAT_STEPS)?.iter().any(|entry| entry.file == file))
 }
 
 fn is_off() -> bool {

@@ -1,6 +1,7 @@
 //! Replays a case file step by step and reports the differences.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     path::Path,
     thread::sleep,
@@ -43,6 +44,8 @@ pub struct CaseReport {
     pub stale: Vec<String>,
     /// The end of the agent's log, if any step failed.
     pub log: String,
+    /// The backends that have served DNS over UDP, by the agent's log.
+    pub udp_backends: BTreeSet<String>,
 }
 
 /// A step that differed.
@@ -109,10 +112,20 @@ pub fn run(binary: &Path, case: &RecordedCase, pending: &PendingSteps) -> CaseRe
         }
         report.failures.clear();
     }
+    report.udp_backends = udp_backends(&sandbox.log_tail(usize::MAX));
     if !report.is_good() {
         report.log = sandbox.log_tail(25);
     }
     report
+}
+
+/// A thread whose io_uring fails goes on with `recvmmsg`.
+fn udp_backends(log: &str) -> BTreeSet<String> {
+    let backend = |line: &str| match line.split_once("serving DNS ")?.1 {
+        rest if rest.starts_with("without it") => Some("recvmmsg".to_owned()),
+        rest => Some(rest.split_once("backend=")?.1.split(' ').next()?.to_owned()),
+    };
+    log.lines().filter_map(backend).collect()
 }
 
 fn start(binary: &Path, case: &RecordedCase) -> Result<Sandbox, SandboxError> {

@@ -1,8 +1,10 @@
 //! Access control: what tokens permit over the API, in commands and in a whole cluster; logins; the audit log.
 
 mod api_permissions;
+#[cfg(unix)]
 mod audit_log;
 mod catalog_permissions;
 mod command_permissions;
 mod jwt_issuers;
+#[cfg(target_os = "linux")]
 mod whole_cluster;

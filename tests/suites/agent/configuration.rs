@@ -7,13 +7,13 @@ use std::{
     process::Command,
 };
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     command::{RunOptions, run},
     poll::eventually,
+    process::Signal,
     programs::{find_program, require_root},
 };
 
@@ -29,6 +29,7 @@ fn an_agent_that_would_be_open_where_it_should_be_closed_does_not_start() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn gossip_listens_where_it_is_told() {
     let agent = AgentBuilder::dev().config(json!({"serf_lan": "127.0.0.9", "serf_wan": "127.0.0.10"})).start();
     for (host, port) in [("127.0.0.9", agent.ports.serf_lan), ("127.0.0.10", agent.ports.serf_wan)] {
@@ -203,6 +204,7 @@ fn told(agent: &TestAgent) -> Vec<(String, bool)> {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_reload_says_what_it_does() {
     let before = json!({"limits": {"kv_max_value_size": 100}, "session_ttl_min": "10s", "domain": "consul.",
         "datacenter": "dc1", "node_name": "one", "performance": {"leave_drain_time": "5s"}});

@@ -185,6 +185,7 @@ fn every_acknowledged_registration_survives_kill_9() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_clean_end_keeps_everything_too() {
     let folder = tempfile::tempdir().unwrap();
     let builder = AgentBuilder::server(&folder.path().join("data"));
@@ -192,7 +193,7 @@ fn a_clean_end_keeps_everything_too() {
     let id = agent.node_id();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": 80}));
     agent.put_ok("/v1/catalog/register", &json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "db"}}));
-    agent.signal(rustix::process::Signal::TERM);
+    agent.signal(usher_tests::process::Signal::TERM);
     agent.wait();
     let agent = builder.start();
     assert_eq!(agent.node_id(), id);

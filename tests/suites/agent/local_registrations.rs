@@ -302,6 +302,7 @@ fn a_check_is_taken_over_only_by_who_may_write_its_service() {
 
 /// The leader registers the agent's node, so the token of a service is sufficient for the rest.
 #[test]
+#[cfg(target_os = "linux")]
 fn an_agent_without_a_token_of_its_own_registers_and_removes_services() {
     let mut cluster = TestCluster::loopback().with(json!({"acl": {"enabled": true, "default_policy": "deny"}}));
     let tokens = json!({"initial_management": MANAGEMENT, "default": MANAGEMENT, "agent": MANAGEMENT});

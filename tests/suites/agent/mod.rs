@@ -2,10 +2,13 @@
 
 mod configuration;
 mod definition_files;
+#[cfg(target_os = "linux")]
 mod disk;
 mod durability;
 mod local_registrations;
+#[cfg(target_os = "linux")]
 mod malformed_input;
+#[cfg(unix)]
 mod process;
 mod refused_starts;
 mod registration_warnings;

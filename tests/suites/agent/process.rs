@@ -9,7 +9,6 @@ use std::{
     process::Command,
 };
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
@@ -17,7 +16,7 @@ use usher_tests::{
     command::{RunOptions, run},
     http::HttpClient,
     poll::{MAX_WAIT, eventually},
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
 };
 
 fn services(agent: &TestAgent) -> Vec<String> {
@@ -55,6 +54,7 @@ fn leave_ends_it_with_zero() {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn changed_files_are_read_again_where_that_is_wanted() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("web.json");

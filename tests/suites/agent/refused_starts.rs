@@ -39,7 +39,7 @@ impl UsedDataDir {
                 &json!({"Node": format!("node-{name}"), "Address": "10.0.0.1", "Service": {"Service": name}}),
             );
         }
-        agent.signal(rustix::process::Signal::TERM);
+        agent.signal(usher_tests::process::Signal::TERM);
         agent.wait();
         past
     }
@@ -116,6 +116,7 @@ fn unchanged(before: &FileTree, folder: &Path) {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_port_in_use_is_named_and_nothing_is_touched() {
     let past = UsedDataDir::make();
     let data = past.data();
@@ -161,6 +162,7 @@ fn two_agents_never_share_a_port() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_data_directory_that_cannot_be_used_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a-file");
@@ -214,6 +216,7 @@ fn damage(path: &Path, how: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_damaged_log_is_named_and_left_alone() {
     let past = UsedDataDir::make();
     let (files, _) = past.consensus_files();
@@ -235,6 +238,7 @@ fn a_damaged_log_is_named_and_left_alone() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_damaged_snapshot_is_named_and_left_alone() {
     let past = UsedDataDir::make();
     let (_, snapshots) = past.consensus_files();
@@ -256,6 +260,7 @@ fn a_damaged_snapshot_is_named_and_left_alone() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_damaged_node_id_is_named_and_left_alone() {
     let past = UsedDataDir::make();
     for (what, how) in
@@ -270,6 +275,7 @@ fn a_damaged_node_id_is_named_and_left_alone() {
 
 /// A flipped bit may be in unused space.
 #[test]
+#[cfg(unix)]
 fn a_flipped_bit_is_found_or_harmless() {
     const FLIPS: usize = 12;
     let mut random = seed::seeded_rng();

@@ -57,6 +57,7 @@ fn callers_of_the_api_and_the_log_are_warned() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_client_agent_passes_warnings_on() {
     let cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();

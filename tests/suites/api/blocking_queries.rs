@@ -123,6 +123,7 @@ const BYTES_A_QUERY: u64 = 64 * 1024;
 const QUERIES: usize = 2_000;
 
 #[test]
+#[cfg(target_os = "linux")]
 fn thousands_of_waiting_queries_cost_little_and_all_wake() {
     require_open_files(4 * QUERIES as u64);
     let agent = AgentBuilder::dev().config(json!({"limits": {"http_max_conns_per_client": 10_000}})).start();

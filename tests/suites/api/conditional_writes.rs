@@ -47,6 +47,7 @@ fn update(server: SocketAddr, changes: Vec<Record>) -> String {
 
 /// A DHCPv4 and a DHCPv6 server each update a different server.
 #[test]
+#[cfg(target_os = "linux")]
 fn updates_by_dns_lose_nothing_of_each_other() {
     let cluster = TestCluster::loopback().with(settings()).servers(3);
     cluster.wait_for_leader();
@@ -122,6 +123,7 @@ fn metadata_by_eureka_that_is_set_at_once_is_all_there() {
 
 /// The follower is frozen, so the second registration waits in the log while the leader finds that the lease has ended.
 #[test]
+#[cfg(target_os = "linux")]
 fn an_instance_that_registers_again_as_its_lease_ends_stays() {
     const LEASE: Duration = Duration::from_secs(2);
     let mut cluster = TestCluster::loopback().with(json!({"performance": {"raft_multiplier": 10}})).servers(2);

@@ -70,6 +70,7 @@ fn wait_for_problems(host: &ClusterHost, parts: &[&str]) {
 const NO_PROBLEMS: &str = "Every service has healthy instances, and no check fails.";
 
 #[test]
+#[cfg(target_os = "linux")]
 fn definitions_that_a_client_agent_left_out_are_problems_until_they_are_mended() {
     let mut cluster =
         TestCluster::loopback().with(json!({"ui": true, "dns_config": {"only_passing": true}})).servers(1);
@@ -104,6 +105,7 @@ fn definitions_that_were_left_out_follow_access_control() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_server_that_went_is_a_problem() {
     let settings = json!({"ui": true, "autopilot": {"cleanup_dead_servers": false}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
@@ -201,6 +203,7 @@ fn what_users_registered_stays_text_on_every_page() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_client_agent_has_the_page_where_its_own_settings_say() {
     let mut cluster = TestCluster::loopback().servers(1);
     cluster.add("c1", HostRole::Client, json!({"ui": true, "ui_content_path": "tools"}));

@@ -93,6 +93,7 @@ fn the_primary_datacenter_is_shown_as_configured() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn blanks_around_an_address_to_join_do_not_count() {
     let mut cluster = TestCluster::loopback().servers(1);
     let server = cluster.address("s1");

@@ -7,14 +7,13 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary,
     command::{self, Finished, RunOptions},
     poll::{MAX_WAIT, eventually, within},
-    process::{ChildProcess, exit_code, is_running},
+    process::{ChildProcess, Signal, exit_code, is_running},
 };
 
 /// Time limit until a lock is lost: longer than the session's TTL and the time its program has to end.
@@ -72,6 +71,7 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
+#[cfg(unix)]
 fn any_bytes_go_in_and_out_and_from_one_cluster_to_another() {
     let (one, other) = (AgentBuilder::dev().start(), AgentBuilder::dev().start());
     let bytes: Vec<u8> = (0..=255).collect();
@@ -90,6 +90,7 @@ fn any_bytes_go_in_and_out_and_from_one_cluster_to_another() {
 }
 
 #[test]
+#[cfg(unix)]
 fn many_keys_come_in_together() {
     let agent = AgentBuilder::dev().start();
     let keys = |value: &dyn Fn(usize) -> String| -> Vec<u8> {
@@ -138,6 +139,7 @@ fn what_is_not_whole_changes_nothing() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_lock_lets_one_run_at_a_time_and_a_semaphore_a_few() {
     let (folder, file) = folder();
     let agent = AgentBuilder::dev().start();
@@ -164,6 +166,7 @@ fn a_lock_lets_one_run_at_a_time_and_a_semaphore_a_few() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_lock_of_another_client_is_waited_for_and_other_keys_are_left_alone() {
     let (folder, _) = folder();
     let agent = AgentBuilder::dev().start();
@@ -212,6 +215,7 @@ fn a_session_waits_until_the_leader_vouches_for_a_new_agent() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_lost_lock_ends_the_program_and_all_it_has_started() {
     let (folder, file) = folder();
     let agent = AgentBuilder::dev().start();
@@ -229,6 +233,7 @@ fn a_lost_lock_ends_the_program_and_all_it_has_started() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_program_that_does_not_want_to_end_is_killed() {
     let (folder, file) = folder();
     let agent = AgentBuilder::dev().start();
@@ -244,6 +249,7 @@ fn a_program_that_does_not_want_to_end_is_killed() {
 
 // After the session has expired another client may hold the lock, without any notice.
 #[test]
+#[cfg(unix)]
 fn an_agent_that_says_nothing_is_not_believed_for_long() {
     let (folder, file) = folder();
     let mut agent = AgentBuilder::dev().start();
@@ -257,6 +263,7 @@ fn an_agent_that_says_nothing_is_not_believed_for_long() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_program_does_not_outlive_the_command_that_holds_its_lock() {
     let (folder, file) = folder();
     let agent = AgentBuilder::dev().start();

@@ -9,7 +9,6 @@ use std::{
     process::Command,
 };
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
@@ -19,7 +18,7 @@ use usher_tests::{
     },
     binary,
     poll::{MAX_WAIT, eventually},
-    process::{ChildProcess, is_running},
+    process::{ChildProcess, Signal, is_running},
 };
 
 fn register(agent: &TestAgent, node: &str, service: &str) {
@@ -69,6 +68,7 @@ fn files<const N: usize>() -> (tempfile::TempDir, [PathBuf; N]) {
 }
 
 #[test]
+#[cfg(unix)]
 fn an_agent_tells_its_handlers_what_changes_and_nothing_else() {
     let (_folder, [web, passing]) = files();
     let agent = AgentBuilder::dev()
@@ -107,6 +107,7 @@ fn events(file: &Path, times: usize) -> Vec<Vec<String>> {
 }
 
 #[test]
+#[cfg(unix)]
 fn each_event_is_told_once() {
     let (_folder, [all, deploys]) = files();
     let agent = AgentBuilder::dev()
@@ -127,6 +128,7 @@ fn each_event_is_told_once() {
 
 // The input of handlers has the format of Consul's watches.
 #[test]
+#[cfg(unix)]
 fn keys_are_told_with_all_their_fields() {
     let (_folder, [key, prefix]) = files();
     let agent = AgentBuilder::dev()
@@ -152,6 +154,7 @@ fn keys_are_told_with_all_their_fields() {
 }
 
 #[test]
+#[cfg(unix)]
 fn watches_go_by_the_agents_unix_socket() {
     let (folder, [file]) = files();
     let socket = folder.path().join("http.sock");
@@ -169,6 +172,7 @@ fn watches_go_by_the_agents_unix_socket() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_reload_changes_the_watches_that_differ() {
     let (_folder, [kept, gone, new]) = files();
     let watch = |service: &str, file: &Path| json!({"type": "service", "service": service, "args": appending(file)});
@@ -194,6 +198,7 @@ fn a_reload_changes_the_watches_that_differ() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_registration_of_the_agent_is_watched_by_its_hash() {
     let (_folder, [file]) = files();
     let agent = AgentBuilder::dev()
@@ -280,6 +285,7 @@ fn all_gone(ids: &[u32]) {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_handler_that_hangs_ends_with_its_watch() {
     let (_folder, [reloaded, stopped]) = files();
     let watch = |file: &Path| json!({"type": "nodes", "handler": hanging(file)});
@@ -355,6 +361,7 @@ fn the_command_prints_what_is_there() {
 }
 
 #[test]
+#[cfg(unix)]
 fn the_command_runs_a_command_at_every_change() {
     let (folder, [file, ids]) = files();
     let agent = AgentBuilder::dev().start();
@@ -381,6 +388,7 @@ fn the_command_runs_a_command_at_every_change() {
 
 // The restarted agent has no data, so its indexes begin again.
 #[test]
+#[cfg(unix)]
 fn the_command_outlasts_its_agent() {
     let (folder, [file]) = files();
     let builder = AgentBuilder::dev();

@@ -2,12 +2,12 @@
 
 use std::net::Ipv4Addr;
 
-use rustix::process::Signal;
 use serde_json::json;
 use usher_tests::{
     binary,
     cluster::{ClusterHost, HostRole, TestCluster},
     poll::eventually,
+    process::Signal,
 };
 
 #[test]

@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::Signal;
 use serde_json::json;
 use usher_tests::{
     binary,
     cluster::{ClusterHost, HostRole, TestCluster},
     dns,
     poll::{SetOnDrop, eventually},
+    process::Signal,
 };
 
 /// Queries a client agent repeatedly. Returns the number of queries and the failed ones.

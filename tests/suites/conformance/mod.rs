@@ -5,40 +5,88 @@
 //! replayed twice: with `dns_config { compat = "consul" }`, where all steps must pass, and without, where exactly the
 //! steps listed in `testdata/conformance/compat.json` must differ. `USHER_BIN` selects another binary, and with
 //! `USHER_PENDING=off` every step counts.
+//!
+//! The files of DNS are also replayed with each backend for UDP. `hickory.json` lists the steps that differ with that one.
 
 use usher_tests::{
     binary::usher,
     conformance::{
         case::RecordedCase,
-        pending::{self, PendingSteps},
+        pending::{self, COMPAT_STEPS, HICKORY_STEPS, PENDING_STEPS},
         recorded,
         run::run,
     },
 };
 
-fn replay(name: &str) {
+/// The backend of an agent that is told none: io_uring where the kernel allows it.
+const DEFAULT_BACKENDS: &[&str] =
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) { &["io_uring", "recvmmsg"] } else { &["hickory"] };
+
+/// Replays a file with a backend for UDP and the setting that selects it, or with the default one.
+fn replay(name: &str, backend: Option<(&str, &str)>) {
     let mut case = RecordedCase::load(name).unwrap_or_else(|error| panic!("{error:#}"));
-    let pending = pending::pending_steps(name).unwrap_or_else(|error| panic!("{error:#}"));
-    if let Some(differing) = pending::pending_in_rfc_mode(name).unwrap_or_else(|error| panic!("{error:#}")) {
-        check(name, &case, &differing);
+    let backends = backend.map_or(DEFAULT_BACKENDS.to_vec(), |(backend, _)| vec![backend]);
+    if let Some((_, setting)) = backend {
+        case.agent_args.extend(["-log-level=debug".to_owned(), format!("-hcl=dns_config {{ {setting} }}")]);
+    }
+    let check = |case: &RecordedCase, lists: &[&str]| {
+        let lists = [lists, if backends == ["hickory"] { &[HICKORY_STEPS] } else { &[] }].concat();
+        let report =
+            run(usher(), case, &pending::pending_steps(name, &lists).unwrap_or_else(|error| panic!("{error:#}")));
+        assert!(report.is_good(), "testdata/conformance/cases/{name}.json ({})\n{report}", case.name);
+        let ran = Vec::from_iter(&report.udp_backends);
+        assert!(backend.is_none() || ran == backends, "{ran:?} ran");
+        eprintln!("{name}: {} steps passed, UDP by {ran:?}", report.passed);
+    };
+    if pending::differs_in_rfc_mode(name).unwrap_or_else(|error| panic!("{error:#}")) {
+        check(&case, &[PENDING_STEPS, COMPAT_STEPS]);
         case.use_consul_mode();
     }
-    check(name, &case, &pending);
+    check(&case, &[PENDING_STEPS]);
 }
 
-fn check(name: &str, case: &RecordedCase, pending: &PendingSteps) {
-    let report = run(usher(), case, pending);
-    assert!(report.is_good(), "testdata/conformance/cases/{name}.json ({})\n{report}", case.name);
-    eprintln!("{name}: {} steps passed", report.passed);
+/// Replays the files with each backend for UDP.
+macro_rules! with_each_backend {
+    ($($name:ident)*) => {
+        const DNS_FILES: &[&str] = &[$(stringify!($name)),*];
+
+        #[cfg(all(target_os = "linux", not(feature = "portable")))]
+        mod io_uring {
+            $(#[test] #[ignore = "needs io_uring"] fn $name() {
+                super::replay(stringify!($name), Some(("io_uring", "io_uring = true")));
+            })*
+        }
+
+        #[cfg(all(target_os = "linux", not(feature = "portable")))]
+        mod recvmmsg {
+            $(#[test] fn $name() {
+                super::replay(stringify!($name), Some(("recvmmsg", "io_uring = false")));
+            })*
+        }
+
+        mod hickory {
+            $(#[test] fn $name() {
+                super::replay(stringify!($name), Some(("hickory", "udp_backend = \"hickory\"")));
+            })*
+        }
+    };
+}
+
+with_each_backend! {
+    acl_dns dc_dns dns_a_record_limit dns_addr dns_agent_state dns_alt_domain dns_datacenter dns_domain dns_edns
+    dns_health dns_many dns_meta_txt dns_names dns_negative dns_no_compression dns_node dns_only_passing dns_ptr
+    dns_query dns_raw dns_recursor dns_service_address dns_soa dns_tags_rfc2782 dns_truncate dns_ttl
+    dns_udp_answer_limit dns_weights
 }
 
 macro_rules! files {
-    ($($name:ident)*) => {
+    ($($(#[$only:meta])? $name:ident)*) => {
         const FILES: &[&str] = &[$(stringify!($name)),*];
         $(
             #[test]
+            $(#[$only])?
             fn $name() {
-                replay(stringify!($name));
+                replay(stringify!($name), None);
             }
         )*
     };
@@ -75,12 +123,13 @@ fn every_recorded_file_is_replayed() {
     let mut listed: Vec<&str> = FILES.to_vec();
     listed.sort_unstable();
     assert_eq!(listed, recorded(), "the files listed here are those in testdata/conformance/cases");
+    listed.retain(|name| name.contains("dns"));
+    assert_eq!(listed, DNS_FILES);
 }
 
 #[test]
 fn the_pending_list_names_what_is_there() {
-    let list = pending::load().unwrap_or_else(|error| panic!("{error:#}"));
-    pending::check(&list).unwrap_or_else(|error| panic!("pending.json: {error:#}"));
-    let list = pending::load_compat().unwrap_or_else(|error| panic!("{error:#}"));
-    pending::check(&list).unwrap_or_else(|error| panic!("compat.json: {error:#}"));
+    for name in [PENDING_STEPS, COMPAT_STEPS, HICKORY_STEPS] {
+        pending::load(name).and_then(|list| pending::check(&list)).unwrap_or_else(|error| panic!("{name}: {error:#}"));
+    }
 }

@@ -69,12 +69,14 @@ fn dns_and_http_are_reached_over_both(io_uring: bool) {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[ignore = "needs IPv6"]
 fn dns_by_recvmmsg_and_http_are_reached_over_both() {
     dns_and_http_are_reached_over_both(false);
 }
 
 #[test]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[ignore = "needs IPv6 and io_uring"]
 fn dns_by_io_uring_and_http_are_reached_over_both() {
     dns_and_http_are_reached_over_both(true);

@@ -6,7 +6,6 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hickory_proto::op::Message;
 use http::Request;
 use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
-use rustix::process::Signal;
 use serde_json::json;
 use tokio::{
     io::AsyncWriteExt as _,
@@ -16,6 +15,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::{self, tls::TestCa},
     dns::{self, QuestionOptions},
+    process::Signal,
 };
 
 use crate::dns::encrypted_clients::{Doh, Doq, Dot, Files, Secure, connect, local, padded, question, register};
@@ -140,6 +140,7 @@ async fn who_names_a_protocol_of_tls_names_ours() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(unix)]
 async fn connections_do_not_keep_an_agent_that_ends() {
     let (authority, ports) = (TestCa::new(), Secure::free());
     let mut agent = ports.agent(&Files::of(&authority));
@@ -279,6 +280,7 @@ async fn a_reload_replaces_the_certificate_for_connections_to_come() {
 
 /// Random bytes: instead of TLS, within TLS, and as datagrams.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
 async fn garbage_changes_nothing() {
     let (authority, ports) = (TestCa::new(), Secure::free());
     let mut agent = ports.agent(&Files::of(&authority));

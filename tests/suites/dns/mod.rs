@@ -1,19 +1,25 @@
 //! DNS of the built agent: the transports (TCP, TLS, HTTPS and QUIC), permissions, and query statistics.
 
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod address_families;
 mod client_permissions;
+#[cfg(unix)]
 mod connection_limits;
 mod encrypted;
 mod encrypted_clients;
 mod explain;
+#[cfg(target_os = "linux")]
 mod failover;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod io_uring;
 mod kdig;
 mod payload_size;
 mod ports;
 mod query_metrics;
 mod query_stats;
+#[cfg(target_os = "linux")]
 mod update_programs;
 mod updates;
 mod zone_files;
+#[cfg(target_os = "linux")]
 mod zone_transfers;

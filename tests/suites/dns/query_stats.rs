@@ -46,6 +46,7 @@ fn names_are_listed_with_who_asked_and_what_was_meant() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn the_last_hour_tells_by_which_check_an_instance_went() {
     let cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();

@@ -137,6 +137,7 @@ fn is_crate_root(path: &Path) -> bool {
     let folder = path.parent().and_then(Path::file_name).unwrap_or_default();
     path.ends_with("lib.rs")
         || path.ends_with("main.rs")
+        || path == Path::new("cluster/base/platform/build.rs")
         || ["benches", "examples", "targets", "tests"].iter().any(|name| folder == *name)
 }
 

@@ -9,13 +9,13 @@ use std::{
 };
 
 use regex::Regex;
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     dns,
     doc_examples::{self, DocStep, Terminal},
     poll::eventually,
+    process::Signal,
     workspace,
 };
 
@@ -88,6 +88,7 @@ fn the_reader_asks_for_the_members() {
 }
 
 #[test]
+#[cfg(unix)]
 fn the_reader_stops_the_agent_with_ctrl_c() {
     let mut agent = AgentBuilder::dev().start();
     agent.signal(Signal::INT);

@@ -1,7 +1,10 @@
 //! Forwarded ports: settings, reloads, health, the command, and other people's servers behind them.
 
+#[cfg(target_os = "linux")]
 mod open_files;
+#[cfg(target_os = "linux")]
 mod programs;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod restart;
 mod transparency;
 mod udp;
@@ -13,7 +16,6 @@ use std::{
     process::Command,
 };
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
@@ -22,7 +24,7 @@ use usher_tests::{
     http::HttpClient,
     poll::{MAX_WAIT, eventually},
     ports::free_port,
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
 };
 
 /// An agent that forwards this port to the service `web`.

@@ -1,6 +1,8 @@
 //! A restart under a service manager that keeps sockets. The test has the manager's part in sd_notify(3) and
 //! sd_listen_fds(3).
 
+#![allow(unsafe_code, reason = "it passes descriptors on as a service manager does")]
+
 use std::{
     io::{IoSliceMut, Read as _},
     mem::MaybeUninit,

@@ -37,6 +37,7 @@ fn status(host: &ClusterHost, service: &str, expected: &str) {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_service_follows_another_host() {
     let mut cluster = TestCluster::loopback().servers(1).clients(2);
     cluster.wait_until_formed();

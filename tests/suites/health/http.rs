@@ -151,6 +151,7 @@ fn certificates_are_verified() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn servers_that_misbehave_hold_nothing_up() {
     let agent = AgentBuilder::dev().start();
     let server = HttpBackend::start();

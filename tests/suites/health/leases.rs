@@ -2,7 +2,6 @@
 
 use std::{fs, os::unix::process::ExitStatusExt as _, path::PathBuf, process::Command};
 
-use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
 use usher_tests::{
@@ -11,7 +10,7 @@ use usher_tests::{
     binary::usher,
     poll::{MAX_WAIT, eventually},
     ports::Ports,
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
 };
 
 use crate::health::checks::{answered, is_gone, not_answered};

@@ -2,15 +2,20 @@
 //! results. `USHER_BIN` may name another implementation; behaviour that only Usher promises is then left out.
 
 mod alias;
+#[cfg(unix)]
 mod check_types;
 mod checks;
 mod http;
+#[cfg(unix)]
 mod leases;
 mod maintenance;
+#[cfg(target_os = "linux")]
 mod open_file_limit;
 mod reload;
 mod restarts;
+#[cfg(unix)]
 mod scripts;
+#[cfg(target_os = "linux")]
 mod server_changes;
 mod thresholds;
 mod ttl;

@@ -1,12 +1,12 @@
 //! Script checks: permission to run them, the meaning of exit codes, and the removal of their processes.
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::script::{CheckScript, DIE, FLOOD, FORK, HANG, MUCH, PASS, WARN},
     binary::is_ours,
     poll::eventually,
+    process::Signal,
 };
 
 use crate::health::checks::{answered, becomes, definition, id, register};
@@ -93,6 +93,7 @@ fn ends_are_judged() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn nothing_of_a_script_outlives_its_time() {
     let agent = enabled();
     let scripts =

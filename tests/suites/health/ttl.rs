@@ -50,6 +50,7 @@ fn reports_for_what_is_no_such_check_are_refused() {
 
 /// After a machine was suspended or overloaded, its TTL checks do not expire at once, since programs could not report.
 #[test]
+#[cfg(unix)]
 fn an_agent_that_was_held_gives_everybody_time_to_report() {
     let (mut held, clock) = (AgentBuilder::dev().start(), AgentBuilder::dev().start());
     for agent in [&held, &clock] {
@@ -59,11 +60,11 @@ fn an_agent_that_was_held_gives_everybody_time_to_report() {
     }
     let before = moved_by(&held, "web");
     report(&held, "web", "pass", "");
-    held.signal(rustix::process::Signal::STOP);
+    held.signal(usher_tests::process::Signal::STOP);
     // The same check on a running agent shows when the TTL has passed.
     report(&clock, "web", "pass", "");
     becomes(&clock, "web", "critical");
-    held.signal(rustix::process::Signal::CONT);
+    held.signal(usher_tests::process::Signal::CONT);
     report(&held, "web", "pass", "");
     assert_eq!(moved_by(&held, "web"), before, "{}", becomes(&held, "web", "passing"));
     // The check still expires later.

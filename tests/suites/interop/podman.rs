@@ -2,7 +2,6 @@
 
 use std::{fs, process::Command};
 
-use rustix::process::Signal;
 use tempfile::TempDir;
 use usher_tests::{
     agent::AgentBuilder,
@@ -11,7 +10,7 @@ use usher_tests::{
     podman::Podman,
     poll::eventually,
     ports::free_port,
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
     programs::find_program,
 };
 

@@ -2,9 +2,8 @@
 
 use std::fs;
 
-use rustix::process::Signal;
 use serde_json::json;
-use usher_tests::{agent::AgentBuilder, poll::eventually, workspace};
+use usher_tests::{agent::AgentBuilder, poll::eventually, process::Signal, workspace};
 
 #[test]
 fn a_packaged_client_agent_leaves_only_when_it_is_told_to() {

@@ -2,6 +2,7 @@
 
 mod certificate_files;
 mod rotation;
+#[cfg(target_os = "linux")]
 mod secure_check;
 mod secured_agents;
 mod tickets;

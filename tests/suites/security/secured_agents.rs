@@ -2,12 +2,12 @@
 
 use std::{fs, path::Path};
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     http::Request,
     poll::eventually,
+    process::Signal,
     workspace,
 };
 
@@ -35,6 +35,7 @@ fn stop(mut agent: TestAgent) {
 }
 
 #[test]
+#[cfg(unix)]
 fn an_agent_that_was_secured_stays_so() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
@@ -55,6 +56,7 @@ fn an_agent_that_was_secured_stays_so() {
 }
 
 #[test]
+#[cfg(unix)]
 fn the_string_for_joining_may_be_in_a_file_and_reaches_no_program() {
     let folder = tempfile::tempdir().unwrap();
     let (one, two) = (folder.path().join("one"), folder.path().join("two"));
@@ -102,6 +104,7 @@ fn documented_files() -> [String; 3] {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_cluster_under_systemd_has_the_documented_files() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -3,7 +3,6 @@
 use std::{process::Stdio, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::process::Command;
 use usher_net::AddressProvider;
 
 /// Maximum run time of the program.
@@ -23,8 +22,8 @@ impl ExecProvider {
     }
 
     async fn run(&self) -> Result<Vec<String>, String> {
-        let mut shell = Command::new("/bin/sh");
-        shell.arg("-c").arg(&self.command).stdin(Stdio::null()).kill_on_drop(true);
+        let mut shell = usher_platform::process::shell(&self.command);
+        shell.stdin(Stdio::null()).kill_on_drop(true);
         let ended = tokio::time::timeout(TIME, shell.output()).await;
         let output = ended.map_err(|_| format!("it took more than {} s", TIME.as_secs()))?;
         let output = output.map_err(|error| format!("it cannot be started: {error}"))?;
@@ -48,6 +47,7 @@ impl AddressProvider for ExecProvider {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 

@@ -4,9 +4,6 @@ use std::process::ExitStatus;
 
 use tokio::process::Command as Process;
 
-/// Shell if `SHELL` is not set.
-const DEFAULT_SHELL: &str = "/bin/sh";
-
 /// A command to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChildCommand {
@@ -26,11 +23,8 @@ impl ChildCommand {
     pub fn to_process(&self) -> (String, Process) {
         match self {
             Self::Shell(line) => {
-                let shell = std::env::var("SHELL").ok().filter(|shell| !shell.is_empty());
-                let shell = shell.unwrap_or_else(|| DEFAULT_SHELL.into());
-                let mut process = Process::new(&shell);
-                process.arg("-c").arg(line);
-                (shell, process)
+                let process = usher_platform::process::user_shell(line);
+                (process.as_std().get_program().to_string_lossy().into_owned(), process)
             }
             Self::Program(words) => {
                 let (program, arguments) =

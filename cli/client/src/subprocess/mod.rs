@@ -4,11 +4,11 @@
 //! Does not depend on its callers.
 
 mod child_command;
-mod child_process;
 mod signals;
+
+pub use usher_platform::process::{ChildProcess, Signal};
 
 pub use self::{
     child_command::{ChildCommand, describe_exit},
-    child_process::ChildProcess,
-    signals::{CommandSignals, SIGNAL_EXIT_BASE, signal_exit_code},
+    signals::{exit_code, listen_for_signals, signal_exit_code},
 };

@@ -118,9 +118,8 @@ async fn read_some(stream: &mut Option<impl AsyncRead + Unpin>, buffer: &mut [u8
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
-    use rustix::process::{Pid, Signal};
-
     use super::*;
 
     fn change() -> WatchUpdate {
@@ -155,7 +154,7 @@ mod tests {
     async fn processes_left_running_do_not_block_the_watch() {
         let shell = ChildCommand::Shell("/bin/sleep 600 & echo $!".into());
         let left = run_command(&shell, &change(), HandlerOutput::Capture).await.unwrap();
-        let left = Pid::from_raw(left.parse().unwrap()).unwrap();
-        rustix::process::kill_process(left, Signal::KILL).expect("it still runs");
+        let kill = ChildCommand::Shell(format!("kill -9 {left}"));
+        run_command(&kill, &change(), HandlerOutput::Capture).await.expect("it still runs");
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! The host's interfaces are parameters, so everything here can be tested. [`interface`] reads them from the system.
 
-pub(crate) mod interface;
 mod select;
 mod special_purpose;
 mod template;
@@ -13,9 +12,9 @@ use std::{
 };
 
 use ipnet::IpNet;
-use nix::net::if_::InterfaceFlags;
+pub(crate) use usher_platform::net::HostInterface;
+use usher_platform::net::InterfaceFlags;
 
-pub(crate) use self::interface::Interface;
 use super::{ConfigError, invalid};
 
 /// Address of a client listener.
@@ -55,7 +54,7 @@ pub enum AddressError {
 }
 
 /// Parses addresses separated by white space, after expanding templates. Empty if the templates match nothing.
-pub(crate) fn client_addresses(text: &str, host: &[Interface]) -> Result<Vec<ClientAddress>, AddressError> {
+pub(crate) fn client_addresses(text: &str, host: &[HostInterface]) -> Result<Vec<ClientAddress>, AddressError> {
     let text = template::expand(text, host)?;
     let mut addresses = Vec::new();
     for word in text.split_whitespace() {
@@ -76,7 +75,7 @@ pub(crate) fn is_template(text: &str) -> bool {
 }
 
 /// Expands the templates in a list that may hold host names. One template may give several addresses or none.
-pub(crate) fn expand_list(list: &[String], host: &[Interface]) -> Result<Vec<String>, AddressError> {
+pub(crate) fn expand_list(list: &[String], host: &[HostInterface]) -> Result<Vec<String>, AddressError> {
     let mut filled = Vec::with_capacity(list.len());
     for text in list {
         if is_template(text) {
@@ -105,8 +104,8 @@ pub(crate) fn networks(setting: &str, texts: &[String]) -> Result<Vec<IpNet>, Co
 
 /// The address to advertise when bound to all addresses: the only private IPv4 address, or the only public IPv6
 /// address. A host without other addresses advertises its loopback address.
-pub(crate) fn default_advertise_address(bind: IpAddr, host: &[Interface]) -> Result<IpAddr, AddressError> {
-    let up = host.iter().filter(|each| each.flags.contains(InterfaceFlags::IFF_UP)).map(|each| each.address.addr());
+pub(crate) fn default_advertise_address(bind: IpAddr, host: &[HostInterface]) -> Result<IpAddr, AddressError> {
+    let up = host.iter().filter(|each| each.flags.contains(InterfaceFlags::UP)).map(|each| each.address.addr());
     let is_reachable =
         |address: &IpAddr| !(address.is_loopback() || address.is_ipv6() && select::is_link_local(address));
     let loopback_only = !up.clone().any(|address| is_reachable(&address));
@@ -131,7 +130,7 @@ pub(crate) fn default_advertise_address(bind: IpAddr, host: &[Interface]) -> Res
 }
 
 /// Lists addresses with their interfaces: `10.0.0.1 (eth0), 172.17.0.1 (docker0)`.
-fn with_interfaces(addresses: &[IpAddr], host: &[Interface]) -> String {
+fn with_interfaces(addresses: &[IpAddr], host: &[HostInterface]) -> String {
     let of = |address: &IpAddr| {
         let interface = host.iter().find(|each| each.address.addr() == *address).map_or("", |each| each.name.as_str());
         format!("{address} ({interface})")
@@ -161,11 +160,11 @@ fn is_public(address: &IpAddr) -> bool {
 
 /// Interfaces for tests, all of them up. `eth1` has the default route.
 #[cfg(test)]
-pub(crate) fn test_interfaces(addresses: &[(&str, &str)]) -> Vec<Interface> {
-    let interface = |(name, address): &(&str, &str)| Interface {
+pub(crate) fn test_interfaces(addresses: &[(&str, &str)]) -> Vec<HostInterface> {
+    let interface = |(name, address): &(&str, &str)| HostInterface {
         name: (*name).into(),
         address: address.parse().unwrap_or_else(|_| address.parse::<IpAddr>().unwrap().into()),
-        flags: InterfaceFlags::IFF_UP,
+        flags: InterfaceFlags::UP,
         default: *name == "eth1",
     };
     addresses.iter().map(interface).collect()
@@ -199,7 +198,7 @@ mod tests {
     fn advertised_address_when_bound_to_all() {
         let (any, any_v6) = ("0.0.0.0", "::");
         let lo = ("lo", "127.0.0.1/8");
-        let down = Interface { flags: InterfaceFlags::empty(), ..host(&[("eth2", "10.9.9.9")]).remove(0) };
+        let down = HostInterface { flags: InterfaceFlags::empty(), ..host(&[("eth2", "10.9.9.9")]).remove(0) };
         let mut beside_one_that_is_down = host(&[lo, ("eth0", "10.1.2.3")]);
         beside_one_that_is_down.push(down);
         let public = host(&[("eth0", "8.8.4.4"), ("eth0", "2001:db8::1")]);

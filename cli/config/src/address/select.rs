@@ -6,12 +6,12 @@ use std::{
 };
 
 use ipnet::IpNet;
-use nix::net::if_::InterfaceFlags;
 use regex::Regex;
+use usher_platform::net::InterfaceFlags;
 
-use super::{Interface, special_purpose};
+use super::{HostInterface, special_purpose};
 
-type Interfaces = Vec<Interface>;
+type Interfaces = Vec<HostInterface>;
 
 /// Keeps the addresses that match a selector (`include`), or the others (`exclude`). Several values are separated by
 /// `|`: `"eth0|eth1"`.
@@ -20,7 +20,7 @@ pub(super) fn filter(from: Interfaces, selector: &str, value: &str, include: boo
     Ok(from.into_iter().filter(|each| wanted(each) == include).collect())
 }
 
-type Matcher = Box<dyn Fn(&Interface) -> bool>;
+type Matcher = Box<dyn Fn(&HostInterface) -> bool>;
 
 fn matcher(selector: &str, value: &str) -> Result<Matcher, String> {
     let pattern = || Regex::new(value).map_err(|_| format!("\"{value}\" is not a valid regular expression"));
@@ -76,21 +76,21 @@ fn flags(value: &str) -> Result<Matcher, String> {
     let mut properties: Vec<fn(&IpAddr) -> bool> = Vec::new();
     for name in value.to_ascii_lowercase().split('|') {
         match name {
-            "broadcast" => wanted |= InterfaceFlags::IFF_BROADCAST,
+            "broadcast" => wanted |= InterfaceFlags::BROADCAST,
             "down" => down = true,
             "forwardable" => properties.push(is_forwardable),
             "global unicast" => properties.push(is_global_unicast),
             "link-local unicast" => properties.push(is_link_local),
-            "loopback" => wanted |= InterfaceFlags::IFF_LOOPBACK,
-            "multicast" => wanted |= InterfaceFlags::IFF_MULTICAST,
-            "point-to-point" => wanted |= InterfaceFlags::IFF_POINTOPOINT,
-            "up" => wanted |= InterfaceFlags::IFF_UP,
+            "loopback" => wanted |= InterfaceFlags::LOOPBACK,
+            "multicast" => wanted |= InterfaceFlags::MULTICAST,
+            "point-to-point" => wanted |= InterfaceFlags::POINT_TO_POINT,
+            "up" => wanted |= InterfaceFlags::UP,
             _ => return Err(format!("\"{name}\" is not a flag")),
         }
     }
     Ok(Box::new(move |each| {
         let has_flags = !wanted.is_empty() && each.flags.contains(wanted);
-        let is_down = down && !each.flags.contains(InterfaceFlags::IFF_UP);
+        let is_down = down && !each.flags.contains(InterfaceFlags::UP);
         has_flags || is_down || properties.iter().any(|property| property(&each.address.addr()))
     }))
 }
@@ -123,7 +123,7 @@ pub(super) fn is_special(address: &IpNet) -> bool {
 
 /// Sorts by keys such as `default,-size`. Addresses that cannot be compared keep their order.
 pub(super) fn sort(from: Interfaces, keys: &str) -> Result<Interfaces, String> {
-    type Compare = fn(&Interface, &Interface) -> Ordering;
+    type Compare = fn(&HostInterface, &HostInterface) -> Ordering;
     let mut compares: Vec<(Compare, bool)> = Vec::new();
     for key in keys.split(',') {
         let name = key.trim().to_ascii_lowercase();
@@ -139,7 +139,7 @@ pub(super) fn sort(from: Interfaces, keys: &str) -> Result<Interfaces, String> {
         };
         compares.push((compare, name.starts_with('-')));
     }
-    let before = |a: &Interface, b: &Interface| {
+    let before = |a: &HostInterface, b: &HostInterface| {
         let mut orders = compares.iter().map(|(compare, down)| if *down { compare(b, a) } else { compare(a, b) });
         orders.find(|order| order.is_ne()) == Some(Ordering::Less)
     };
@@ -152,7 +152,7 @@ pub(super) fn sort(from: Interfaces, keys: &str) -> Result<Interfaces, String> {
     Ok(sorted)
 }
 
-fn same_type<T: Ord>(a: &Interface, b: &Interface, key: fn(&Interface) -> T) -> Ordering {
+fn same_type<T: Ord>(a: &HostInterface, b: &HostInterface, key: fn(&HostInterface) -> T) -> Ordering {
     let comparable = a.address.addr().is_ipv4() == b.address.addr().is_ipv4();
     if comparable { key(a).cmp(&key(b)) } else { Ordering::Equal }
 }
@@ -168,11 +168,11 @@ pub(super) fn unique(mut from: Interfaces, by: &str) -> Result<Interfaces, Strin
 }
 
 /// Skips `number` addresses. A negative number keeps that many from the end.
-pub(super) fn offset(from: &[Interface], number: i64) -> Result<Interfaces, String> {
+pub(super) fn offset(from: &[HostInterface], number: i64) -> Result<Interfaces, String> {
     let count = usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX);
     let start = if number < 0 { from.len().checked_sub(count) } else { Some(count) };
     let rest = start.and_then(|start| from.get(start..));
-    rest.map(<[Interface]>::to_vec).ok_or_else(|| format!("there are only {} addresses, not {count}", from.len()))
+    rest.map(<[HostInterface]>::to_vec).ok_or_else(|| format!("there are only {} addresses, not {count}", from.len()))
 }
 
 /// Formats an address, with the prefix length if it is shorter than the address.
@@ -181,7 +181,7 @@ fn format_address(address: IpNet) -> String {
 }
 
 /// Value of an address attribute, for use in a setting.
-pub(super) fn attribute(interface: &Interface, name: &str) -> Result<String, String> {
+pub(super) fn attribute(interface: &HostInterface, name: &str) -> Result<String, String> {
     let network = interface.address;
     let (first, last) = match network {
         IpNet::V4(v4) if v4.prefix_len() < 31 => {
@@ -205,7 +205,7 @@ pub(super) fn attribute(interface: &Interface, name: &str) -> Result<String, Str
 
 /// Address arithmetic: `address` adds to the address, `network` adds to the first address of its network, `mask` cuts
 /// it to a prefix length.
-pub(super) fn math(interface: Interface, operation: &str, value: &str) -> Result<Interface, String> {
+pub(super) fn math(interface: HostInterface, operation: &str, value: &str) -> Result<HostInterface, String> {
     let network = interface.address;
     let bad = || format!("\"{value}\" is not a valid operand");
     let signed = || match value.trim_start().starts_with(['+', '-']) {
@@ -229,7 +229,7 @@ pub(super) fn math(interface: Interface, operation: &str, value: &str) -> Result
         _ => return Err(format!("\"{operation}\" is not an operation")),
     };
     let address = IpNet::new(address, prefix).map_err(|_| bad())?;
-    Ok(Interface { address, ..interface })
+    Ok(HostInterface { address, ..interface })
 }
 
 fn bits(address: IpAddr) -> u128 {

@@ -7,9 +7,9 @@
 //! Pure. Supports the pipelines of Go's templates, with parentheses, strings, numbers, comments and `-` at the braces.
 //! Conditions, loops and variables are refused.
 
-use nix::net::if_::InterfaceFlags;
+use usher_platform::net::InterfaceFlags;
 
-use super::{AddressError, Interface, select};
+use super::{AddressError, HostInterface, select};
 
 /// Maximum depth of nested pipelines. Deeper ones are an error.
 const MAX_DEPTH: usize = 16;
@@ -39,7 +39,7 @@ const FUNCTIONS: [&str; 19] = [
 /// Argument or result of a template function.
 #[derive(Clone, Debug)]
 enum TemplateValue {
-    Interfaces(Vec<Interface>),
+    Interfaces(Vec<HostInterface>),
     Text(String),
     Number(i64),
 }
@@ -59,7 +59,7 @@ enum TemplateToken {
 }
 
 /// Expands every template in a text. A template that matches nothing leaves nothing.
-pub(super) fn expand(text: &str, host: &[Interface]) -> Result<String, AddressError> {
+pub(super) fn expand(text: &str, host: &[HostInterface]) -> Result<String, AddressError> {
     let mut result = String::new();
     let mut rest = text;
     while let Some((before, action)) = rest.split_once("{{") {
@@ -149,7 +149,7 @@ fn quoted(text: &str) -> Option<usize> {
 
 struct Evaluation<'h> {
     words: std::vec::IntoIter<TemplateToken>,
-    host: &'h [Interface],
+    host: &'h [HostInterface],
 }
 
 impl Evaluation<'_> {
@@ -244,10 +244,10 @@ impl Evaluation<'_> {
 
     /// Forwardable addresses of interfaces that are up, either private or public ones. The default route's interface
     /// comes first.
-    fn reachable(&self, private: bool) -> Result<Vec<Interface>, String> {
+    fn reachable(&self, private: bool) -> Result<Vec<HostInterface>, String> {
         let mut found = self.host.to_vec();
         found.retain(|each| {
-            each.flags.contains(InterfaceFlags::IFF_UP)
+            each.flags.contains(InterfaceFlags::UP)
                 && select::is_forwardable(&each.address.addr())
                 && select::is_special(&each.address) == private
         });
@@ -255,7 +255,7 @@ impl Evaluation<'_> {
     }
 
     /// Forwardable addresses of all interfaces, up or down, either private or public ones.
-    fn reachable_on_any_interface(&self, private: bool) -> Result<Vec<Interface>, String> {
+    fn reachable_on_any_interface(&self, private: bool) -> Result<Vec<HostInterface>, String> {
         let mut found = self.host.to_vec();
         found.retain(|each| {
             select::is_forwardable(&each.address.addr()) && select::is_special(&each.address) == private
@@ -264,7 +264,7 @@ impl Evaluation<'_> {
     }
 
     /// Addresses of the interfaces whose name matches a pattern, without link-local ones.
-    fn named(&self, name: &str) -> Result<Vec<Interface>, String> {
+    fn named(&self, name: &str) -> Result<Vec<HostInterface>, String> {
         let mut found = select::filter(self.host.to_vec(), "name", name, true)?;
         found.retain(|each| !select::is_link_local(&each.address.addr()));
         select::sort(found, "type,size")
@@ -272,18 +272,22 @@ impl Evaluation<'_> {
 }
 
 /// The first address, or an empty text.
-fn first_address(interfaces: &[Interface]) -> TemplateValue {
+fn first_address(interfaces: &[HostInterface]) -> TemplateValue {
     TemplateValue::Text(interfaces.first().map(|each| each.address.addr().to_string()).unwrap_or_default())
 }
 
 /// All addresses, separated by spaces.
-fn all_addresses(interfaces: &[Interface]) -> TemplateValue {
+fn all_addresses(interfaces: &[HostInterface]) -> TemplateValue {
     let addresses: Vec<String> = interfaces.iter().map(|each| each.address.addr().to_string()).collect();
     TemplateValue::Text(addresses.join(" "))
 }
 
 /// Functions that get interfaces as their last argument. `None` if there is no such function with these options.
-fn transform(name: &str, options: &[TemplateValue], mut from: Vec<Interface>) -> Result<Option<TemplateValue>, String> {
+fn transform(
+    name: &str,
+    options: &[TemplateValue],
+    mut from: Vec<HostInterface>,
+) -> Result<Option<TemplateValue>, String> {
     use TemplateValue::{Interfaces, Number, Text};
     Ok(Some(match (name, options) {
         ("include", [Text(selector), Text(value)]) => Interfaces(select::filter(from, selector, value, true)?),

@@ -387,8 +387,8 @@ settings! {
     history: bool { default: "true", debug: "DNSHistory",
         help: "Record for an hour [the clients that query each name](dns.md#query-history), and changes of its instances." }
     io_uring: bool { default: "true", debug: "DNSIOUring",
-        help: "Use io_uring for UDP if the kernel has it. `false` uses plain system calls." }
-    udp_backend: String { default_text: "`batched`",
+        help: "Use io_uring for UDP if the kernel is Linux and has it. `false` uses plain system calls." }
+    udp_backend: String { default_text: "`batched` on Linux, else `hickory`",
         help: "Server of UDP: `batched`, or `hickory`, which is slower and binds each address in place of a wildcard." }
     cert_file: String { default_text: "the agent's", reload: Replaced,
         help: "Certificate for encrypted DNS, with its chain." }
@@ -398,7 +398,7 @@ settings! {
         help: "DNS servers for the names at and below a domain, instead of `recursors`: `\"corp.example\" = [\"10.0.0.53\"]`. An empty list stands for none." }
     recursor_retry_nxdomain: bool => DnsPolicy.recursor_retry_nxdomain { reload: Now,
         help: "Query the next recursor if one answers that the name does not exist." }
-    host_resolvers: Option<Vec<String>> { default_text: "those in `/etc/resolv.conf`, and `127.0.0.53`", reload: Now,
+    host_resolvers: Option<Vec<String>> { default_text: "those of the system, and on Linux `127.0.0.53`", reload: Now,
         help: "DNS servers that find the addresses of [services at external host names](resolvers.md#services-at-external-host-names) without a recursor. An empty list stands for none." }
     recursor_strategy: String { default: "sequential", reload: Now, debug: "DNSRecursorStrategy",
         help: "Order in which recursors are queried: `sequential` or `random`." }

@@ -17,7 +17,7 @@ use usher_dns_core::policy::{CompatMode, TcPolicy};
 use usher_gossip::GossipTuning;
 
 use super::{
-    address::{self, Interface},
+    address::{self, HostInterface},
     key::{KeyEffect, KeyTable, ValueType},
     keys::AGENT_TABLE,
     *,
@@ -90,7 +90,7 @@ pub(crate) fn testdata(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/config").join(name)
 }
 
-fn host() -> Vec<Interface> {
+fn host() -> Vec<HostInterface> {
     address::test_interfaces(&[("eth0", "10.0.0.5/24")])
 }
 

@@ -2,9 +2,8 @@
 
 use std::{
     ffi::OsStr,
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -12,6 +11,10 @@ use std::{
 use usher_client::{ApiClient, flags::ClusterFlags};
 use usher_cluster::archive;
 use usher_model::api::AgentSelf;
+use usher_platform::{
+    datadir::{create_file, sync_directory},
+    fs::rename,
+};
 
 use crate::{
     commands::{CommandError, error::ErrorContext},
@@ -99,10 +102,10 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let mut written = File::open(&unverified.path).map_err(failed)?;
     let info = archive::inspect(&mut written)
         .map_err(|error| CommandError::Other(format!("Error verifying snapshot file: {error}")))?;
-    fs::rename(&unverified.path, path).map_err(failed)?;
+    rename(&unverified.path, path).map_err(failed)?;
     // The new name is durable once the folder is synced.
     let folder = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+    sync_directory(folder).map_err(failed)?;
     out.line(format!("Saved and verified snapshot to index {}", info.index))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -119,7 +122,7 @@ impl UnverifiedFile {
         name.push(format!(".unverified.{}", std::process::id()));
         let path = PathBuf::from(name);
         // Only the owner may read the file, because keys may be secrets.
-        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+        let file = create_file(&path)?;
         Ok(Self { path, file })
     }
 }

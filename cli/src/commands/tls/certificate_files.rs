@@ -1,13 +1,12 @@
 //! The files that `usher tls` writes.
 
 use std::{
-    fs::OpenOptions,
     io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
     path::Path,
 };
 
 use usher_net::tls::issuing::{IssueError, IssuedCertificate};
+use usher_platform::fs::{self, IfExists};
 
 use crate::{commands::CommandError, output::Output};
 
@@ -34,7 +33,7 @@ pub(super) fn save(
 }
 
 fn write_new(path: &str, text: &str, mode: u32) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+    let mut file = fs::create(path.as_ref(), IfExists::Fail, mode)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }

@@ -40,13 +40,16 @@ use hyper_util::{
     server::graceful::GracefulConnection,
 };
 use parking_lot::Mutex;
-use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use usher_cluster::{agent::ServerPort, rpc::message::is_blocking_query};
 use usher_net::tls::TlsConfigurator;
 use usher_platform::tasks::Tasks;
+use usher_platform::{
+    net::local::{LocalListener, LocalStream},
+    process::open_file_limit,
+};
 use usher_telemetry::{
     audit::AuditEvent,
     metrics::{SEND_INTERVAL, UPKEEP_INTERVAL},
@@ -75,7 +78,7 @@ pub enum ListenSocket {
     /// On the network.
     Tcp(TcpListener),
     /// On this host.
-    Unix(UnixListener),
+    Unix(LocalListener),
 }
 
 /// A listener of the API.
@@ -193,7 +196,7 @@ async fn accept(server: Arc<HttpServer>, http_listener: HttpListener, connection
 /// An accepted connection.
 enum ClientStream {
     Tcp(TcpStream),
-    Unix(UnixStream),
+    Unix(LocalStream),
 }
 
 impl ClientStream {
@@ -211,7 +214,7 @@ fn connection_limit(configured: usize, is_local: bool) -> usize {
     if configured != MAX_CONNECTIONS_PER_CLIENT || !is_local {
         return configured;
     }
-    let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files / 2).ok());
+    let files = open_file_limit().and_then(|files| usize::try_from(files / 2).ok());
     files.map_or(MAX_LOCAL_CONNECTIONS, |files| files.clamp(MAX_CONNECTIONS_PER_CLIENT, MAX_LOCAL_CONNECTIONS))
 }
 
@@ -224,7 +227,7 @@ async fn next_tcp(listener: &TcpListener) -> std::io::Result<(ClientStream, Requ
     Ok((ClientStream::Tcp(stream), RequestSource::Tcp(address)))
 }
 
-async fn next_unix(listener: &UnixListener) -> std::io::Result<(ClientStream, RequestSource)> {
+async fn next_unix(listener: &LocalListener) -> std::io::Result<(ClientStream, RequestSource)> {
     let (stream, _) = listener.accept().await?;
     Ok((ClientStream::Unix(stream), RequestSource::Unix))
 }

@@ -14,7 +14,7 @@ use std::{
 use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
-    net::{TcpStream, UnixStream},
+    net::TcpStream,
 };
 
 /// Operations of TCP and Unix sockets that need only a shared reference.
@@ -64,7 +64,9 @@ macro_rules! socket {
 }
 
 socket!(TcpStream);
-socket!(UnixStream);
+// Elsewhere it is the same type.
+#[cfg(unix)]
+socket!(usher_platform::net::local::LocalStream);
 
 /// Detects that a client has closed its sending side.
 pub(super) trait HalfCloseSignal: Clone + Send + Sync + 'static {

@@ -10,12 +10,13 @@ use arc_swap::ArcSwap;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::{TcpListener, TcpStream, UnixListener, UnixStream},
+    net::{TcpListener, TcpStream},
     sync::mpsc,
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
+use usher_platform::net::local;
 use usher_telemetry::{
     logging::{self, LogHub},
     metrics::AgentMetrics,
@@ -67,7 +68,8 @@ pub(crate) async fn serve_agent(
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mut listeners = vec![ListenSocket::Tcp(listener).into()];
-    listeners.extend(socket.map(|path| ListenSocket::Unix(UnixListener::bind(path).unwrap()).into()));
+    listeners
+        .extend(socket.map(|path| ListenSocket::Unix(local::bind(path).and_then(local::listener).unwrap()).into()));
     let serving = tokio::spawn(crate::serve(listeners, server_port, Arc::clone(&api), shutdown.clone()));
     TestServer { api, port, shutdown, serving, control: commands }
 }
@@ -162,12 +164,13 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> TestResponse {
 }
 
 #[tokio::test]
+#[cfg(unix)]
 async fn over_the_network_and_over_a_unix_socket() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("http.sock");
     let server = start_server(Options::default(), Some(&path)).await;
     let tcp = server.ask("GET", "/v1/status/leader", "").await;
-    let unix = ask(UnixStream::connect(&path).await.unwrap(), "GET", "/v1/status/leader", "").await;
+    let unix = ask(local::connect(&path).await.unwrap(), "GET", "/v1/status/leader", "").await;
     assert_eq!((tcp.status, tcp.header("Content-Type")), (200, "application/json"));
     assert_eq!(tcp.json(), unix.json());
     assert!(!tcp.json().as_str().unwrap().is_empty());

@@ -4,6 +4,8 @@
 //! be added), and readers receive them. Names follow Consul's data model. Those that are keys (node, service, service id,
 //! check id) are compared without regard to ASCII case.
 
+#![forbid(unsafe_code)]
+
 pub mod api;
 pub mod binary;
 pub mod check;

@@ -4,6 +4,8 @@
 //! - [`tls`]: certificates and TLS configurations.
 //! - [`transport`]: connections to the server port, for Raft and RPCs.
 
+#![forbid(unsafe_code)]
+
 pub mod dial;
 pub mod error_text;
 pub mod http;

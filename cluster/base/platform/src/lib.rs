@@ -1,18 +1,27 @@
-//! An agent's interface to its host. The crates of the cluster reach sockets, blocking threads and the wall clock only
-//! through this one, so that a simulation can replace them.
+//! An agent's interface to its host, with every call that differs by system.
 //!
-//! - [`net`]: sockets between agents. [`clock`]: the wall clock. [`blocking`]: work on blocking threads.
-//! - [`tasks`]: background tasks and their shutdown. [`backoff`]: pauses between attempts.
-//! - [`deadline_queue`]: deadlines by key.
+//! - [`fs`], [`net`], [`process`], [`host`] and [`service`] each have one interface, a file for each system, and a
+//!   fallback for what only Linux has. [`error_codes`] and [`system`] tell errors and systems apart.
+//! - [`clock`]: the wall clock. [`blocking`]: work on blocking threads. [`tasks`]: background tasks and their shutdown.
+//!   [`backoff`]: pauses between attempts. [`deadline_queue`]: deadlines by key.
 //! - [`datadir`]: the data directory, its lock, and files that are replaced atomically.
-//! - `simulation`, with the feature of that name: the simulated network, and bugs that tests reintroduce.
+//! - `simulation`, with the feature of that name: the simulated network, and bugs that tests reintroduce. The crates of
+//!   the cluster reach sockets, blocking threads and the wall clock only through this one, so that it can replace them.
+
+#![allow(unsafe_code, reason = "calls of the system without a safe binding; each says why it is sound")]
 
 pub mod backoff;
 pub mod blocking;
 pub mod clock;
 pub mod datadir;
 pub mod deadline_queue;
+pub mod error_codes;
+pub mod fs;
+pub mod host;
 pub mod net;
+pub mod process;
+pub mod service;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod system;
 pub mod tasks;

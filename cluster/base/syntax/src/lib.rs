@@ -1,6 +1,8 @@
 //! Reads what users write: text in common encodings, HCL, durations, values as in Go, filter expressions, and objects with
 //! tables of known keys. Pure.
 
+#![forbid(unsafe_code)]
+
 pub mod duration;
 pub mod filter;
 pub mod hcl;

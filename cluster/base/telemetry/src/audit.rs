@@ -323,6 +323,7 @@ impl GapView {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -380,6 +381,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn events_that_could_not_be_written_are_counted() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("audit.json");

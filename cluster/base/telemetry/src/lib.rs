@@ -3,6 +3,8 @@
 //! - [`logging`]: log lines and their destinations. [`audit`]: the audit log.
 //! - [`metrics`]: the recorder of metrics, and their formats.
 
+#![forbid(unsafe_code)]
+
 pub mod audit;
 pub mod logging;
 pub mod metrics;

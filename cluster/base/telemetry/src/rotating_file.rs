@@ -4,12 +4,13 @@
 //! the time in nanoseconds in their names: `usher-1795342828123456789.log`. The time is an argument.
 
 use std::{
-    fs::{self, File, OpenOptions, Permissions},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt as _},
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
+
+use usher_platform::fs::{FileExt as _, IfExists, create, set_mode};
 
 /// Permissions of a log file.
 const LOG_MODE: u32 = 0o640;
@@ -50,7 +51,8 @@ impl RotatingFile {
     pub(crate) fn open_private(rotation: LogRotation, mode: u32, now: SystemTime) -> io::Result<Self> {
         let opened = Self::open_with_mode(rotation, mode, now)?;
         if opened.file.metadata()?.is_file() {
-            opened.file.set_permissions(Permissions::from_mode(mode))?;
+            let (folder, name, ..) = opened.rotation.file_names();
+            set_mode(&folder.join(name), mode)?;
         }
         Ok(opened)
     }
@@ -89,10 +91,8 @@ impl RotatingFile {
 impl LogRotation {
     /// Returns the folder, the name of the current file, and the prefix and suffix of rotated files.
     fn file_names(&self) -> (PathBuf, String, String, String) {
-        let (folder, name) = self
-            .path
-            .rsplit_once('/')
-            .map_or((".", self.path.as_str()), |(folder, name)| (if folder.is_empty() { "/" } else { folder }, name));
+        let (folder, name) = self.path.split_at(self.path.rfind(path::is_separator).map_or(0, |at| at + 1));
+        let folder = if folder.is_empty() { "." } else { folder };
         let name = if name.is_empty() { "usher.log" } else { name };
         let (stem, extension) = match name.rsplit_once('.') {
             Some((stem, extension)) if !stem.is_empty() => (stem, extension),
@@ -104,7 +104,7 @@ impl LogRotation {
     fn open(&self, mode: u32) -> io::Result<File> {
         let (folder, name, ..) = self.file_names();
         fs::create_dir_all(&folder)?;
-        OpenOptions::new().read(true).append(true).create(true).mode(mode).open(folder.join(name))
+        create(&folder.join(name), IfExists::Append, mode)
     }
 
     /// Renames the current file to that of a rotated one. Does nothing if it was removed, or is not a regular file
@@ -200,6 +200,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn the_next_process_goes_on_where_the_last_one_ended() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.txt");

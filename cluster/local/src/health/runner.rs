@@ -435,7 +435,7 @@ fn queue_of<'a>(queue: &'a mut [RunQueue<tokio::task::Id>; 2], spec: &CheckSpec)
 
 /// Limit of network checks running at a time: leaves half of the files that this process may open for everything else.
 fn network_max() -> usize {
-    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    let files = usher_platform::process::open_file_limit().unwrap_or(u64::MAX);
     usize::try_from(files / 2).unwrap_or(usize::MAX).min(MAX_NETWORK_RUNS)
 }
 

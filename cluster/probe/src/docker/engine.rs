@@ -1,5 +1,6 @@
 //! Calls the Docker engine's API, with a new connection for each request.
 
+use std::path::Path;
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -7,16 +8,14 @@ use http::{HeaderValue, Method, Request, header};
 use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use tokio::{
-    net::{TcpStream, UnixStream},
-    time::sleep,
-};
+use tokio::{net::TcpStream, time::sleep};
 use tokio_util::either::Either;
 use usher_net::{
     dial::{DialError, HostPort, TimeLimit},
     error_text,
     http::{ResponseBody, exchange},
 };
+use usher_platform::net::local::{self, LocalStream};
 
 use crate::output_tail::{ReadThrottle, THROTTLE_PAUSE};
 
@@ -134,11 +133,11 @@ impl DockerEngine {
         Ok((status.as_u16(), answer))
     }
 
-    async fn connect(&self, limit: TimeLimit) -> Result<Either<UnixStream, TcpStream>, EngineError> {
+    async fn connect(&self, limit: TimeLimit) -> Result<Either<LocalStream, TcpStream>, EngineError> {
         match self {
             Self::Tcp(address) => Ok(Either::Right(address.connect(limit).await?)),
             Self::Unix(path) => {
-                let connected = UnixStream::connect(&**path).await;
+                let connected = local::connect(Path::new(&**path)).await;
                 connected.map(Either::Left).map_err(|source| EngineError::Connect { path: path.to_string(), source })
             }
         }

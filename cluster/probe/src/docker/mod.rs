@@ -195,4 +195,5 @@ impl ProbeRunner for DockerProbe {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests;

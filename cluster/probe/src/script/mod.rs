@@ -11,7 +11,6 @@
 
 use std::{
     io,
-    os::fd::{AsFd as _, OwnedFd},
     process::{ExitStatus, Stdio},
     sync::{Arc, LazyLock},
     time::Duration,
@@ -19,10 +18,7 @@ use std::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
-    io::AsyncReadExt as _,
-    net::unix::pipe::Receiver,
     process::{Child, Command},
     sync::Semaphore,
     task::spawn_blocking,
@@ -30,6 +26,7 @@ use tokio::{
 };
 use usher_model::check::CheckSpec;
 use usher_net::{dial::TimeLimit, error_text};
+use usher_platform::process::{OutputPipe, ProcessGroup, Signal};
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome,
@@ -45,7 +42,7 @@ const CHUNK: usize = 8 * 1024;
 /// disk access needs threads of the same pool. Further runs wait, which counts towards their timeout.
 const MAX_STARTS: usize = 32;
 /// Maximum number of bytes read from the pipe after the program has ended: the most a pipe holds without privileges.
-const MAX_UNREAD_BYTES: u64 = 1024 * 1024;
+const MAX_UNREAD_BYTES: usize = 1024 * 1024;
 
 static STARTS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(MAX_STARTS)));
 
@@ -96,7 +93,7 @@ impl ScriptProbe {
 
     fn not_started(&self, error: &io::Error) -> CheckOutcome {
         let program = &self.program;
-        if error.kind() == io::ErrorKind::NotFound && !program.contains('/') {
+        if error.kind() == io::ErrorKind::NotFound && !program.contains(std::path::is_separator) {
             return critical(format!("exec: \"{program}\": executable file not found in $PATH"));
         }
         let outcome = error_outcome(format!("fork/exec {program}: {}", error_text::io_error(error)), error);
@@ -119,11 +116,12 @@ impl ProbeRunner for ScriptProbe {
             Err(_) => return timed_out(limit.timeout, ""),
         };
         match timeout_at(limit.deadline, run.watch(&mut child)).await {
-            Ok(Ok(status)) => run.ended(status),
+            Ok(Ok(status)) => run.ended(status).await,
             Ok(Err(error)) => critical(format!("waiting for the program failed: {}", error_text::io_error(&error))),
             Err(_) => {
-                run.kill();
-                run.drain_pipe();
+                run.group.signal(Signal::Kill);
+                run.group.disarm();
+                run.drain_pipe().await;
                 if timeout(REAPED_WITHIN, child.wait()).await.is_err() {
                     *self.unkillable.lock() = Some(child);
                 }
@@ -140,16 +138,10 @@ struct StartedProgram {
 }
 
 fn start(program: &str, args: &[String], tail: OutputTail) -> io::Result<StartedProgram> {
-    let (reader, writer) = io::pipe()?;
-    let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
-    let child = Command::new(program)
-        .args(args)
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .process_group(0)
-        .spawn()?;
-    let group = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
+    let (pipe, writer) = OutputPipe::open()?;
+    let mut command = Command::new(program);
+    let (child, group) =
+        ProcessGroup::spawn(command.args(args).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer))?;
     Ok(StartedProgram { run: RunningProgram { group, pipe, tail, at_end: false }, child })
 }
 
@@ -160,9 +152,8 @@ fn timed_out(after: Duration, printed: &str) -> CheckOutcome {
 
 /// A running program. Dropping it kills its process group.
 struct RunningProgram {
-    /// The process group, unless it no longer needs to be killed.
-    group: Option<Pid>,
-    pipe: Receiver,
+    group: ProcessGroup,
+    pipe: OutputPipe,
     tail: OutputTail,
     /// Whether all writers have closed the pipe.
     at_end: bool,
@@ -196,10 +187,10 @@ impl RunningProgram {
     }
 
     /// The outcome of a program that has ended. All its output is in the pipe by then.
-    fn ended(mut self, status: ExitStatus) -> CheckOutcome {
-        self.drain_pipe();
+    async fn ended(mut self, status: ExitStatus) -> CheckOutcome {
+        self.drain_pipe().await;
         if self.at_end {
-            self.group = None;
+            self.group.disarm();
         }
         let text = self.printed();
         match status.code() {
@@ -214,33 +205,12 @@ impl RunningProgram {
         std::mem::replace(&mut self.tail, OutputTail::new(1)).into_text()
     }
 
-    /// Reads without waiting. Uses the descriptor directly, since the runtime may not have seen yet that it is
-    /// readable.
-    fn drain_pipe(&mut self) {
-        let mut chunk = vec![0; CHUNK];
-        let most = self.tail.total().saturating_add(MAX_UNREAD_BYTES);
-        while !self.at_end && self.tail.total() < most {
-            match rustix::io::read(self.pipe.as_fd(), &mut *chunk) {
-                Ok(length) => self.push_output(&chunk, length),
-                Err(rustix::io::Errno::INTR) => {}
-                Err(_) => return,
-            }
-        }
-    }
-
-    fn kill(&mut self) {
-        if let Some(group) = self.group.take() {
-            // The group may have ended meanwhile.
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-    }
-}
-
-impl Drop for RunningProgram {
-    fn drop(&mut self) {
-        self.kill();
+    /// Reads the output that is written so far.
+    async fn drain_pipe(&mut self) {
+        self.at_end = self.at_end || self.pipe.drain(MAX_UNREAD_BYTES, |bytes| self.tail.push(bytes)).await;
     }
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests;

@@ -52,11 +52,13 @@ async fn the_last_of_much_output_is_kept() {
 }
 
 /// Whether a process is alive; a zombie is not.
+#[cfg(target_os = "linux")]
 fn is_alive(pid: &str) -> bool {
     let status = std::fs::read_to_string(Path::new("/proc").join(pid.trim()).join("status"));
     status.is_ok_and(|status| !status.lines().any(|line| line.starts_with("State:\tZ")))
 }
 
+#[cfg(target_os = "linux")]
 async fn until(condition: impl Fn() -> bool) {
     let wait = async {
         while !condition() {
@@ -81,6 +83,7 @@ async fn at_the_timeout_the_whole_group_is_killed() {
 }
 
 #[tokio::test]
+#[cfg(target_os = "linux")]
 async fn a_dropped_run_is_killed() {
     let folder = tempfile::tempdir().expect("a folder");
     let pid = folder.path().join("pid");
@@ -94,6 +97,7 @@ async fn a_dropped_run_is_killed() {
 }
 
 #[tokio::test]
+#[cfg(target_os = "linux")]
 async fn a_child_that_holds_the_output_open_delays_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     let pid = folder.path().join("pid");
@@ -104,6 +108,7 @@ async fn a_child_that_holds_the_output_open_delays_nothing() {
 }
 
 #[tokio::test]
+#[cfg(target_os = "linux")]
 async fn a_child_outside_the_group_delays_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     let pid = folder.path().join("pid");
@@ -112,8 +117,7 @@ async fn a_child_outside_the_group_delays_nothing() {
     assert_eq!(run(shell(&command)).await, passing("parent\n".to_owned()));
     let escaped = std::fs::read_to_string(pid).expect("it began");
     assert!(is_alive(&escaped));
-    let escaped = escaped.trim().parse().ok().and_then(Pid::from_raw).expect("a pid");
-    kill_process_group(escaped, Signal::KILL).expect("it leads its own group");
+    assert_eq!(run(shell(&format!("kill -s KILL -- -{escaped}"))).await, passing(String::new()));
 }
 
 #[tokio::test]

@@ -2,12 +2,14 @@
 
 mod tls;
 
-use usher_net::dial::{ConnectError, DialError, resolver::ResolveError};
-
 use super::*;
 
 #[test]
+#[cfg(unix)]
 fn a_lack_of_resources_is_inconclusive() {
+    use rustix::io::Errno;
+    use usher_net::dial::{ConnectError, DialError, resolver::ResolveError};
+
     let of = |code: Errno| io::Error::from_raw_os_error(code.raw_os_error());
     let connect = |code| DialError::Connect { network: "tcp", address: ([127, 0, 0, 1], 1).into(), source: of(code) };
     let refused = error_outcome("it failed".to_owned(), &ConnectError::from(connect(Errno::CONNREFUSED)));

@@ -21,6 +21,7 @@ use std::{collections::VecDeque, fs, io, path::Path, sync::Arc};
 
 use parking_lot::RwLock;
 use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
+use usher_platform::fs::rename;
 
 use self::{scan::WalScan, segment_preallocator::SegmentPreallocator};
 use super::{
@@ -98,7 +99,7 @@ impl Wal {
         log.parent().into_iter().for_each(restrict_to_owner);
         let mark = CommitMarkFile::create(&new_mark, raft_id).map_err(|error| RaftStartError::io(&new_mark, error))?;
         let mark_sync = mark.start_syncer().map_err(|error| RaftStartError::io(&new_mark, error))?;
-        with_path(&directory.commit_mark_path(), fs::rename(&new_mark, directory.commit_mark_path()))?;
+        with_path(&directory.commit_mark_path(), rename(&new_mark, directory.commit_mark_path()))?;
 
         match fs::remove_dir_all(&new_log) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(RaftStartError::io(&new_log, error)),
@@ -108,11 +109,11 @@ impl Wal {
         let (mut buffer, space) = (BatchBuffer::default(), DiskSpace::of(log.clone()));
         let newest = create_first_segment(&new_log, raft_id, &mut buffer, &space)
             .map_err(|error| RaftStartError::io(&new_log, error))?;
-        let mut locations = EntryLocations::default();
-        with_path(&new_log, newest.file.try_clone().map(|file| locations.add_file(newest.number, file)))?;
         space.set_bytes_left(newest.bytes_left());
         // After this rename the log exists. It holds nothing yet that a cluster relies on.
-        with_path(&log, fs::rename(&new_log, &log))?;
+        let newest = newest.rename_folder(&new_log, &log).map_err(|error| RaftStartError::io(&log, error))?;
+        let mut locations = EntryLocations::default();
+        with_path(&log, newest.file.try_clone().map(|file| locations.add_file(newest.number, file)))?;
         with_path(&log, directory.sync())?;
         Ok(Self {
             preallocator: SegmentPreallocator::start(log.clone(), space.clone())

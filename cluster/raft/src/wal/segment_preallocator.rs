@@ -64,7 +64,7 @@ impl SegmentPreallocator {
                 other => *next = other,
             }
             if self.0.space.is_given_up() {
-                return Err(rustix::io::Errno::NOSPC.into());
+                return Err(usher_platform::error_codes::disk_full());
             }
             self.0.changed.wait_for(&mut next, RETRY);
         }

@@ -126,7 +126,7 @@ fn recovered_entries_are_synced_before_they_are_reported() {
 /// After a failed sync the page cache still has the data, but the system may drop it.
 #[test]
 fn recovered_entries_are_written_again() {
-    use std::os::unix::fs::FileExt;
+    use usher_platform::fs::FileExt;
     let (temp, newest) = left_unsynced();
     let opened = Wal::open(RaftDirectory::open(temp.path()).unwrap().0, |_| {
         let file = File::options().write(true).open(&newest).unwrap();

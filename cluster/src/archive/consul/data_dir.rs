@@ -95,7 +95,7 @@ fn take_over(from: &Path, own: &Path) -> io::Result<()> {
     let (registered, skipped) = read(from, usher_platform::clock::now())?;
     let (services, checks) = (registered.services.len(), registered.checks.len());
     local::write_initial_registrations(&unfinished, registered).map_err(io::Error::other)?;
-    fs::rename(&unfinished, own)?;
+    usher_platform::fs::rename(&unfinished, own)?;
     sync_directory(from)?;
     tracing::info!(
         target: "agent", folder = %own.display(), services, checks, without = %skipped,

@@ -3,14 +3,21 @@
 //! UDP has no handshake. An instance refuses by ICMP, which the socket reports as an error; the session then moves to
 //! the next instance.
 
-use std::{cell::RefCell, collections::VecDeque, io, net::SocketAddr, os::fd::AsRawFd as _, pin::pin};
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    io::{self, Read as _},
+    net::SocketAddr,
+    pin::pin,
+};
 
-use nix::sys::socket::{MsgFlags, recv};
+use socket2::SockRef;
 use tokio::{
     io::Interest,
     net::UdpSocket,
     time::{Instant, sleep_until},
 };
+use usher_platform::error_codes::is_too_large;
 
 use super::{
     queue::DatagramReceiver,
@@ -156,7 +163,7 @@ async fn relay_reply(
     endpoints: &SessionEndpoints,
 ) -> io::Result<usize> {
     let relay = |buffer: &mut Box<[u8]>| {
-        let length = recv(socket.as_raw_fd(), buffer, MsgFlags::empty())?;
+        let length = (&*SockRef::from(socket)).read(buffer)?;
         Ok(listener.reply(endpoints, buffer.get(..length).unwrap_or_default()).map_or(0, |()| length))
     };
     loop {
@@ -166,8 +173,4 @@ async fn relay_reply(
             relayed => return relayed,
         }
     }
-}
-
-fn is_too_large(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(libc::EMSGSIZE)
 }

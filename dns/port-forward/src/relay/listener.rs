@@ -3,18 +3,18 @@
 use std::{
     io,
     net::{self, SocketAddr},
-    os::unix::net as unix,
 };
 
-use socket2::SockRef;
-use tokio::net::{TcpListener, UnixListener};
+use socket2::{SockRef, Socket};
+use tokio::net::TcpListener;
+use usher_platform::net::local::{self, LocalListener};
 
 use super::{keepalive::enable_keepalive, socket::RelaySocket};
 
 /// A socket that accepts the clients of a forward.
 pub(crate) enum ClientListener {
     Tcp(TcpListener),
-    Unix(UnixListener),
+    Unix(LocalListener),
 }
 
 impl ClientListener {
@@ -28,9 +28,8 @@ impl ClientListener {
     }
 
     /// Must be called within the runtime that accepts the connections.
-    pub(crate) fn unix(listener: unix::UnixListener) -> io::Result<Self> {
-        listener.set_nonblocking(true)?;
-        Ok(Self::Unix(UnixListener::from_std(listener)?))
+    pub(crate) fn unix(listener: Socket) -> io::Result<Self> {
+        local::listener(listener).map(Self::Unix)
     }
 
     /// The next client, with its address if it has one.

@@ -2,14 +2,15 @@
 
 use std::{
     cell::RefCell,
-    io::{self, PipeReader, PipeWriter},
-    os::fd::{AsFd as _, AsRawFd as _, BorrowedFd},
-    ptr,
+    io,
     sync::atomic::{AtomicUsize, Ordering},
 };
 
+use socket2::Socket;
+use usher_platform::net::KernelPipe;
+
 /// Bytes that a pipe holds, if the system allows it. The default is 64 KiB.
-const PIPE_SIZE: i32 = 256 * 1024;
+const PIPE_SIZE: usize = 256 * 1024;
 /// Maximum number of unused pipes that a thread keeps.
 const KEPT_MAX: usize = 4;
 
@@ -44,23 +45,19 @@ impl Drop for PipeSlot {
 
 /// A pipe, and the number of bytes in it.
 pub(super) struct Pipe {
-    reader: PipeReader,
-    writer: PipeWriter,
+    pipe: KernelPipe,
     length: usize,
     _slot: PipeSlot,
 }
 
 impl Pipe {
-    /// An empty pipe; `None` if the process may not open another one.
+    /// An empty pipe; `None` if the process may not open another one, or the system has none.
     pub(super) fn take() -> Option<Self> {
         if let Some(kept) = KEPT.with_borrow_mut(Vec::pop) {
             return Some(kept);
         }
         let slot = PipeSlot::take()?;
-        let (reader, writer) = io::pipe().ok()?;
-        // SAFETY: the descriptor is open, and the call accesses no memory. If it fails, the pipe holds less.
-        unsafe { libc::fcntl(writer.as_raw_fd(), libc::F_SETPIPE_SZ, PIPE_SIZE) };
-        Some(Self { reader, writer, length: 0, _slot: slot })
+        Some(Self { pipe: KernelPipe::open(PIPE_SIZE)?, length: 0, _slot: slot })
     }
 
     /// Keeps the empty pipe for later.
@@ -79,23 +76,14 @@ impl Pipe {
     }
 
     /// Moves bytes from the socket into the empty pipe, and returns their number; 0 at the end of the stream.
-    pub(super) fn fill_from(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
-        self.length = splice(socket, self.writer.as_fd(), PIPE_SIZE as usize)?;
+    pub(super) fn fill_from(&mut self, socket: &Socket) -> io::Result<usize> {
+        self.length = self.pipe.fill_from(socket, PIPE_SIZE)?;
         Ok(self.length)
     }
 
     /// Moves bytes from the pipe into the socket, as many as it takes.
-    pub(super) fn empty_into(&mut self, socket: BorrowedFd<'_>) -> io::Result<()> {
-        self.length = self.length.saturating_sub(splice(self.reader.as_fd(), socket, self.length)?);
+    pub(super) fn empty_into(&mut self, socket: &Socket) -> io::Result<()> {
+        self.length = self.length.saturating_sub(self.pipe.empty_into(socket, self.length)?);
         Ok(())
     }
-}
-
-/// Moves up to `length` bytes. One of both is a pipe. Does not wait.
-fn splice(from: BorrowedFd<'_>, to: BorrowedFd<'_>, length: usize) -> io::Result<usize> {
-    let flags = libc::SPLICE_F_MOVE | libc::SPLICE_F_NONBLOCK;
-    // SAFETY: both descriptors are open while they are borrowed. Without offsets the call accesses no memory.
-    let moved =
-        unsafe { libc::splice(from.as_raw_fd(), ptr::null_mut(), to.as_raw_fd(), ptr::null_mut(), length, flags) };
-    usize::try_from(moved).map_err(|_| io::Error::last_os_error())
 }

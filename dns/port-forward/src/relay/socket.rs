@@ -3,17 +3,17 @@
 use std::{
     io,
     net::SocketAddr,
-    os::fd::{AsFd as _, BorrowedFd},
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
 };
 
-use socket2::SockRef;
+use socket2::{SockRef, Socket};
 use tokio::{
     io::{AsyncRead as _, AsyncWrite as _, Interest, ReadBuf},
-    net::{TcpStream, UnixStream},
+    net::TcpStream,
 };
+use usher_platform::net::local::LocalStream;
 
 use super::keepalive::enable_keepalive;
 
@@ -25,7 +25,7 @@ pub(crate) struct RelaySocket {
 
 enum Stream {
     Tcp(TcpStream),
-    Unix(UnixStream),
+    Unix(LocalStream),
 }
 
 /// Calls a method of either stream.
@@ -43,7 +43,7 @@ impl RelaySocket {
         Self { stream: Stream::Tcp(stream), is_reset: true }
     }
 
-    pub(crate) fn unix(stream: UnixStream) -> Self {
+    pub(crate) fn unix(stream: LocalStream) -> Self {
         Self { stream: Stream::Unix(stream), is_reset: true }
     }
 
@@ -85,13 +85,13 @@ impl RelaySocket {
     }
 
     /// Reads with a system call of the caller, which must return `WouldBlock` if there is nothing to read.
-    pub(super) fn try_read_io<T>(&self, mut call: impl FnMut(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
-        of_stream!(&self.stream, stream => stream.try_io(Interest::READABLE, || call(stream.as_fd())))
+    pub(super) fn try_read_io<T>(&self, mut call: impl FnMut(&Socket) -> io::Result<T>) -> io::Result<T> {
+        of_stream!(&self.stream, stream => stream.try_io(Interest::READABLE, || call(&SockRef::from(stream))))
     }
 
     /// Writes with a system call of the caller, which must return `WouldBlock` if there is no room.
-    pub(super) fn try_write_io<T>(&self, mut call: impl FnMut(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
-        of_stream!(&self.stream, stream => stream.try_io(Interest::WRITABLE, || call(stream.as_fd())))
+    pub(super) fn try_write_io<T>(&self, mut call: impl FnMut(&Socket) -> io::Result<T>) -> io::Result<T> {
+        of_stream!(&self.stream, stream => stream.try_io(Interest::WRITABLE, || call(&SockRef::from(stream))))
     }
 }
 

@@ -6,7 +6,6 @@ mod udp;
 use std::{
     io::{ErrorKind, Read as _, Write as _},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
-    os::unix::net::{UnixListener, UnixStream},
     sync::mpsc,
     thread,
     time::{Duration, Instant},
@@ -244,6 +243,7 @@ fn limits_are_kept() {
 }
 
 #[test]
+#[cfg(unix)]
 fn forwards_are_replaced_without_touching_others() {
     let (one, other) = (EchoServer::start("a"), EchoServer::start("b"));
     let fixture = Fixture::new(ForwardOptions::default(), set(vec![one.instance(1)]));
@@ -255,13 +255,13 @@ fn forwards_are_replaced_without_touching_others() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("cache.sock");
     let unix = ForwardSpec::parse(path.to_str().unwrap(), "cache").unwrap();
-    let listener = ForwardListener::Unix(UnixListener::bind(&path).unwrap());
+    let listener = ForwardListener::Unix(usher_platform::net::local::bind(&path).unwrap());
     let same = (spec(fixture.address, "db"), Vec::new());
     let feeds = fixture.forwarder.replace(vec![same, (unix, vec![listener])], ForwardOptions::default()).unwrap();
     assert_eq!(feeds.iter().map(|(spec, _)| spec.target.as_str()).collect::<Vec<_>>(), ["cache"]);
     assert!(is_alive());
     feeds[0].1.send(set(vec![other.instance(1)]));
-    let mut local = UnixStream::connect(&path).unwrap();
+    let mut local = std::os::unix::net::UnixStream::connect(&path).unwrap();
     let mut name = [0];
     local.read_exact(&mut name).unwrap();
     assert_eq!(name, *b"b");

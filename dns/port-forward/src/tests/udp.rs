@@ -153,6 +153,7 @@ fn datagrams_wait_for_an_instance_and_keep_their_order() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn each_datagram_has_the_proxy_header() {
     let (server, client) = (TestSocket::new(), TestSocket::new());
     let fixture = forward("127.0.0.2:0", "log,send-proxy-v2", options(), vec![server.instance(1)]);

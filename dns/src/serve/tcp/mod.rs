@@ -27,13 +27,12 @@ mod tls;
 use std::{
     io,
     net::SocketAddr,
-    os::fd::{AsFd as _, OwnedFd},
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use socket2::{Domain, Socket, Type};
+use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_dns_core::client::{DnsClient, DnsTransport};
@@ -79,15 +78,8 @@ impl StreamProtocol {
 
 /// Binds a listener.
 pub(super) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(socket2::Protocol::TCP))?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    // Old connections of a previous agent must not prevent the next one from starting.
-    socket.set_reuse_address(true)?;
+    let socket = usher_platform::net::bind_tcp(address, BACKLOG)?;
     socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }
 
@@ -113,9 +105,9 @@ impl TcpServer {
     }
 
     /// Duplicates the listeners of plain DNS. While a duplicate is open, the system accepts connections.
-    pub(super) fn duplicate_plain_listeners(&self) -> io::Result<Vec<OwnedFd>> {
+    pub(super) fn duplicate_plain_listeners(&self) -> io::Result<Vec<Socket>> {
         let listeners = self.plain.lock().iter().filter_map(Weak::upgrade).collect::<Vec<_>>();
-        listeners.iter().map(|listener| listener.as_fd().try_clone_to_owned()).collect()
+        listeners.iter().map(|listener| SockRef::from(&**listener).try_clone()).collect()
     }
 
     /// Accepts no more connections, without waiting. Existing ones answer what they have received, and close.

@@ -4,9 +4,11 @@
 //! responder as on every transport. Replies are sent as they are written: encoding their records again would change their
 //! size, and break signatures.
 //!
-//! Each socket has a thread. Only lookups wait, and each holds a permit, so the work in progress is bounded.
+//! The work in progress is bounded. hickory-server starts a task for each datagram, but on the socket's one thread, where
+//! the runtime has it yield to them after 128 datagrams. No such task waits: a lookup leaves it, with a permit.
 
 use std::{
+    collections::BTreeSet,
     io,
     net::{IpAddr, SocketAddr, UdpSocket},
     sync::Arc,
@@ -18,10 +20,7 @@ use hickory_server::{
     net::runtime::Time,
     server::{Request, RequestHandler, ResponseHandler, ResponseInfo},
 };
-use tokio::{
-    net::unix::pipe,
-    runtime::{self, Handle},
-};
+use tokio::runtime::{self, Handle};
 use usher_dns_core::client::{DnsClient, DnsTransport};
 
 use super::UdpWorker;
@@ -32,7 +31,7 @@ use crate::{
 
 /// The addresses to bind in place of `address`. hickory-server does not tell where a datagram was sent to, so a reply from
 /// a wildcard socket could come from another address.
-pub(in crate::serve) fn addresses_for(address: SocketAddr) -> Vec<SocketAddr> {
+pub(super) fn addresses_for(address: SocketAddr) -> Vec<SocketAddr> {
     if !address.ip().is_unspecified() {
         return vec![address];
     }
@@ -40,7 +39,10 @@ pub(in crate::serve) fn addresses_for(address: SocketAddr) -> Vec<SocketAddr> {
         IpAddr::V4(_) => address.is_ipv4(),
         IpAddr::V6(ip) => address.is_ipv6() && !ip.is_unicast_link_local(),
     };
-    interface_addresses().into_iter().filter(is_bindable).map(|ip| SocketAddr::new(ip, address.port())).collect()
+    // An interface may have an address that cannot be used yet, and two may have the same.
+    let is_usable = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
+    let ips: BTreeSet<IpAddr> = interface_addresses().into_iter().filter(is_bindable).filter(is_usable).collect();
+    ips.into_iter().map(|ip| SocketAddr::new(ip, address.port())).collect()
 }
 
 /// Serves the worker's socket on this thread until the server stops.
@@ -51,10 +53,10 @@ pub(super) fn run(worker: &UdpWorker) -> io::Result<()> {
         let mut server =
             Server::new(QueryHandler { socket: socket.clone(), state: state.clone(), runtime: runtime.clone() });
         server.register_socket(tokio::net::UdpSocket::from_std(socket.try_clone()?)?);
-        let shutdown = pipe::Receiver::from_owned_fd_unchecked(worker.shutdown_pipe.try_clone()?.into())?;
+        tracing::debug!(io_uring = false, backend = "hickory", "serving DNS over UDP");
         tokio::select! {
             biased;
-            stopped = shutdown.readable() => stopped,
+            () = worker.stop.wait() => Ok(()),
             ended = server.block_until_done() => ended.map_err(io::Error::other),
         }
     })

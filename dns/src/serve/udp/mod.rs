@@ -1,185 +1,118 @@
-//! DNS over UDP, the hot path. Each core and address has its own thread and socket (SO_REUSEPORT), which handles
-//! datagrams in batches and writes to no shared memory.
-//!
-//! ```text
-//!   receive a batch ─► load catalog, settings and clock once ─► responder, for each request ─► send the replies
-//!    io_uring: uring                                               └─► async_lookup: a task, if a permit is free │
-//!    else:     mmsg                                       replies of one length to one client are sent together: gso
-//! ```
-//!
-//! [`hickory`] serves without batches, and without the following.
-//!
-//! **Overload.** The system queues datagrams in order while a thread is busy. If more arrive than can be answered,
-//! every query waits as long as the queue is, and all answers are late. So if a batch has others behind it, which
-//! indicates a queue, its age is checked. If even its newest query is late, and this persists ([`overload`]), the batch
-//! is dropped and counted (`consul.dns.overloaded`), which costs a fraction of answering it. The queue shrinks until
-//! its head is in time again. Clients then get answers in time, and the dropped queries would have been answered late
-//! anyway. The end of the queue is always answered. The age comes from the system's time of arrival, read once for each
-//! batch, so it also covers pauses of the whole process, such as CPU throttling.
+//! DNS over UDP. Each socket has a thread, which serves it by one of two backends: `batched` on Linux, or [`hickory`].
 
-mod datagram_io;
-mod gso;
-pub(super) mod hickory;
-mod mmsg;
-mod overload;
-mod peer;
-mod socket;
-#[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "for tests alone")]
-mod tests;
-mod uring;
+#[cfg(target_os = "linux")]
+mod batched;
+mod hickory;
+mod stop;
 
 use std::{
-    io::{self, PipeReader},
+    io,
     net::{SocketAddr, UdpSocket},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
+    sync::Arc,
 };
 
+use socket2::Socket;
 use tokio::runtime::Handle;
-use usher_dns_core::{
-    answer::AnswerContext,
-    client::{DnsClient, DnsTransport},
-    policy::UDP_REQUEST_MAX,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
-};
 
-use self::{datagram_io::DatagramIo, overload::OverloadDetector, peer::DatagramPeer};
-pub(super) use self::{
-    overload::OverloadLimits,
-    socket::{bind, wake},
-};
-use super::{DatagramBackend, server_state::DnsServerState, shared_counters::SharedCounters};
-use crate::serve::async_lookup;
+pub(super) use self::stop::WorkerStop;
+use super::{server_state::DnsServerState, shared_counters::SharedCounters};
 
-/// Maximum time that a thread waits before it checks whether to stop. Shutdown also wakes it; this is for systems where
-/// that fails.
-const LOOK_UP: Duration = Duration::from_secs(1);
-/// Maximum number of datagrams received at once.
-const BATCH: usize = 64;
-/// Maximum number of bytes read of a request.
-const REQUEST_MAX: usize = UDP_REQUEST_MAX as usize;
-/// Delay after an unexpected receive error.
-const ERROR_PAUSE: Duration = Duration::from_millis(50);
-/// Reply buffers larger than this are freed after use.
-const REPLY_KEPT: usize = 4096;
+/// Receive buffer in bytes, for requests that arrive while the thread is busy. The system counts its overhead as well,
+/// so about 2,700 queries fit. It drops those that arrive when the buffer is full.
+const RECEIVE_BUFFER: usize = 1 << 20;
+
+/// The system interface for UDP datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DatagramBackend {
+    /// io_uring (Linux 6.1 and newer). [`Self::Mmsg`] takes its place if the kernel does not allow it, or if it fails.
+    #[cfg(target_os = "linux")]
+    IoUring,
+    /// `recvmmsg` and `sendmmsg`.
+    #[cfg(target_os = "linux")]
+    Mmsg,
+    /// hickory-server, one datagram at a time.
+    Hickory,
+}
+
+impl Default for DatagramBackend {
+    fn default() -> Self {
+        Self::batched(true).unwrap_or(Self::Hickory)
+    }
+}
+
+impl DatagramBackend {
+    /// The backend that serves in batches; `None` where the system has none.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has the choice"))]
+    pub fn batched(with_io_uring: bool) -> Option<Self> {
+        #[cfg(target_os = "linux")]
+        if usher_platform::system::IS_LINUX {
+            return Some(if with_io_uring { Self::IoUring } else { Self::Mmsg });
+        }
+        None
+    }
+
+    /// The address of each socket that serves `address`, where each has `threads` if the backend can use them.
+    pub(super) fn socket_addresses(self, address: SocketAddr, threads: usize) -> Vec<SocketAddr> {
+        if self == Self::Hickory { hickory::addresses_for(address) } else { vec![address; threads] }
+    }
+
+    pub(super) fn bind(self, address: SocketAddr) -> io::Result<UdpSocket> {
+        #[cfg(target_os = "linux")]
+        if self != Self::Hickory {
+            return batched::bind(address);
+        }
+        let socket = unbound_socket(address)?;
+        socket.bind(&address.into())?;
+        Ok(socket.into())
+    }
+
+    /// Ends the wait of a socket's thread.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only batches wait in the socket"))]
+    pub(super) fn wake(self, socket: &UdpSocket) {
+        #[cfg(target_os = "linux")]
+        if self != Self::Hickory {
+            batched::wake(socket);
+        }
+    }
+}
+
+fn unbound_socket(address: SocketAddr) -> io::Result<Socket> {
+    let socket = usher_platform::net::unbound_udp(address)?;
+    // Threads share the address, and so does the socket for the next process.
+    #[cfg(target_os = "linux")]
+    socket.set_reuse_port(true)?;
+    // A smaller buffer than requested is no reason to fail.
+    let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+    Ok(socket)
+}
 
 /// A thread that serves one socket.
+#[cfg_attr(
+    not(target_os = "linux"),
+    expect(dead_code, reason = "only batches have counters of their own, and share an address")
+)]
 pub(super) struct UdpWorker {
     pub(super) socket: Arc<UdpSocket>,
     pub(super) address: SocketAddr,
     pub(super) state: Arc<DnsServerState>,
     pub(super) counters: Arc<SharedCounters>,
-    pub(super) stop: Arc<AtomicBool>,
-    /// Has data when the thread is to stop.
-    pub(super) shutdown_pipe: Arc<PipeReader>,
+    pub(super) stop: Arc<WorkerStop>,
     pub(super) runtime: Handle,
-    pub(super) seed: u64,
     /// Number of workers for the same address.
     pub(super) workers: usize,
     pub(super) backend: DatagramBackend,
-    pub(super) limits: OverloadLimits,
 }
 
 impl UdpWorker {
-    /// Answers requests until `stop` is set, and then those that have arrived already. Returns the backend that it
-    /// used in the end.
+    /// Answers requests until `stop` is set. Returns the backend that it used in the end.
     pub(super) fn run(self) -> DatagramBackend {
-        if self.backend == DatagramBackend::Hickory {
-            if let Err(error) = hickory::run(&self) {
-                tracing::error!(address = %self.address, %error, "cannot receive DNS requests");
-            }
-            return self.backend;
+        #[cfg(target_os = "linux")]
+        if self.backend != DatagramBackend::Hickory {
+            return self.run_batches(batched::OverloadLimits::default());
         }
-        let mut io =
-            DatagramIo::open(self.backend, &self.socket, &self.shutdown_pipe, self.address.ip().is_unspecified());
-        let mut overload = OverloadDetector::new(self.limits);
-        let mut responder = Responder::new(self.seed).with_rate_shared_by(self.workers);
-        let mut replies: Vec<Vec<u8>> = (0..BATCH).map(|_| Vec::new()).collect();
-        let mut services_seen = 0;
-        let mut end = None;
-        while end.is_none_or(|end| Instant::now() < end) {
-            if end.is_none() && self.stop.load(Ordering::Relaxed) {
-                io.stop_waiting();
-                end = Some(Instant::now() + self.limits.grace);
-            }
-            match io.receive(&self.socket) {
-                Ok(0) | Err(_) if end.is_some() => break,
-                Ok(count) if overload.must_drop(io.queue_delay(&self.socket, count), Instant::now) => {
-                    self.counters.add_overloaded(count as u64);
-                }
-                Ok(count) => {
-                    let started = Instant::now();
-                    self.answer(&io, count, &mut responder, &mut replies);
-                    let responses = replies.iter().take(count).map(Vec::as_slice).enumerate();
-                    io.send(&self.socket, responses.filter(|(_, reply)| !reply.is_empty()));
-                    responder.record_latency(started.elapsed(), count as u64);
-                    self.counters.set(responder.counters());
-                    self.state.query_stats.add_samples(responder.samples());
-                    self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen);
-                }
-                Err(error) if is_pause(&error) => {
-                    self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen)
-                }
-                Err(error) => {
-                    tracing::error!(address = %self.address, %error, "cannot receive DNS requests");
-                    std::thread::sleep(ERROR_PAUSE);
-                }
-            }
+        if let Err(error) = hickory::run(&self) {
+            tracing::error!(address = %self.address, %error, "cannot receive DNS requests");
         }
-        io.backend()
+        self.backend
     }
-
-    fn answer(&self, io: &DatagramIo, count: usize, responder: &mut Responder, replies: &mut [Vec<u8>]) {
-        let snapshot = self.state.snapshot(None);
-        let context = self.state.context(&snapshot, None);
-        for (at, reply) in replies.iter_mut().enumerate().take(count) {
-            if reply.capacity() > REPLY_KEPT {
-                *reply = Vec::new();
-            }
-            reply.clear();
-            let packet = io.packet(at);
-            let address = io.peer(at).and_then(DatagramPeer::address);
-            let client = DnsClient { address, ..DnsClient::by(DnsTransport::Udp) };
-            let context =
-                snapshot.read_scope_of(&client).map_or(context, |scope| AnswerContext { read_scope: scope, ..context });
-            if let ResponderOutcome::NeedsLookup(lookup) = responder.respond(packet, &client, &context, reply) {
-                reply.clear();
-                if let Some(cached) = async_lookup::try_from_memory(&self.state, packet, &client, &lookup) {
-                    *reply = cached;
-                    continue;
-                }
-                let Some(peer) = io.peer(at) else { continue };
-                if !self.spawn_lookup(packet, *peer, client.clone(), lookup) {
-                    responder.respond_with_failure(packet, LookupFailure::TOO_MANY_LOOKUPS, &client, &context, reply);
-                }
-            }
-        }
-    }
-
-    /// Starts a task for the lookup. Returns false if there are too many.
-    fn spawn_lookup(&self, packet: &[u8], peer: DatagramPeer, client: DnsClient, lookup: AsyncLookup) -> bool {
-        let Some(permit) = self.state.permit_for(&lookup) else { return false };
-        let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
-        self.runtime.spawn(async move {
-            let _permit = permit;
-            // Dropped before the permit: whoever holds all permits knows that all sockets are free.
-            let socket = socket;
-            let reply = tokio::select! {
-                reply = async_lookup::run(&state, &packet, lookup, &client) => reply,
-                () = state.ending.cancelled() => return,
-            };
-            if let Err(error) = peer.send(&socket, &reply) {
-                tracing::debug!(%error, client = ?peer.address(), "cannot send a DNS reply");
-            }
-        });
-        true
-    }
-}
-
-fn is_pause(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted)
 }

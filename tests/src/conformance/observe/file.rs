@@ -1,6 +1,6 @@
 //! Runs a file step: records the mode of a file that a command has written, and the contents of a certificate.
 
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::fs;
 
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
@@ -14,7 +14,8 @@ pub(super) fn observe(sandbox: &Sandbox, name: &str) -> anyhow::Result<Observati
     if !path.exists() {
         return Ok(seen);
     }
-    seen.set("mode", format!("{:o}", fs::metadata(&path)?.permissions().mode() & 0o777));
+    #[cfg(unix)]
+    seen.set("mode", format!("{:o}", std::os::unix::fs::MetadataExt::mode(&fs::metadata(&path)?) & 0o777));
     let text = fs::read_to_string(&path)?;
     let first = text.lines().next().unwrap_or_default();
     let Some(kind) = first.strip_prefix("-----BEGIN ").and_then(|rest| rest.strip_suffix("-----")) else {

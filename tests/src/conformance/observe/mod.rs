@@ -81,8 +81,8 @@ fn exit(sandbox: &mut Sandbox, step: &CaseStep, signal: &str) -> anyhow::Result<
     let process = sandbox.process.as_mut().ok_or_else(|| anyhow::anyhow!("no agent to end"))?;
     match signal {
         "" => {}
-        "INT" => process.signal(rustix::process::Signal::INT),
-        "TERM" => process.signal(rustix::process::Signal::TERM),
+        "INT" => process.signal(crate::process::Signal::INT),
+        "TERM" => process.signal(crate::process::Signal::TERM),
         other => anyhow::bail!("no such signal: {other}"),
     }
     let ended = process.wait(Duration::from_secs_f64(step.timeout.unwrap_or(8.0)));

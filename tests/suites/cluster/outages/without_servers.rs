@@ -3,7 +3,6 @@
 use std::{fs, net::Ipv4Addr, os::unix::fs::PermissionsExt as _};
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
-use rustix::process::Signal;
 use serde_json::json;
 use usher_tests::{
     backends::{
@@ -12,6 +11,7 @@ use usher_tests::{
     },
     cluster::{ClusterHost, HostRole, TestCluster},
     poll::eventually,
+    process::Signal,
 };
 
 use super::{WEB, ask, fail_check, register_checked, wait_for_page, wait_for_reply, with_web};

@@ -5,7 +5,6 @@ mod host_by_host;
 
 use std::{fs, path::Path, process::Command};
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use usher_tests::{
@@ -14,7 +13,7 @@ use usher_tests::{
     conformance::case::RecordedCase,
     file_tree::{FileTree, copy_tree, read_tree},
     poll::{MAX_WAIT, eventually},
-    process::ChildProcess,
+    process::{ChildProcess, Signal},
     workspace,
 };
 

@@ -11,22 +11,15 @@
 
 mod renewal;
 
-use std::{
-    convert::Infallible,
-    io,
-    os::unix::process::ExitStatusExt as _,
-    pin::pin,
-    process::{ExitCode, ExitStatus},
-    time::Duration,
-};
+use std::{convert::Infallible, io, pin::pin, process::ExitCode, time::Duration};
 
-use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 use usher_client::{
     ApiClient, ClientError,
-    subprocess::{ChildCommand, ChildProcess, CommandSignals, SIGNAL_EXIT_BASE, signal_exit_code},
+    subprocess::{ChildCommand, ChildProcess, Signal, exit_code, listen_for_signals, signal_exit_code},
 };
 use usher_model::{ServiceDefinition, definition::service_to_json};
+use usher_platform::process::{Signals, is_in_foreground};
 use usher_syntax::{duration, values::go_duration};
 
 use self::renewal::{LeaseOutcome, LeaseRenewal, LeaseRequest};
@@ -86,8 +79,7 @@ pub async fn run(
         return Err(CommandError::Usage("-exec needs -lease, such as -lease=10s.".into()));
     };
     let leased = LeasedService { service, lease, client };
-    let mut signals =
-        CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+    let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
         registered = leased.register() => {
             for warning in registered.context(leased.failed_to_register())? {
@@ -146,7 +138,7 @@ impl LeasedService<'_> {
     async fn renew_until_exit(
         &self,
         program: &mut LeaseChild,
-        signals: &mut CommandSignals,
+        signals: &mut Signals,
         out: &mut Output,
     ) -> std::io::Result<ExitCode> {
         let mut renewing = pin!(self.renew_for_ever(out));
@@ -252,30 +244,14 @@ impl LeaseChild {
 
     /// Waits for the program's end and returns its exit code. The future may be dropped, and this called again.
     async fn wait(&mut self) -> io::Result<ExitCode> {
-        self.0.wait().await.map(code)
+        self.0.wait().await.map(exit_code)
     }
 
     /// Forwards a signal. A terminal sends its own signals to the whole foreground group, so the program has got those
     /// already.
     fn signal(&self, signal: Signal) {
-        if !(matches!(signal, Signal::INT | Signal::QUIT) && is_in_foreground()) {
+        if !(matches!(signal, Signal::Interrupt | Signal::Quit) && is_in_foreground()) {
             self.0.signal(signal);
         }
     }
-}
-
-/// Whether this process is in the foreground process group of its terminal (proc(5), fields 5 and 8 of `stat`).
-fn is_in_foreground() -> bool {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The name may contain spaces and ends with a parenthesis. The fields after it are numbered from 3.
-    let Some((_, fields)) = stat.rsplit_once(')') else { return false };
-    let mut fields = fields.split_whitespace();
-    let group = fields.nth(2);
-    let foreground_group = fields.nth(2);
-    group.is_some() && group == foreground_group
-}
-
-fn code(status: ExitStatus) -> ExitCode {
-    let code = status.code().or_else(|| status.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
-    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))
 }

@@ -2,17 +2,27 @@
 //! calls.
 //!
 //! One blocking task reads the files; parsing them is pure. A file that cannot be read leaves its section empty and is
-//! named in `Errors`.
+//! named in `Errors`, as all are on other systems than Linux.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use serde_json::{Map, Value, json};
-use usher_platform::clock;
+use usher_platform::{
+    clock,
+    fs::{DiskUsage, disk_usage},
+    host::{self, kernel_report},
+};
 
 use crate::handler::{
     context::AgentContext,
     reply::{ApiError, Reply},
 };
+
+const OS_RELEASE: &str = "/etc/os-release";
 
 /// `GET /v1/agent/host`.
 pub(crate) async fn host(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -25,17 +35,16 @@ pub(crate) async fn host(cx: AgentContext) -> Result<Reply, ApiError> {
 
 fn collect(disk_path: &Path) -> Value {
     let mut errors = Vec::new();
-    let mut read = |path: &str| {
-        std::fs::read_to_string(path).unwrap_or_else(|error| {
-            errors.push(format!("{path}: {error}"));
+    let mut read = |path: io::Result<PathBuf>, name: &str| {
+        path.and_then(fs::read_to_string).unwrap_or_else(|error| {
+            errors.push(format!("{name}: {error}"));
             String::new()
         })
     };
-    let memory = memory(&read("/proc/meminfo"));
-    let cpu = cpus(&read("/proc/cpuinfo"));
-    let release = read("/etc/os-release");
-    let stat = read("/proc/stat");
-    let uptime = read("/proc/uptime");
+    let [meminfo, cpuinfo, stat, uptime] =
+        ["meminfo", "cpuinfo", "stat", "uptime"].map(|name| read(kernel_report(name), &format!("/proc/{name}")));
+    let (memory, cpu) = (memory(&meminfo), cpus(&cpuinfo));
+    let release = read(kernel_report("").map(|_| OS_RELEASE.into()), OS_RELEASE);
     let host = host_info(&release, &stat, &uptime);
     let disk = disk(disk_path).unwrap_or_else(|error| {
         errors.push(format!("{}: {error}", disk_path.display()));
@@ -140,10 +149,9 @@ fn host_info(os_release: &str, stat: &str, uptime: &str) -> Value {
         .and_then(|value| value.trim().parse::<u64>().ok())
         .unwrap_or_default();
     let uptime = uptime.split(['.', ' ']).next().and_then(|value| value.parse::<u64>().ok()).unwrap_or_default();
-    let kernel = rustix::system::uname();
     let mut host = Map::new();
     for (name, value) in [
-        ("hostname", json!(kernel.nodename().to_string_lossy())),
+        ("hostname", json!(host::name())),
         ("uptime", json!(uptime)),
         ("bootTime", json!(boot_time)),
         ("procs", json!(processes())),
@@ -151,8 +159,8 @@ fn host_info(os_release: &str, stat: &str, uptime: &str) -> Value {
         ("platform", json!(os("ID"))),
         ("platformFamily", json!(os("ID_LIKE").split(' ').next().filter(|id| !id.is_empty()).unwrap_or(os("ID")))),
         ("platformVersion", json!(os("VERSION_ID"))),
-        ("kernelVersion", json!(kernel.release().to_string_lossy())),
-        ("kernelArch", json!(kernel.machine().to_string_lossy())),
+        ("kernelVersion", json!(host::kernel_version())),
+        ("kernelArch", json!(std::env::consts::ARCH)),
     ] {
         host.insert(name.to_owned(), value);
     }
@@ -161,7 +169,7 @@ fn host_info(os_release: &str, stat: &str, uptime: &str) -> Value {
 
 /// Number of processes: the numbered directories under `/proc`.
 fn processes() -> usize {
-    let Ok(entries) = std::fs::read_dir("/proc") else { return 0 };
+    let Ok(entries) = kernel_report("").and_then(fs::read_dir) else { return 0 };
     entries
         .filter_map(Result::ok)
         .filter(|entry| entry.file_name().to_string_lossy().bytes().all(|byte| byte.is_ascii_digit()))
@@ -170,21 +178,18 @@ fn processes() -> usize {
 
 /// Usage of the file system that holds the data directory.
 fn disk(path: &Path) -> std::io::Result<Value> {
-    let stat = rustix::fs::statvfs(path)?;
-    let total = stat.f_blocks.saturating_mul(stat.f_frsize);
-    let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-    let used = stat.f_blocks.saturating_sub(stat.f_bfree).saturating_mul(stat.f_frsize);
-    let inodes_used = stat.f_files.saturating_sub(stat.f_ffree);
+    let DiskUsage { total, used, free, inodes, free_inodes, .. } = disk_usage(path)?;
+    let inodes_used = inodes.saturating_sub(free_inodes);
     Ok(json!({
         "path": path.display().to_string(),
         "total": total,
         "free": free,
         "used": used,
         "usedPercent": percent(used, used.saturating_add(free)),
-        "inodesTotal": stat.f_files,
+        "inodesTotal": inodes,
         "inodesUsed": inodes_used,
-        "inodesFree": stat.f_ffree,
-        "inodesUsedPercent": percent(inodes_used, stat.f_files),
+        "inodesFree": free_inodes,
+        "inodesUsedPercent": percent(inodes_used, inodes),
     }))
 }
 

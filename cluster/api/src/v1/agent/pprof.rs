@@ -3,11 +3,12 @@
 //! Rust has no runtime profiler: memory and threads are text from the kernel's counters, and the trace is the agent's
 //! log over the requested time. Where ACLs are disabled, the endpoints need `enable_debug`.
 
-use std::{collections::BTreeMap, fmt::Write as _, fs, os::unix::ffi::OsStrExt as _, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, fs, io, time::Duration};
 
 use http::StatusCode;
 use tokio::time::Instant;
 use tracing::Level;
+use usher_platform::host::kernel_report;
 
 use crate::handler::{
     context::AgentContext,
@@ -46,7 +47,7 @@ pub(crate) async fn profile(cx: AgentContext) -> Result<Reply, ApiError> {
         "heap" | "allocs" => run_blocking(memory).await?,
         "goroutine" | "threadcreate" => {
             let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
-            format!("{tasks} tasks of the runtime\n\n{}", run_blocking(|| table(&threads())).await?)
+            format!("{tasks} tasks of the runtime\n\n{}", table(&run_blocking(threads).await?))
         }
         "profile" => cpu_profile(&cx, seconds(&cx, DEFAULT_PROFILE_DURATION)?).await?,
         "trace" => trace(&cx, seconds(&cx, DEFAULT_TRACE_DURATION)?).await?,
@@ -68,23 +69,27 @@ fn seconds(cx: &AgentContext, default: Duration) -> Result<Duration, ApiError> {
 }
 
 /// Runs blocking reads of the kernel's files off the runtime's threads.
-async fn run_blocking<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
-    let result = tokio::task::spawn_blocking(read).await;
-    result.map_err(|error| ApiError::internal(format!("cannot read the process information: {error}")))
+async fn run_blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> Result<T, ApiError> {
+    usher_platform::blocking::run(read).await.flatten().map_err(|error| {
+        let is_lacking = error.kind() == io::ErrorKind::Unsupported;
+        let status = if is_lacking { StatusCode::NOT_IMPLEMENTED } else { StatusCode::INTERNAL_SERVER_ERROR };
+        ApiError::new(status, format!("cannot read the process information: {error}"))
+    })
 }
 
 /// The command line, with NUL between the arguments as in Go's profile.
 fn command_line() -> Vec<u8> {
-    let words: Vec<_> = std::env::args_os().map(|word| word.as_bytes().to_vec()).collect();
+    let words: Vec<_> = std::env::args_os().map(|word| word.into_encoded_bytes()).collect();
     words.join(&0)
 }
 
-fn memory() -> String {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_else(|error| format!("{path}: {error}\n"));
-    let status = read("/proc/self/status");
+fn memory() -> io::Result<String> {
+    let own = kernel_report("self")?;
+    let read = |name: &str| fs::read_to_string(own.join(name)).unwrap_or_else(|error| format!("{name}: {error}\n"));
+    let status = read("status");
     let sizes = status.lines().filter(|line| line.starts_with("Vm") || line.starts_with("Rss"));
     let sizes: String = sizes.map(|line| format!("{line}\n")).collect();
-    format!("{sizes}\n{}", read("/proc/self/smaps_rollup"))
+    Ok(format!("{sizes}\n{}", read("smaps_rollup")))
 }
 
 /// A thread of this process.
@@ -98,13 +103,13 @@ struct Thread {
 }
 
 /// The threads by thread ID.
-fn threads() -> BTreeMap<u32, Thread> {
-    let listed = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+fn threads() -> io::Result<BTreeMap<u32, Thread>> {
+    let listed = fs::read_dir(kernel_report("self/task")?).into_iter().flatten().flatten();
     let read = |entry: fs::DirEntry| {
         let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         Some((entry.file_name().to_str()?.parse().ok()?, Thread::parse(&stat)?))
     };
-    listed.filter_map(read).collect()
+    Ok(listed.filter_map(read).collect())
 }
 
 impl Thread {
@@ -180,6 +185,6 @@ mod tests {
         let text = table(&BTreeMap::from([(7, idle), (8, thread)]));
         let order: Vec<&str> = text.lines().skip(1).filter_map(|line| line.split_whitespace().next()).collect();
         assert_eq!(order, ["8", "7"]);
-        assert!(!threads().is_empty());
+        assert_eq!(threads().is_ok_and(|all| !all.is_empty()), usher_platform::system::IS_LINUX);
     }
 }

@@ -113,7 +113,7 @@ check_settings! {
 
         /// Program to run, and each of its arguments on its own. Exit code 0 is passing, 1 a warning, any other critical.
         args: Vec<String> = "ScriptArgs", Of(&[Script, Docker]);
-        /// systemd unit to check.
+        /// Service of the system to check: a unit of systemd, a label of launchd, or a service of Windows.
         #[serde(skip)]
         os_service: String = "OSService", Of(&[Script]);
         /// Docker container to run the program in.
@@ -189,6 +189,11 @@ impl CheckSpec {
         CHECK_SETTINGS.iter().filter(|setting| setting.is_set(self)).map(|setting| (setting, setting.get(self)))
     }
 
+    /// The service that `os_service` has named.
+    pub fn os_service_name(&self) -> Option<&str> {
+        self.args.last().filter(|name| self.args == systemd_unit_command(name)).map(String::as_str)
+    }
+
     /// Its kind, if it has one.
     pub fn kind(&self) -> Option<CheckKind> {
         match self.kinds().next() {
@@ -203,8 +208,8 @@ impl CheckSpec {
     }
 }
 
-/// Command that reports whether a systemd unit is active. It changes nothing and runs no code of the user, so it is
-/// allowed even where script checks are not.
+/// The form in which `os_service` is stored and sent on every system: the command that reports whether a systemd unit is
+/// active. It changes nothing and runs no code of the user, so it is allowed even where script checks are not.
 pub fn systemd_unit_command(unit: &str) -> Vec<String> {
     ["systemctl", "is-active", "--", unit].map(str::to_owned).to_vec()
 }

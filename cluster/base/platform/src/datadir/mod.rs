@@ -15,23 +15,15 @@ mod space_monitor;
 
 use std::{
     ffi::OsString,
-    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    fs::{self, File, TryLockError},
     io::{self, Read, Seek, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
-use rustix::{
-    fs::{CWD, RenameFlags, renameat_with},
-    io::Errno,
-};
 use uuid::Uuid;
 
-/// Files may hold tokens, so only the owner can read them.
-pub const FILE_MODE: u32 = 0o600;
-const DIRECTORY_MODE: u32 = 0o700;
-/// Permission bits of everybody but the owner.
-const OTHERS: u32 = 0o077;
+use crate::fs::{self as system, IfExists, PRIVATE};
+
 /// Files of a batch that are written before the first is synced, so that they share the cost. This many are open at
 /// once.
 const MAX_UNSYNCED_FILES: usize = 64;
@@ -88,8 +80,15 @@ impl DataDir {
 pub fn create_directory(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists()).collect();
-    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)?;
+    if missing.is_empty() && path.is_file() {
+        return Err(io::ErrorKind::AlreadyExists.into());
+    }
     for created in missing.into_iter().rev() {
+        match system::create_private_folder(created) {
+            // Another process was faster.
+            Err(_) if created.is_dir() => {}
+            made => made?,
+        }
         match sync_directory(directory_of(created)) {
             // Permission to create entries in a directory does not imply permission to open it.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
@@ -126,22 +125,16 @@ pub fn restrict_to_owner(directory: &Path) {
 }
 
 fn restrict_file(path: &Path) -> io::Result<()> {
-    let mut permissions = match fs::metadata(path) {
-        Ok(metadata) => metadata.permissions(),
+    match system::restrict_to_owner(path) {
         // Files may vanish meanwhile.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-    };
-    if permissions.mode() & OTHERS == 0 {
-        return Ok(());
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        restricted => restricted,
     }
-    permissions.set_mode(permissions.mode() & !OTHERS);
-    fs::set_permissions(path, permissions)
 }
 
 /// Creates or truncates a file that only the owner can read.
 pub fn create_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
+    system::create(path, IfExists::Truncate, PRIVATE)
 }
 
 /// Replaces a file atomically: after a crash either the old or the new content is there, whole. Writes a temporary
@@ -199,32 +192,31 @@ impl StagedFile {
         let staged = Self { temporary: temporary_of(path), path: path.to_owned(), placement: StagedPlacement::Beside };
         let mut file = create_file(&staged.temporary)?;
         file.write_all(bytes)?;
-        // Advice only: where the system ignores it the following sync does the work.
-        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        system::start_write_back(&file);
         Ok((staged, file))
     }
 
     /// Moves the new content into place for good. The caller has to sync the directory.
     pub fn publish(mut self) -> io::Result<()> {
-        fs::rename(&self.temporary, &self.path)?;
+        system::rename(&self.temporary, &self.path)?;
         self.placement = StagedPlacement::Kept;
         Ok(())
     }
 
     /// Moves the new content into place. [`StagedFile::commit`] makes that final; dropping undoes it.
     pub fn publish_uncommitted(&mut self) -> io::Result<()> {
-        self.placement = match renameat_with(CWD, &self.temporary, CWD, &self.path, RenameFlags::EXCHANGE) {
+        self.placement = match system::exchange(&self.temporary, &self.path) {
             Ok(()) => StagedPlacement::Exchanged,
-            Err(Errno::NOENT) => {
-                fs::rename(&self.temporary, &self.path)?;
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                system::rename(&self.temporary, &self.path)?;
                 StagedPlacement::New
             }
             // Some file systems cannot exchange files. The change is final there.
-            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-                fs::rename(&self.temporary, &self.path)?;
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                system::rename(&self.temporary, &self.path)?;
                 StagedPlacement::Kept
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         };
         Ok(())
     }
@@ -244,7 +236,7 @@ impl Drop for StagedFile {
         // If this fails a temporary file is removed at the next start.
         let _ = match self.placement {
             StagedPlacement::Beside => fs::remove_file(&self.temporary),
-            StagedPlacement::Exchanged => fs::rename(&self.temporary, &self.path),
+            StagedPlacement::Exchanged => system::rename(&self.temporary, &self.path),
             StagedPlacement::New => fs::remove_file(&self.path),
             StagedPlacement::Kept => Ok(()),
         };
@@ -253,7 +245,7 @@ impl Drop for StagedFile {
 
 /// Syncs renames and removals in a directory to disk.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    sync_file(&File::open(path)?)
+    system::open_folder(path)?.map_or(Ok(()), |folder| sync_file(&folder))
 }
 
 /// Syncs a file to disk.
@@ -276,10 +268,7 @@ pub fn is_temporary(path: &Path) -> bool {
 
 /// Bytes that this process can still write to the file system of `folder`.
 pub fn free_space(folder: &Path) -> io::Result<u64> {
-    let status = rustix::fs::statvfs(folder)?;
-    // Some blocks are reserved for root.
-    let blocks = if rustix::process::geteuid().is_root() { status.f_bfree } else { status.f_bavail };
-    Ok(blocks.saturating_mul(status.f_frsize))
+    Ok(system::disk_usage(folder)?.writable)
 }
 
 /// Whether an error means that the disk is full, or the user's quota.
@@ -314,13 +303,7 @@ fn reason_of_directory(path: &Path, source: &io::Error) -> String {
 
 fn lock(directory: &Path) -> Result<File, DataDirError> {
     let path = directory.join("lock");
-    let mut file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(FILE_MODE)
-        .open(&path)
+    let mut file = system::create(&path, IfExists::Keep, PRIVATE)
         .map_err(|source| data_dir_error(directory, format!("cannot open its lock file: {source}")))?;
     match file.try_lock() {
         Ok(()) => {}
@@ -360,6 +343,7 @@ fn read_node_id(path: &Path) -> Result<Option<String>, DataDirError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    #[cfg(target_os = "linux")]
     use crate::simulation::synced_files;
 
     const FRESH: Uuid = Uuid::from_u128(0x1111_2222_3333_4444_5555_6666_7777_8888);
@@ -409,12 +393,14 @@ mod tests {
         let first = DataDir::open(directory.path()).unwrap();
         let text = reason(DataDir::open(directory.path()).unwrap_err());
         assert!(text.contains(directory.path().to_str().unwrap()), "{text}");
-        assert!(text.contains(&format!("process {}", std::process::id())), "{text}");
+        // Windows lets nobody else read a locked file.
+        assert!(cfg!(windows) || text.contains(&format!("process {}", std::process::id())), "{text}");
         drop(first);
         DataDir::open(directory.path()).unwrap();
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn the_error_for_an_unusable_directory_names_its_path() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("file");
@@ -434,6 +420,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn names_of_new_directories_are_on_the_disk() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a/b");
@@ -445,7 +432,9 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn access_of_other_users_is_removed() {
+        use std::os::unix::fs::PermissionsExt as _;
         let directory = tempfile::tempdir().unwrap();
         let (folder, file) = (directory.path().join("raft"), directory.path().join("raft/log.mark"));
         fs::create_dir(&folder).unwrap();
@@ -459,6 +448,7 @@ mod tests {
 
     /// Uses more files than are open at once. Each is synced under its temporary name.
     #[test]
+    #[cfg(target_os = "linux")]
     fn every_file_of_a_batch_is_synced_before_it_has_its_name() {
         let directory = tempfile::tempdir().unwrap();
         let files: Vec<_> =

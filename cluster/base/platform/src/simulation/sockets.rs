@@ -141,6 +141,12 @@ pub enum UdpSocket {
     Simulated(simulated::UdpSocket, IpAddr),
 }
 
+impl From<real::UdpSocket> for UdpSocket {
+    fn from(socket: real::UdpSocket) -> Self {
+        Self::Real(socket)
+    }
+}
+
 impl UdpSocket {
     pub async fn bind(address: impl SocketAddress) -> io::Result<Self> {
         if !turmoil::in_simulation() {

@@ -501,6 +501,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn the_system_s_log_gets_lines_by_their_importance_whenever_it_is_there() {
         let _turn = TURN.blocking_lock();
         let folder = tempfile::tempdir().unwrap();

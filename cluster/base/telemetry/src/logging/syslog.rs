@@ -1,9 +1,9 @@
 //! Sends log lines to syslog over its local socket.
 
-use std::{io, os::unix::net::UnixDatagram, path::PathBuf, process, time::Duration};
+use std::{io, path::PathBuf, process, time::Duration};
 
-/// The socket of the syslog daemon.
-const SOCKET: &str = "/dev/log";
+use usher_platform::service::SyslogSocket;
+
 /// Timeout of a write. Meanwhile the writer thread handles no other line.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Names of the facilities by their number in RFC 5424; `None` for those without a usual name.
@@ -45,10 +45,10 @@ impl SyslogTarget {
     /// The local daemon, with the facility of this name (`LOCAL0`, `DAEMON`, …). Case is ignored.
     pub fn for_facility(facility: &str) -> Option<Self> {
         let matches = |known: &Option<&str>| known.is_some_and(|known| known.eq_ignore_ascii_case(facility));
-        FACILITIES.iter().position(matches).map(|facility| Self { facility, socket: SOCKET.into() })
+        Some(Self { facility: FACILITIES.iter().position(matches)?, socket: SyslogSocket::default_path().ok()? })
     }
 
-    #[cfg(test)]
+    #[cfg(all(test, unix))]
     pub(super) fn at(self, socket: PathBuf) -> Self {
         Self { socket, ..self }
     }
@@ -57,7 +57,7 @@ impl SyslogTarget {
 /// A connection to the daemon, which is reopened after an error.
 pub(super) struct SyslogConnection {
     to: SyslogTarget,
-    socket: Option<UnixDatagram>,
+    socket: Option<SyslogSocket>,
 }
 
 impl SyslogConnection {
@@ -73,9 +73,7 @@ impl SyslogConnection {
         if self.socket.as_ref().is_some_and(|socket| socket.send(packet.as_bytes()).is_ok()) {
             return Ok(());
         }
-        let socket = UnixDatagram::unbound()?;
-        socket.set_write_timeout(Some(WRITE_TIMEOUT))?;
-        socket.connect(&self.to.socket)?;
+        let socket = SyslogSocket::connect(&self.to.socket, WRITE_TIMEOUT)?;
         socket.send(packet.as_bytes())?;
         self.socket = Some(socket);
         Ok(())

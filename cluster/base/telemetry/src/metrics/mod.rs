@@ -104,9 +104,9 @@ impl AgentMetrics {
 
     fn update_process_gauges(&self) {
         let set = |name, value| self.set_gauge(name, Vec::new(), value);
-        let memory = memory(&std::fs::read_to_string("/proc/self/status").unwrap_or_default());
-        set("runtime.alloc_bytes", memory.private as f64);
-        set("runtime.sys_bytes", memory.resident as f64);
+        let usage = usher_platform::host::process_usage();
+        set("runtime.alloc_bytes", usage.private_memory.or(usage.resident_memory).unwrap_or_default() as f64);
+        set("runtime.sys_bytes", usage.resident_memory.unwrap_or_default() as f64);
         set("runtime.num_tasks", tokio::runtime::Handle::current().metrics().num_alive_tasks() as f64);
     }
 
@@ -165,30 +165,11 @@ fn labelled(pattern: &str) -> String {
     pattern.trim_start_matches('/').replace('/', "_")
 }
 
-/// Memory in use, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Memory {
-    /// Anonymous memory of this process.
-    private: u64,
-    /// Resident memory, mapped files included.
-    resident: u64,
-}
-
-/// Parses `/proc/self/status`.
-fn memory(status: &str) -> Memory {
-    let size = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-        let kilobytes: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
-        Some(kilobytes.saturating_mul(1024))
-    };
-    Memory { private: size("RssAnon").unwrap_or_default(), resident: size("VmRSS").unwrap_or_default() }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::{AgentMetrics, Memory, dotted, memory, timestamp};
+    use super::{AgentMetrics, dotted, timestamp};
 
     #[test]
     fn requests_are_told_to_prometheus() {
@@ -207,12 +188,5 @@ mod tests {
         assert_eq!(dotted("/v1/agent/self"), ".v1.agent.self");
         assert_eq!(dotted("/v1/catalog/node/"), ".v1.catalog.node._");
         assert_eq!(timestamp(179_534_337), "2026-11-22 10:29:30 +0000 UTC");
-    }
-
-    #[test]
-    fn memory_of_the_process() {
-        let status = "Name:\tx\nVmRSS:\t   2048 kB\nRssAnon:\t 1024 kB\n";
-        assert_eq!(memory(status), Memory { private: 1_048_576, resident: 2_097_152 });
-        assert_eq!(memory(""), Memory::default());
     }
 }

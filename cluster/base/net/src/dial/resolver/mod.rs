@@ -24,10 +24,10 @@ use hickory_resolver::{
     Hosts, TokioResolver,
     config::{LookupIpStrategy, NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts},
     net::{DnsError, NetError, NoRecords, runtime::TokioRuntimeProvider},
-    system_conf::parse_resolv_conf,
 };
 use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::Instant};
+use usher_platform::host::{self, ResolverSettings};
 
 use crate::error_text;
 
@@ -43,9 +43,9 @@ const MAX_INFLIGHT_QUERIES: usize = 1024;
 /// Addresses used of one name.
 const MAX_ADDRESSES: usize = 16;
 
-/// The resolver with this host's files.
+/// The resolver with this host's settings.
 pub static SYSTEM_RESOLVER: LazyLock<HostResolver> =
-    LazyLock::new(|| HostResolver::new("/etc/resolv.conf".into(), "/etc/hosts".into(), None));
+    LazyLock::new(|| HostResolver::new(None, host::hosts_file(), None));
 
 /// A name without an address.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -62,7 +62,8 @@ pub enum ResolveError {
 
 /// The two files, read again after changes.
 pub struct HostResolver {
-    resolv_conf: PathBuf,
+    /// In place of the settings of this host.
+    resolv_conf: Option<PathBuf>,
     hosts: PathBuf,
     /// Port of the resolvers, if not 53.
     port: Option<u16>,
@@ -72,7 +73,7 @@ pub struct HostResolver {
 #[derive(Clone)]
 struct CachedFiles {
     files: ResolverFiles,
-    modified: FileTimes,
+    version: FilesVersion,
     checked_at: Instant,
 }
 
@@ -83,11 +84,11 @@ struct ResolverFiles {
     resolver: TokioResolver,
 }
 
-/// Modification times of the files.
-type FileTimes = [Option<SystemTime>; 2];
+/// The resolvers' settings, and the modification time of the hosts file.
+type FilesVersion = (Result<ResolverSettings, ErrorKind>, Option<SystemTime>);
 
 impl HostResolver {
-    fn new(resolv_conf: PathBuf, hosts: PathBuf, port: Option<u16>) -> Self {
+    fn new(resolv_conf: Option<PathBuf>, hosts: PathBuf, port: Option<u16>) -> Self {
         Self { resolv_conf, hosts, port, current: Mutex::default() }
     }
 
@@ -121,12 +122,12 @@ impl HostResolver {
         };
         let checked_at = Instant::now();
         let read = spawn_blocking(move || -> Result<CachedFiles, ResolveError> {
-            let modified = self.modified();
+            let version = self.version();
             let files = match previous {
-                Some(previous) if previous.modified == modified => previous.files,
-                _ => self.read()?,
+                Some(previous) if previous.version == version => previous.files,
+                _ => self.read(&version.0)?,
             };
-            Ok(CachedFiles { files, modified, checked_at })
+            Ok(CachedFiles { files, version, checked_at })
         });
         let current = read.await.map_err(|error| ResolveError::Other(error.to_string()))??;
         let files = current.files.clone();
@@ -134,12 +135,13 @@ impl HostResolver {
         Ok(files)
     }
 
-    fn modified(&self) -> FileTimes {
-        [&self.resolv_conf, &self.hosts].map(|path| fs::metadata(path).and_then(|it| it.modified()).ok())
+    fn version(&self) -> FilesVersion {
+        let settings = self.resolv_conf.as_deref().map_or_else(host::resolver_settings, ResolverSettings::read);
+        (settings.map_err(|error| error.kind()), fs::metadata(&self.hosts).and_then(|it| it.modified()).ok())
     }
 
-    fn read(&self) -> Result<ResolverFiles, ResolveError> {
-        let (servers, mut options) = self.servers();
+    fn read(&self, settings: &Result<ResolverSettings, ErrorKind>) -> Result<ResolverFiles, ResolveError> {
+        let (servers, mut options) = servers(settings);
         // Each resolver may know different names, so a negative response is not final if there are several.
         let trusted = servers.name_servers().len() < 2;
         let (domain, search, mut servers) = servers.into_parts();
@@ -162,42 +164,32 @@ impl HostResolver {
         Ok(ResolverFiles { hosts: Arc::new(self.read_hosts()), resolver })
     }
 
-    /// Without `resolv.conf`, or without a resolver in it, the default is one on this host (resolv.conf(5)).
-    fn servers(&self) -> (ResolverConfig, ResolverOpts) {
-        let local = || {
-            let server = NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into());
-            (ResolverConfig::from_name_servers(vec![server]), ResolverOpts::default())
-        };
-        match fs::read(&self.resolv_conf).map(parse_resolv_conf) {
-            Ok(Ok(read)) => read,
-            Ok(Err(error)) => {
-                tracing::warn!(
-                    target: "agent.checks", path = %self.resolv_conf.display(), %error,
-                    "resolv.conf has no name server"
-                );
-                local()
-            }
-            Err(error) => {
-                self.warn_unreadable(&self.resolv_conf, &error);
-                local()
-            }
-        }
-    }
-
     fn read_hosts(&self) -> Hosts {
         let mut hosts = Hosts::default();
         let read = fs::File::open(&self.hosts).and_then(|file| hosts.read_hosts_conf(file));
-        if let Err(error) = read {
-            self.warn_unreadable(&self.hosts, &error);
+        if let Some(error) = read.err().filter(|error| error.kind() != ErrorKind::NotFound) {
+            tracing::warn!(target: "agent.checks", path = %self.hosts.display(), %error, "Cannot read the hosts file");
         }
         hosts
     }
+}
 
-    fn warn_unreadable(&self, path: &std::path::Path, error: &io::Error) {
-        if error.kind() != ErrorKind::NotFound {
-            tracing::warn!(target: "agent.checks", path = %path.display(), %error, "Cannot read the hosts file");
+/// Without settings, or without a resolver in them, the default is one on this host (resolv.conf(5)).
+fn servers(settings: &Result<ResolverSettings, ErrorKind>) -> (ResolverConfig, ResolverOpts) {
+    let mut options = ResolverOpts::default();
+    match settings {
+        Ok(ResolverSettings { servers, domain, search, ndots, timeout, attempts, edns }) if !servers.is_empty() => {
+            (options.ndots, options.timeout, options.attempts, options.edns0) = (*ndots, *timeout, *attempts, *edns);
+            let name = |text: &String| Name::from_str_relaxed(text).ok();
+            let servers = servers.iter().copied().map(NameServerConfig::udp_and_tcp).collect();
+            let (domain, search) = (domain.as_ref().and_then(name), search.iter().filter_map(name).collect());
+            return (ResolverConfig::from_parts(domain, search, servers), options);
         }
+        Ok(_) => tracing::warn!(target: "agent.checks", "resolv.conf has no name server"),
+        Err(ErrorKind::NotFound) => {}
+        Err(error) => tracing::warn!(target: "agent.checks", %error, "Cannot read the resolvers of this host"),
     }
+    (ResolverConfig::from_name_servers(vec![NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into())]), options)
 }
 
 /// A name's addresses in the hosts file, of both families: a lookup in `resolver` would query DNS for the family that

@@ -53,7 +53,7 @@ fn names(folder: &TempDir, port: u16, resolv_conf: &str, hosts: &str) -> &'stati
         path
     });
     let [resolv_conf, hosts] = files;
-    Box::leak(Box::new(HostResolver::new(resolv_conf, hosts, Some(port))))
+    Box::leak(Box::new(HostResolver::new(Some(resolv_conf), hosts, Some(port))))
 }
 
 #[tokio::test]
@@ -75,6 +75,7 @@ async fn the_hosts_file_comes_first_then_the_resolvers() {
 
 /// The first resolver answers at once that it failed, the second one a little later with an address.
 #[tokio::test]
+#[cfg(target_os = "linux")]
 async fn the_next_resolver_is_asked_after_a_failure() {
     let first = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port is free");
     let port = first.local_addr().expect("bound").port();

@@ -48,7 +48,8 @@ impl DatagramIo {
                 }
             },
         };
-        tracing::debug!(io_uring = ring.is_some(), "serving DNS over UDP");
+        let backend = if ring.is_some() { "io_uring" } else { "recvmmsg" };
+        tracing::debug!(io_uring = ring.is_some(), backend, "serving DNS over UDP");
         let source = ring.map_or_else(
             || ReceiveBackend::Mmsg(MmsgBatch::new(wildcard)),
             |ring| ReceiveBackend::Uring(Box::new(ring)),

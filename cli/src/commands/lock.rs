@@ -5,16 +5,13 @@
 //!      └─ renewed in the background
 //! ```
 
-mod child;
-
 use std::{
-    io,
+    io::{self, IsTerminal as _},
     pin::{Pin, pin},
-    process::{ExitCode, ExitStatus},
+    process::{ExitCode, ExitStatus, Stdio},
     time::Duration,
 };
 
-use rustix::process::Signal;
 use tokio::time::timeout;
 use usher_client::{
     ApiClient,
@@ -28,8 +25,9 @@ use usher_client::{
         renewal::{self, SessionRenewal},
         session::LockSession,
     },
-    subprocess::{ChildCommand, CommandSignals, describe_exit},
+    subprocess::{ChildCommand, ChildProcess, Signal, describe_exit, listen_for_signals},
 };
+use usher_platform::process::Signals;
 use usher_syntax::{duration, values::go_int};
 
 use super::error::{CommandError, ErrorContext};
@@ -134,7 +132,7 @@ impl LockOptions {
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let options = LockOptions::from_args(args)?;
     let _agent = client.agent_self().await.context("Error querying agent")?;
-    let signals = CommandSignals::listen().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+    let signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     let open_result = LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await;
     let store = open_result.context("Lock acquisition failed: failed to create session")?;
     let keys = LockKeys::new(&options.prefix, options.holders, store.id());
@@ -159,7 +157,7 @@ struct LockRun<'a> {
     plan: &'a LockOptions,
     keys: &'a LockKeys,
     store: &'a LockSession<'a>,
-    signals: CommandSignals,
+    signals: Signals,
     out: &'a mut Output,
 }
 
@@ -196,7 +194,7 @@ impl LockRun<'_> {
     async fn run_child(&mut self, mut renewing: SessionEndFuture<'_>) -> Result<ExitCode, CommandError> {
         self.print_verbose("Starting handler")?;
         let command = ChildCommand::from_words(&self.plan.child, self.args.shell);
-        let mut program = match child::start(&command, self.args.pass_stdin) {
+        let mut program = match start_child(&command, self.args.pass_stdin) {
             Ok(program) => program,
             Err(error) => {
                 self.out.problem(format!("Error starting handler: {error}"));
@@ -213,7 +211,7 @@ impl LockRun<'_> {
                     return Ok(self.code(succeeded));
                 }
                 signal = self.signals.next() => match signal {
-                    Signal::USR1 | Signal::USR2 => program.signal(signal),
+                    Signal::User1 | Signal::User2 => program.signal(signal),
                     _ => break "Shutdown triggered, killing child",
                 },
                 _ = &mut watching => break "Lock lost, killing child",
@@ -280,7 +278,15 @@ impl LockRun<'_> {
     }
 }
 
+/// Starts the program. Killing this command releases the lock, so the program must end with it.
+fn start_child(command: &ChildCommand, pass_stdin: bool) -> io::Result<ChildProcess> {
+    let (_, mut process) = command.to_process();
+    process.stdin(if pass_stdin { Stdio::inherit() } else { Stdio::null() });
+    process.env("CONSUL_LOCK_HELD", "true").env("USHER_LOCK_HELD", "true");
+    ChildProcess::start_tied(&mut process, pass_stdin && io::stdin().is_terminal())
+}
+
 /// Waits for a signal that ends this command.
-async fn next_shutdown_signal(signals: &mut CommandSignals) {
-    while matches!(signals.next().await, Signal::USR1 | Signal::USR2) {}
+async fn next_shutdown_signal(signals: &mut Signals) {
+    while matches!(signals.next().await, Signal::User1 | Signal::User2) {}
 }

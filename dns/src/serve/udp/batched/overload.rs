@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 /// Limits for one thread.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::serve) struct OverloadLimits {
+pub(in crate::serve::udp) struct OverloadLimits {
     /// Queries that have waited at least this long, with others behind them, are late. Must be above zero.
-    pub(in crate::serve) late: Duration,
+    pub(in crate::serve::udp) late: Duration,
     /// How long late queries are still answered. A full receive buffer is answered within this time.
-    pub(in crate::serve) grace: Duration,
+    pub(in crate::serve::udp) grace: Duration,
     /// After this time without late queries the state is reset.
-    pub(in crate::serve) memory: Duration,
+    pub(in crate::serve::udp) memory: Duration,
 }
 
 impl Default for OverloadLimits {

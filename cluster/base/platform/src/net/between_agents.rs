@@ -7,9 +7,10 @@
 
 use std::{
     io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr},
 };
 
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::TcpSocket;
 #[cfg(not(feature = "simulation"))]
 pub use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -28,9 +29,28 @@ pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         return TcpListener::bind(address).await;
     }
     let socket = socket_for(address)?;
-    socket.set_reuseaddr(true)?;
+    super::system::allow_restart(&SockRef::from(&socket))?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        super::system::include_ipv4(&SockRef::from(&socket))?;
+    }
     socket.bind(address)?;
     Ok(socket.listen(BACKLOG)?.into())
+}
+
+/// Opens the socket for datagrams of other agents.
+pub async fn listen_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::is_running() {
+        return UdpSocket::bind(address).await;
+    }
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        super::system::include_ipv4(&socket)?;
+    }
+    super::system::prepare_udp(&socket);
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(tokio::net::UdpSocket::from_std(socket.into())?.into())
 }
 
 /// Connects to `address` from the address `source` of this host. The system selects one if that is unspecified, or of the

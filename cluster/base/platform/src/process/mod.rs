@@ -1,34 +1,72 @@
-//! A running program, which may lead a process group of its own.
+//! Processes: children and their groups, signals, the shell, and the limit of open files.
+//!
+//! A group is a process group on Unix, and a job object on Windows.
+
+#[cfg(unix)]
+mod guard;
+#[cfg(linux)]
+mod linux;
+mod signal;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
 
 use std::{io, process::ExitStatus, time::Duration};
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, waitpgid};
 use tokio::{
     process::{Child, ChildStderr, ChildStdin, ChildStdout, Command},
     time::{sleep, timeout},
 };
 
+#[cfg(all(unix, not(linux)))]
+use self::guard::GuardProcess as ParentTie;
+#[cfg(linux)]
+use self::linux::ParentTie;
+#[cfg(unix)]
+use self::unix as system;
+#[cfg(windows)]
+pub(crate) use self::windows::raise;
+#[cfg(windows)]
+use self::windows::{self as system, ParentTie};
+pub use self::{
+    signal::Signal,
+    system::{
+        OutputPipe, ProcessGroup, Signals, exit_signal, forget_variable, is_in_foreground, open_file_limit,
+        raise_open_file_limit, shell, signal_number, user_shell, with_main_stack,
+    },
+};
+
 /// Interval of checks for processes that the program has left running.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A running program.
+/// A running program, which may lead a group of its own.
 pub struct ChildProcess {
     child: Child,
     group: Option<ProcessGroup>,
+    _tie: Option<ParentTie>,
 }
 
 impl ChildProcess {
-    /// Starts a program in the process group of this process.
+    /// Starts a program in the group of this process.
     pub fn start(command: &mut Command) -> io::Result<Self> {
-        Ok(Self { child: command.spawn()?, group: None })
+        Ok(Self { child: command.spawn()?, group: None, _tie: None })
     }
 
-    /// Starts a program as the leader of its own process group. The whole group is killed on drop, unless the program has
-    /// ended by itself.
+    /// Starts a program as the leader of its own group. The whole group is killed on drop, unless the program has ended by
+    /// itself.
     pub fn start_group(command: &mut Command) -> io::Result<Self> {
-        let child = command.process_group(0).kill_on_drop(true).spawn()?;
-        let group = Some(ProcessGroup::from_leader(&child));
-        Ok(Self { child, group })
+        let (child, group) = ProcessGroup::spawn(command.kill_on_drop(true))?;
+        Ok(Self { child, group: Some(group), _tie: None })
+    }
+
+    /// Like [`Self::start_group`], and the program is terminated even if this process is killed. On Unix only the
+    /// foreground group may read from a terminal, so a program that `reads_terminal` gets no group of its own there.
+    pub fn start_tied(command: &mut Command, reads_terminal: bool) -> io::Result<Self> {
+        let has_group = !reads_terminal || cfg!(windows);
+        let tie = ParentTie::prepare(command.kill_on_drop(true), has_group)?;
+        let started = if has_group { Self::start_group(command) } else { Self::start(command) }?;
+        Ok(Self { _tie: Some(tie), ..started })
     }
 
     /// Takes the pipes to the program's input, output and errors.
@@ -53,17 +91,13 @@ impl ChildProcess {
     pub fn signal(&self, signal: Signal) {
         match &self.group {
             Some(group) => group.signal(signal),
-            None => {
-                let id = self.child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-                // The program may have just ended.
-                let _gone = id.map(|id| kill_process(id, signal));
-            }
+            None => system::signal_child(&self.child, signal),
         }
     }
 
     /// Terminates the program and all processes that it has started. `None` if some remain after `limit`.
     pub async fn terminate(&mut self, limit: Duration) -> Option<io::Result<ExitStatus>> {
-        self.signal(Signal::TERM);
+        self.signal(Signal::Terminate);
         let ending = async {
             let status = self.child.wait().await;
             while self.group.as_ref().is_some_and(ProcessGroup::is_alive) {
@@ -78,7 +112,7 @@ impl ChildProcess {
 
     /// Kills the remaining processes.
     pub async fn kill(&mut self) -> io::Result<ExitStatus> {
-        self.signal(Signal::KILL);
+        self.signal(Signal::Kill);
         self.wait().await
     }
 
@@ -89,39 +123,5 @@ impl ChildProcess {
     }
 }
 
-/// A process group. It is killed on drop, unless [`Self::disarm`] was called.
-#[derive(Debug)]
-struct ProcessGroup(Option<Pid>);
-
-impl ProcessGroup {
-    /// Group of a process that was started as its leader (`process_group(0)`).
-    fn from_leader(leader: &Child) -> Self {
-        Self(leader.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw))
-    }
-
-    /// Lets the remaining processes continue after the drop.
-    fn disarm(&mut self) {
-        self.0 = None;
-    }
-
-    /// Sends a signal to the whole group. It is no error if the group is empty.
-    fn signal(&self, signal: Signal) {
-        if let Some(leader) = self.0 {
-            let _gone = kill_process_group(leader, signal);
-        }
-    }
-
-    /// Whether processes remain after the leader has ended. Ended processes that this process has inherited are reaped,
-    /// which happens if it is the first one in a container.
-    fn is_alive(&self) -> bool {
-        let Some(leader) = self.0 else { return false };
-        while let Ok(Some(_)) = waitpgid(leader, WaitOptions::NOHANG) {}
-        test_kill_process_group(leader).is_ok()
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
-    }
-}
+#[cfg(test)]
+mod tests;

@@ -1,23 +1,26 @@
 //! A child process in its own process group, with its output in a file. It is killed on drop at the latest.
 //!
-//! Dropping kills the whole group. If the test itself is killed, the kernel kills the process. That signal is tied to
+//! Dropping kills the whole group. If the test itself is killed, Linux kills the process. That signal is tied to
 //! the thread that started the process, so start long-lived processes from the test's main thread.
+
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
 
 use std::{
     fs::{self, File},
     io::{self, PipeReader, PipeWriter},
-    os::unix::{
-        fs::PermissionsExt as _,
-        process::{CommandExt as _, ExitStatusExt as _},
-    },
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group, set_parent_process_death_signal};
-
-use crate::{poll::within, programs::search_path, secrets};
+#[cfg(unix)]
+pub use self::unix::{Signal, exit_code, is_running, isolate, kill_group, make_program, send_signal, separate};
+#[cfg(windows)]
+pub use self::windows::{Signal, exit_code, is_running, isolate, kill_group, make_program, send_signal, separate};
+use crate::{poll::within, secrets};
 
 /// A running process and its log file.
 #[derive(Debug)]
@@ -94,25 +97,6 @@ impl Drop for ChildProcess {
     }
 }
 
-/// Puts the command into its own process group. Unless it has a `PATH` of its own, it gets [`search_path`].
-pub fn separate(command: &mut Command) -> &mut Command {
-    if !command.get_envs().any(|(name, _)| name == "PATH") {
-        command.env("PATH", search_path());
-    }
-    command.process_group(0)
-}
-
-/// Like [`separate`], and has the kernel kill the process when this thread ends. That takes a `fork` of the whole test
-/// program, so it is for processes that do not end by themselves.
-pub fn isolate(command: &mut Command) -> &mut Command {
-    separate(command);
-    // SAFETY: between fork and exec only async-signal-safe calls are allowed; this is the one system call prctl.
-    unsafe {
-        command.pre_exec(|| set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from));
-    }
-    command
-}
-
 /// Tells when a file or socket that this process has closed is really closed.
 ///
 /// While another thread starts a process, that one has copies of all descriptors until it executes its program. So long a
@@ -139,31 +123,6 @@ impl CloseBarrier {
 pub fn write_script(path: &Path, text: &str) {
     let barrier = CloseBarrier::before_open();
     fs::write(path, text).expect("a file can be written");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("a file can be made a program");
+    make_program(path);
     barrier.wait();
-}
-
-/// Sends a signal to a child that has not been waited for.
-pub fn send_signal(child: &Child, signal: Signal) {
-    let _ = kill_process(pid(child), signal);
-}
-
-/// Kills a child and its process group.
-pub fn kill_group(child: &Child) {
-    let _ = kill_process_group(pid(child), Signal::KILL);
-}
-
-/// The exit code, or the negated signal number if a signal ended the process.
-pub fn exit_code(status: ExitStatus) -> i32 {
-    status.code().or_else(|| status.signal().map(|signal| -signal)).unwrap_or(i32::MIN)
-}
-
-fn pid(child: &Child) -> Pid {
-    Pid::from_child(child)
-}
-
-/// Whether a process runs. Zombies do not count.
-pub fn is_running(id: u32) -> bool {
-    let status = fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
-    !status.is_empty() && !status.contains(") Z ")
 }

@@ -11,25 +11,14 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use socket2::{Domain, Protocol, Socket, Type};
+use super::{super::unbound_socket, LOOK_UP};
 
-use super::LOOK_UP;
-
-/// Receive buffer in bytes, for requests that arrive while the thread is busy. The system counts its overhead as well,
-/// so about 2,700 queries fit. It drops those that arrive when the buffer is full.
-const RECEIVE_BUFFER: usize = 1 << 20;
 /// The request for the arrival time of the last received datagram (`linux/sockios.h`; not in libc).
 const SIOCGSTAMPNS: u64 = 0x8907;
 
 /// Binds a socket to `address`, which it can share with other sockets of this agent.
-pub(in crate::serve) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_reuse_port(true)?;
-    // A smaller buffer than requested is no reason to fail.
-    let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+pub(in crate::serve::udp) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = unbound_socket(address)?;
     socket.set_read_timeout(Some(LOOK_UP))?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from(socket);
@@ -42,7 +31,7 @@ pub(in crate::serve) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 /// Ends the wait of all readers of the socket.
-pub(in crate::serve) fn wake(socket: &UdpSocket) {
+pub(in crate::serve::udp) fn wake(socket: &UdpSocket) {
     // SAFETY: no memory is involved. On an unconnected UDP socket the call reports ENOTCONN, but Linux marks the socket
     // as shut down all the same and wakes its readers.
     let _ = unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RD) };

@@ -2,15 +2,16 @@
 
 use std::{
     collections::HashSet,
-    io::Write,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     os::fd::AsRawFd,
+    sync::Arc,
     thread::{self, JoinHandle},
 };
 
 use usher_dns_core::policy::DnsPolicy;
 
 use super::*;
+use crate::serve::{server_state::DnsServerState, shared_counters::SharedCounters, udp::WorkerStop};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Every query that has waited is late, and dropped at once.
@@ -42,8 +43,7 @@ fn query(id: u16, extra: usize) -> Vec<u8> {
 }
 
 struct RunningWorker {
-    stop: Arc<AtomicBool>,
-    shutdown_pipe: io::PipeWriter,
+    stop: Arc<WorkerStop>,
     socket: Arc<UdpSocket>,
     counters: Arc<SharedCounters>,
     backend: DatagramBackend,
@@ -57,29 +57,24 @@ fn start(backend: DatagramBackend, socket: &Arc<UdpSocket>, limits: OverloadLimi
     let entered = runtime.enter();
     let state = DnsServerState::new(DnsPolicy::default(), &[address], crate::serve::DnsSources::default()).unwrap();
     drop(entered);
-    let (shutdown_reader, shutdown_pipe) = io::pipe().unwrap();
     let worker = UdpWorker {
         socket: socket.clone(),
         address,
         state: Arc::new(state),
         counters: Arc::default(),
-        stop: Arc::default(),
-        shutdown_pipe: Arc::new(shutdown_reader),
+        stop: Arc::new(WorkerStop::new().unwrap()),
         runtime: runtime.handle().clone(),
-        seed: 1,
         workers: 1,
         backend,
-        limits,
     };
     let (stop, counters) = (worker.stop.clone(), worker.counters.clone());
-    let thread = thread::spawn(move || worker.run());
-    RunningWorker { stop, shutdown_pipe, socket: socket.clone(), counters, backend, thread, _runtime: runtime }
+    let thread = thread::spawn(move || worker.run_batches(limits));
+    RunningWorker { stop, socket: socket.clone(), counters, backend, thread, _runtime: runtime }
 }
 
 impl RunningWorker {
-    fn stop(mut self) -> u64 {
-        self.stop.store(true, Ordering::Relaxed);
-        self.shutdown_pipe.write_all(&[0]).unwrap();
+    fn stop(self) -> u64 {
+        self.stop.set();
         wake(&self.socket);
         assert_eq!(self.thread.join().unwrap(), self.backend, "the backend that ran");
         self.counters.overloaded()

@@ -1,0 +1,44 @@
+//! Errors of the system that [`io::ErrorKind`] does not tell apart.
+
+use std::io;
+
+#[cfg(unix)]
+mod codes {
+    pub(super) const EXHAUSTED: [i32; 4] = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM];
+    pub(super) const TOO_LARGE: i32 = libc::EMSGSIZE;
+    pub(super) const DISK_FULL: i32 = libc::ENOSPC;
+}
+
+#[cfg(windows)]
+mod codes {
+    use windows_sys::Win32::{
+        Foundation::{ERROR_DISK_FULL, ERROR_NO_SYSTEM_RESOURCES, ERROR_NOT_ENOUGH_MEMORY},
+        Networking::WinSock::{WSAEMFILE, WSAEMSGSIZE, WSAENOBUFS},
+    };
+
+    pub(super) const EXHAUSTED: [i32; 4] =
+        [WSAEMFILE, WSAENOBUFS, ERROR_NOT_ENOUGH_MEMORY as i32, ERROR_NO_SYSTEM_RESOURCES as i32];
+    pub(super) const TOO_LARGE: i32 = WSAEMSGSIZE;
+    pub(super) const DISK_FULL: i32 = ERROR_DISK_FULL as i32;
+}
+
+/// Whether this host or this process has no file descriptors or memory left.
+pub fn is_exhausted(error: &io::Error) -> bool {
+    error.raw_os_error().is_some_and(|code| codes::EXHAUSTED.contains(&code))
+}
+
+/// Whether a datagram is too large for its path.
+pub fn is_too_large(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(codes::TOO_LARGE)
+}
+
+/// The system's own error for a full disk.
+pub fn disk_full() -> io::Error {
+    io::Error::from_raw_os_error(codes::DISK_FULL)
+}
+
+/// The result of a call of Windows that returns 0 if it fails.
+#[cfg(windows)]
+pub(crate) fn check(returned: i32) -> io::Result<()> {
+    if returned == 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}

@@ -1,0 +1,19 @@
+//! Calls for files in place of Linux's own.
+
+use std::{fs, io, path::Path};
+
+/// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system has no hard links. A crash may
+/// leave a third file, whose name ends as that of `temporary` does.
+pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
+    let old = temporary.with_extension("old").with_added_extension(temporary.extension().unwrap_or_default());
+    let _missing = fs::remove_file(&old);
+    match fs::hard_link(path, &old) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io::ErrorKind::Unsupported.into()),
+        linked => linked?,
+    }
+    fs::rename(temporary, path).inspect_err(|_| drop(fs::remove_file(&old)))?;
+    fs::rename(&old, temporary).inspect_err(|_| drop(fs::rename(&old, path)))
+}
+
+/// The sync does all the work.
+pub(crate) fn start_write_back(_: &fs::File) {}

@@ -1,0 +1,46 @@
+//! The host: its name, accounts and resolvers, and the kernel's statistics.
+
+#[cfg(all(unix, not(linux)))]
+mod fallback;
+#[cfg(linux)]
+mod linux;
+mod resolvers;
+#[cfg(unix)]
+mod unix;
+mod usage;
+#[cfg(windows)]
+mod windows;
+
+use std::{io, path::PathBuf};
+
+#[cfg(all(unix, not(linux)))]
+pub use self::fallback::{group_id, process_usage, user_id};
+#[cfg(linux)]
+pub use self::linux::{group_id, process_usage, user_id};
+#[cfg(unix)]
+pub use self::unix::{hosts_file, kernel_version, name, resolver_settings, use_builtin_name_sources};
+#[cfg(windows)]
+pub use self::windows::{
+    group_id, hosts_file, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
+};
+pub use self::{resolvers::ResolverSettings, usage::ProcessUsage};
+use crate::system::{IS_LINUX, unavailable};
+
+/// The path of one of Linux's reports, such as `meminfo` or `self/task`.
+pub fn kernel_report(name: &str) -> io::Result<PathBuf> {
+    if IS_LINUX { Ok(PathBuf::from("/proc").join(name)) } else { Err(unavailable("this report of the kernel")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_process_knows_its_host_and_its_usage() {
+        assert!(!name().is_empty() && !kernel_version().is_empty());
+        let usage = process_usage();
+        assert!(usage.processor_time.is_some() && usage.open_files.is_some(), "{usage:?}");
+        assert_eq!(user_id("no such user"), None);
+        assert_eq!(user_id("root"), cfg!(unix).then_some(0));
+    }
+}

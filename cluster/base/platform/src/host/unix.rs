@@ -1,0 +1,40 @@
+//! The host on Unix.
+
+use std::{io, path::PathBuf};
+
+use rustix::system::uname;
+
+use super::resolvers::ResolverSettings;
+
+pub fn name() -> String {
+    uname().nodename().to_string_lossy().into_owned()
+}
+
+pub fn kernel_version() -> String {
+    uname().release().to_string_lossy().into_owned()
+}
+
+pub fn hosts_file() -> PathBuf {
+    "/etc/hosts".into()
+}
+
+/// macOS keeps the resolvers of its primary network in the file, too.
+pub fn resolver_settings() -> io::Result<ResolverSettings> {
+    ResolverSettings::read("/etc/resolv.conf".as_ref())
+}
+
+/// Limits lookups of a statically linked program to `/etc/hosts` and DNS, whose code is part of glibc. Must be called before
+/// a second thread starts.
+///
+/// glibc loads a module for each other source in `/etc/nsswitch.conf`, such as `myhostname` or `resolve`. These modules need
+/// the C library they were built for. In a program that contains another version of it, they crash the process.
+pub fn use_builtin_name_sources() {
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    {
+        unsafe extern "C" {
+            fn __nss_configure_lookup(database: *const libc::c_char, sources: *const libc::c_char) -> libc::c_int;
+        }
+        // SAFETY: both arguments are strings with static lifetime, and no other thread runs yet.
+        let _ = unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
+    }
+}

@@ -1,0 +1,37 @@
+//! Calls for networks in place of Linux's own.
+
+use std::{
+    io,
+    net::{Ipv4Addr, UdpSocket},
+};
+
+use socket2::Socket;
+
+use super::interface::HostInterface;
+
+/// An address for documentation (RFC 5737), to which only the default route leads.
+const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(198, 51, 100, 1), 53);
+
+/// The kernel moves no bytes between sockets here: callers copy them.
+pub enum KernelPipe {}
+
+impl KernelPipe {
+    pub fn open(_size: usize) -> Option<Self> {
+        None
+    }
+
+    pub fn fill_from(&self, _: &Socket, _length: usize) -> io::Result<usize> {
+        match *self {}
+    }
+
+    pub fn empty_into(&self, _: &Socket, _length: usize) -> io::Result<usize> {
+        match *self {}
+    }
+}
+
+/// Connecting a UDP socket sends nothing, and selects the address of the route.
+pub(super) fn default_interface(all: &[HostInterface]) -> Option<String> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    let source = socket.connect(ELSEWHERE).and_then(|()| socket.local_addr()).ok()?.ip();
+    all.iter().find(|each| each.address.addr() == source).map(|each| each.name.clone())
+}

@@ -1,0 +1,123 @@
+//! Sockets: those between agents and for clients, unix sockets, the destinations of datagrams, pipes in the kernel, and the
+//! host's interfaces.
+
+mod between_agents;
+#[cfg(any(target_os = "linux", target_vendor = "apple"))]
+mod destinations;
+#[cfg(not(linux))]
+mod fallback;
+mod interface;
+#[cfg(linux)]
+mod linux;
+#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+mod one_destination;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+use std::{io, net::SocketAddr};
+
+use socket2::{Domain, Socket, Type};
+
+#[cfg(any(target_os = "linux", target_vendor = "apple"))]
+pub use self::destinations::ReplyingSocket;
+#[cfg(not(linux))]
+pub use self::fallback::KernelPipe;
+#[cfg(not(linux))]
+use self::fallback::default_interface;
+#[cfg(linux)]
+pub use self::linux::KernelPipe;
+#[cfg(linux)]
+use self::linux::default_interface;
+#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+pub use self::one_destination::ReplyingSocket;
+#[cfg(unix)]
+use self::unix as system;
+#[cfg(windows)]
+use self::windows as system;
+pub use self::{
+    between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp},
+    interface::{HostInterface, InterfaceFlags},
+    system::local,
+};
+
+/// A listener for clients. Like all their sockets it is for one address family, so that IPv4 clients have IPv4 addresses.
+pub fn bind_tcp(address: SocketAddr, backlog: i32) -> io::Result<Socket> {
+    let socket = socket_of_family(address, Type::STREAM)?;
+    system::allow_restart(&socket)?;
+    socket.bind(&address.into())?;
+    socket.listen(backlog)?;
+    Ok(socket)
+}
+
+/// A socket for the datagrams of clients.
+pub fn bind_udp(address: SocketAddr) -> io::Result<Socket> {
+    let socket = unbound_udp(address)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+/// [`bind_udp`] for callers that set options before they bind it.
+pub fn unbound_udp(address: SocketAddr) -> io::Result<Socket> {
+    socket_of_family(address, Type::DGRAM).inspect(system::prepare_udp)
+}
+
+fn socket_of_family(address: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, None)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    Ok(socket)
+}
+
+/// The host's addresses in the order of their interfaces, IPv4 before IPv6. Empty if the system reports an error.
+pub fn interfaces() -> Vec<HostInterface> {
+    let (names, mut all) = system::interfaces().unwrap_or_default();
+    let default = default_interface(&all);
+    all.iter_mut().for_each(|each| each.default = default.as_ref() == Some(&each.name));
+    all.sort_by_key(|each| (names.iter().position(|name| *name == each.name), each.address.addr().is_ipv6()));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{self, Ipv4Addr};
+
+    use super::*;
+
+    const ANY_PORT: SocketAddr = SocketAddr::new(net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+    fn address_of(socket: &Socket) -> SocketAddr {
+        socket.local_addr().unwrap().as_socket().unwrap()
+    }
+
+    #[test]
+    fn a_second_agent_gets_no_port_of_the_first() {
+        let (tcp, udp) = (bind_tcp(ANY_PORT, 1).unwrap(), bind_udp(ANY_PORT).unwrap());
+        for second in [bind_tcp(address_of(&tcp), 1), bind_udp(address_of(&udp))] {
+            assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        }
+    }
+
+    #[test]
+    fn loopback_is_an_interface() {
+        let all = interfaces();
+        let loopback = all.iter().find(|each| each.address.addr() == Ipv4Addr::LOCALHOST).unwrap();
+        assert!(loopback.flags.contains(InterfaceFlags::UP | InterfaceFlags::LOOPBACK), "{all:?}");
+        assert_eq!((loopback.address.prefix_len(), loopback.default), (8, false));
+    }
+
+    #[tokio::test]
+    async fn a_large_reply_comes_from_the_address_of_its_request() {
+        let socket = bind_udp(ANY_PORT).unwrap();
+        let (address, client) = (address_of(&socket), net::UdpSocket::bind(ANY_PORT).unwrap());
+        let socket = ReplyingSocket::new(socket.into()).unwrap();
+        client.send_to(b"request", address).unwrap();
+        let mut buffer = vec![0; 65_535];
+        let received = socket.receive(&mut buffer).await.unwrap();
+        assert_eq!(received, (7, client.local_addr().unwrap(), address));
+        socket.reply(&[7; 20_000], address, received.1).unwrap();
+        assert_eq!(client.recv_from(&mut buffer).unwrap(), (20_000, address));
+    }
+}

@@ -1,0 +1,85 @@
+//! Sockets and interfaces on Windows.
+
+use std::{io, os::windows::io::AsRawSocket as _, ptr};
+
+use if_addrs::{IfAddr, Interface, get_if_addrs};
+use ipnet::IpNet;
+use socket2::Socket;
+use windows_sys::Win32::Networking::WinSock::{SIO_UDP_CONNRESET, SOCKET, WSAIoctl};
+
+use super::interface::{HostInterface, InterfaceFlags};
+
+/// Unix sockets, which tokio does not have here. The types stand in for theirs, and no function returns one.
+pub mod local {
+    use std::{io, path::Path};
+
+    use socket2::Socket;
+    pub use tokio::net::{TcpListener as LocalListener, TcpStream as LocalStream};
+
+    fn unavailable<T>() -> io::Result<T> {
+        Err(crate::system::unavailable("a unix socket"))
+    }
+
+    pub fn check_available() -> io::Result<()> {
+        unavailable()
+    }
+
+    pub async fn connect(_: &Path) -> io::Result<LocalStream> {
+        unavailable()
+    }
+
+    pub fn bind(_: &Path) -> io::Result<Socket> {
+        unavailable()
+    }
+
+    pub fn is_bound_at(_: &Socket, _: &Path) -> bool {
+        false
+    }
+
+    pub fn listener(_: Socket) -> io::Result<LocalListener> {
+        unavailable()
+    }
+}
+
+/// Closing connections do not hold a port here. `SO_REUSEADDR` would let a second agent bind that of the first.
+pub(super) fn allow_restart(_: &Socket) -> io::Result<()> {
+    Ok(())
+}
+
+/// Gives a socket at `::` IPv4, too.
+pub(super) fn include_ipv4(socket: &Socket) -> io::Result<()> {
+    socket.set_only_v6(false)
+}
+
+/// Without this, the next receive fails after each datagram to a closed port.
+pub(super) fn prepare_udp(socket: &Socket) {
+    let (off, mut returned) = (0_u32, 0);
+    let (socket, input) = (socket.as_raw_socket() as SOCKET, (&raw const off).cast());
+    // SAFETY: the call reads the four bytes of `off` and writes to `returned`. If it fails, receivers see the errors.
+    unsafe {
+        WSAIoctl(socket, SIO_UDP_CONNRESET, input, 4, ptr::null_mut(), 0, &raw mut returned, ptr::null_mut(), None)
+    };
+}
+
+/// The names of the interfaces in the system's order, and their addresses.
+pub(super) fn interfaces() -> io::Result<(Vec<String>, Vec<HostInterface>)> {
+    let all = get_if_addrs()?;
+    Ok((all.iter().map(|each| each.name.clone()).collect(), all.into_iter().map(interface).collect()))
+}
+
+fn interface(listed: Interface) -> HostInterface {
+    let length = match &listed.addr {
+        IfAddr::V4(address) => address.prefixlen,
+        IfAddr::V6(address) => address.prefixlen,
+    };
+    let network = IpNet::new(listed.ip(), length).unwrap_or_else(|_| listed.ip().into());
+    let is_shared = !listed.is_loopback() && !listed.is_p2p();
+    let flags = [
+        (InterfaceFlags::UP, listed.is_oper_up()),
+        (InterfaceFlags::BROADCAST, is_shared),
+        (InterfaceFlags::LOOPBACK, listed.is_loopback()),
+        (InterfaceFlags::POINT_TO_POINT, listed.is_p2p()),
+        (InterfaceFlags::MULTICAST, is_shared),
+    ];
+    HostInterface::new(listed.name, network, flags)
+}

@@ -1,0 +1,28 @@
+//! Ties a child to this process by the kernel's signal at the death of its parent. That reaches no process that the child
+//! starts, so a group has a guard, too, if the host has a shell.
+
+use std::io;
+
+use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
+use tokio::process::Command;
+
+use super::guard::GuardProcess;
+
+pub(super) struct ParentTie {
+    _guard: Option<GuardProcess>,
+}
+
+impl ParentTie {
+    /// The signal comes when the calling thread ends, so that must live as long as the child.
+    pub(super) fn prepare(command: &mut Command, has_group: bool) -> io::Result<Self> {
+        let parent = getpid();
+        // SAFETY: between fork and exec only async-signal-safe functions may run. These are two system calls.
+        unsafe {
+            command.pre_exec(move || {
+                set_parent_process_death_signal(Some(Signal::TERM))?;
+                if getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
+            });
+        }
+        Ok(Self { _guard: has_group.then(|| GuardProcess::prepare(command, true).ok()).flatten() })
+    }
+}

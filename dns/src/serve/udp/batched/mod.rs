@@ -1,0 +1,152 @@
+//! UDP on Linux, the hot path. Each core and address has its own thread and socket (SO_REUSEPORT), which handles
+//! datagrams in batches and writes to no shared memory.
+//!
+//! ```text
+//!   receive a batch ─► load catalog, settings and clock once ─► responder, for each request ─► send the replies
+//!    io_uring: uring                                               └─► async_lookup: a task, if a permit is free │
+//!    else:     mmsg                                       replies of one length to one client are sent together: gso
+//! ```
+//!
+//! **Overload.** The system queues datagrams in order while a thread is busy. If more arrive than can be answered,
+//! every query waits as long as the queue is, and all answers are late. So if a batch has others behind it, which
+//! indicates a queue, its age is checked. If even its newest query is late, and this persists ([`overload`]), the batch
+//! is dropped and counted (`consul.dns.overloaded`), which costs a fraction of answering it. The queue shrinks until
+//! its head is in time again. Clients then get answers in time, and the dropped queries would have been answered late
+//! anyway. The end of the queue is always answered. The age comes from the system's time of arrival, read once for each
+//! batch, so it also covers pauses of the whole process, such as CPU throttling.
+
+mod datagram_io;
+mod gso;
+mod mmsg;
+mod overload;
+mod peer;
+mod socket;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "for tests alone")]
+mod tests;
+mod uring;
+
+use std::{
+    io::{self},
+    time::{Duration, Instant},
+};
+
+use usher_dns_core::{
+    answer::AnswerContext,
+    client::{DnsClient, DnsTransport},
+    policy::UDP_REQUEST_MAX,
+    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
+};
+
+use self::{datagram_io::DatagramIo, overload::OverloadDetector, peer::DatagramPeer};
+pub(super) use self::{
+    overload::OverloadLimits,
+    socket::{bind, wake},
+};
+use super::{DatagramBackend, UdpWorker};
+use crate::serve::async_lookup;
+
+/// Maximum time that a thread waits before it checks whether to stop. Shutdown also wakes it; this is for systems where
+/// that fails.
+const LOOK_UP: Duration = Duration::from_secs(1);
+/// Maximum number of datagrams received at once.
+const BATCH: usize = 64;
+/// Maximum number of bytes read of a request.
+const REQUEST_MAX: usize = UDP_REQUEST_MAX as usize;
+/// Delay after an unexpected receive error.
+const ERROR_PAUSE: Duration = Duration::from_millis(50);
+/// Reply buffers larger than this are freed after use.
+const REPLY_KEPT: usize = 4096;
+
+impl UdpWorker {
+    /// Answers requests until `stop` is set, and then those that have arrived already. Returns the backend that it
+    /// used in the end.
+    pub(super) fn run_batches(self, limits: OverloadLimits) -> DatagramBackend {
+        let mut io = DatagramIo::open(self.backend, &self.socket, self.stop.pipe(), self.address.ip().is_unspecified());
+        let mut overload = OverloadDetector::new(limits);
+        let mut responder = Responder::new(rand::random()).with_rate_shared_by(self.workers);
+        let mut replies: Vec<Vec<u8>> = (0..BATCH).map(|_| Vec::new()).collect();
+        let mut services_seen = 0;
+        let mut end = None;
+        while end.is_none_or(|end| Instant::now() < end) {
+            if end.is_none() && self.stop.is_set() {
+                io.stop_waiting();
+                end = Some(Instant::now() + limits.grace);
+            }
+            match io.receive(&self.socket) {
+                Ok(0) | Err(_) if end.is_some() => break,
+                Ok(count) if overload.must_drop(io.queue_delay(&self.socket, count), Instant::now) => {
+                    self.counters.add_overloaded(count as u64);
+                }
+                Ok(count) => {
+                    let started = Instant::now();
+                    self.answer(&io, count, &mut responder, &mut replies);
+                    let responses = replies.iter().take(count).map(Vec::as_slice).enumerate();
+                    io.send(&self.socket, responses.filter(|(_, reply)| !reply.is_empty()));
+                    responder.record_latency(started.elapsed(), count as u64);
+                    self.counters.set(responder.counters());
+                    self.state.query_stats.add_samples(responder.samples());
+                    self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen);
+                }
+                Err(error) if is_pause(&error) => {
+                    self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen)
+                }
+                Err(error) => {
+                    tracing::error!(address = %self.address, %error, "cannot receive DNS requests");
+                    std::thread::sleep(ERROR_PAUSE);
+                }
+            }
+        }
+        io.backend()
+    }
+
+    fn answer(&self, io: &DatagramIo, count: usize, responder: &mut Responder, replies: &mut [Vec<u8>]) {
+        let snapshot = self.state.snapshot(None);
+        let context = self.state.context(&snapshot, None);
+        for (at, reply) in replies.iter_mut().enumerate().take(count) {
+            if reply.capacity() > REPLY_KEPT {
+                *reply = Vec::new();
+            }
+            reply.clear();
+            let packet = io.packet(at);
+            let address = io.peer(at).and_then(DatagramPeer::address);
+            let client = DnsClient { address, ..DnsClient::by(DnsTransport::Udp) };
+            let context =
+                snapshot.read_scope_of(&client).map_or(context, |scope| AnswerContext { read_scope: scope, ..context });
+            if let ResponderOutcome::NeedsLookup(lookup) = responder.respond(packet, &client, &context, reply) {
+                reply.clear();
+                if let Some(cached) = async_lookup::try_from_memory(&self.state, packet, &client, &lookup) {
+                    *reply = cached;
+                    continue;
+                }
+                let Some(peer) = io.peer(at) else { continue };
+                if !self.spawn_lookup(packet, *peer, client.clone(), lookup) {
+                    responder.respond_with_failure(packet, LookupFailure::TOO_MANY_LOOKUPS, &client, &context, reply);
+                }
+            }
+        }
+    }
+
+    /// Starts a task for the lookup. Returns false if there are too many.
+    fn spawn_lookup(&self, packet: &[u8], peer: DatagramPeer, client: DnsClient, lookup: AsyncLookup) -> bool {
+        let Some(permit) = self.state.permit_for(&lookup) else { return false };
+        let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
+        self.runtime.spawn(async move {
+            let _permit = permit;
+            // Dropped before the permit: whoever holds all permits knows that all sockets are free.
+            let socket = socket;
+            let reply = tokio::select! {
+                reply = async_lookup::run(&state, &packet, lookup, &client) => reply,
+                () = state.ending.cancelled() => return,
+            };
+            if let Err(error) = peer.send(&socket, &reply) {
+                tracing::debug!(%error, client = ?peer.address(), "cannot send a DNS reply");
+            }
+        });
+        true
+    }
+}
+
+fn is_pause(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted)
+}
