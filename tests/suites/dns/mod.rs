@@ -21,5 +21,6 @@ mod query_stats;
 mod update_programs;
 mod updates;
 mod zone_files;
+mod zone_judge;
 #[cfg(target_os = "linux")]
 mod zone_transfers;
