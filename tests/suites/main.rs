@@ -26,4 +26,5 @@ mod interop;
 #[cfg(target_os = "linux")]
 mod packages;
 mod security;
+mod systems;
 mod upgrade;
