@@ -1,4 +1,5 @@
 # Runs .ci/run for each change, as root on Debian 12: it installs the programs that tests need, and runs all tests.
+# The tests that need only Rust also run on the other systems.
 name: checks
 on:
   push:
@@ -32,8 +33,23 @@ jobs:
           for process in $processes; do echo "$process" >job/cgroup.procs || true; done
           sed 's/[^ ]\+/+&/g' cgroup.controllers >cgroup.subtree_control
       - run: rustup component add clippy rustfmt
+      - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-gnu aarch64-unknown-linux-gnu
       - uses: actions/cache@v4
         with:
           path: ~/.cache/usher
           key: usher-${{ hashFiles('testdata/released/before', '.ci/install-programs') }}
       - run: .ci/run
+  systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, windows-2025, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    env:
+      AWS_LC_SYS_PREBUILT_NASM: "1" # for Windows
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install 1.95 --profile minimal
+      - run: cargo test --locked --no-fail-fast

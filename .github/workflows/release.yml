@@ -6,7 +6,31 @@ on:
 permissions:
   contents: write
 jobs:
+  archive:
+    strategy:
+      matrix:
+        include:
+          - { runner: macos-15, system: darwin_arm64 }
+          - { runner: macos-15-intel, system: darwin_amd64 }
+          - { runner: windows-2025, system: windows_amd64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    defaults:
+      run:
+        shell: bash
+    env:
+      AWS_LC_SYS_PREBUILT_NASM: "1" # for Windows
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install 1.95 --profile minimal
+      - run: packages/archive ${{ matrix.system }} release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.system }}
+          path: release/*
   release:
+    needs: archive
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm
@@ -26,4 +50,10 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends buildah gcc-aarch64-linux-gnu gh libc6-dev-arm64-cross
       - run: packages/release release
+      - uses: actions/download-artifact@v4
+        with:
+          path: release
+          merge-multiple: true
+      - run: sha256sum usher_*_darwin_* usher_*_windows_* >>SHA256SUMS
+        working-directory: release
       - run: gh release create "$GITHUB_REF_NAME" --generate-notes release/*
