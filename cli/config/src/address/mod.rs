@@ -1,6 +1,6 @@
 //! Addresses in the configuration: IP addresses, lists of them, unix sockets and go-sockaddr templates.
 //!
-//! The host's interfaces are parameters, so everything here can be tested. [`interface`] reads them from the system.
+//! The host's interfaces are parameters, so everything here can be tested. The platform layer reads them.
 
 mod select;
 mod special_purpose;
