@@ -10,7 +10,10 @@ pub mod output;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    usher_platform::host::use_builtin_name_sources();
+    // Only this crate knows how the program is linked.
+    if cfg!(target_feature = "crt-static") {
+        usher_platform::host::use_builtin_name_sources();
+    }
     // TLS libraries use the process's default crypto provider. Only the first installation succeeds.
     let _already_installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
     usher_platform::process::with_main_stack(|| commands::run(std::env::args_os()))

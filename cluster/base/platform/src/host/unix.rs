@@ -23,13 +23,13 @@ pub fn resolver_settings() -> io::Result<ResolverSettings> {
     ResolverSettings::read("/etc/resolv.conf".as_ref())
 }
 
-/// Limits lookups of a statically linked program to `/etc/hosts` and DNS, whose code is part of glibc. Must be called before
-/// a second thread starts.
+/// Limits lookups, for a statically linked program, to `/etc/hosts` and DNS, whose code is part of glibc. Must be called
+/// before a second thread starts.
 ///
 /// glibc loads a module for each other source in `/etc/nsswitch.conf`, such as `myhostname` or `resolve`. These modules need
 /// the C library they were built for. In a program that contains another version of it, they crash the process.
 pub fn use_builtin_name_sources() {
-    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    #[cfg(target_env = "gnu")]
     {
         unsafe extern "C" {
             fn __nss_configure_lookup(database: *const libc::c_char, sources: *const libc::c_char) -> libc::c_int;
