@@ -125,10 +125,13 @@ async fn answers_are_those_of_the_transferred_zone() {
         let mut judge = InMemoryZoneHandler::empty(records[0].name.clone(), ZoneType::Secondary, AxfrPolicy::Deny);
         records.iter().for_each(|record| _ = judge.upsert_mut(record.clone(), 0));
         for name in names_to_ask(&records) {
+            let mut stream = dns::connect((Ipv4Addr::LOCALHOST, agent.ports.dns).into(), MAX_WAIT).unwrap();
             // Like Consul, Usher answers any type at a name with an underscore. A transfer has those that clients ask for.
             let is_in_zone = |kind| records.iter().any(|it| it.name == name && it.record_type() == kind);
             for kind in TYPES.into_iter().filter(|kind| !name.to_ascii().contains('_') || is_in_zone(*kind)) {
-                let answer = dns::ask_with(agent.ports.dns, &format!("{name} {kind}"), &over_tcp()).unwrap();
+                let query = dns::query(&format!("{name} {kind}"), &over_tcp()).unwrap();
+                dns::send_framed(&mut stream, &query.to_vec().unwrap()).unwrap();
+                let answer = dns::parse(&dns::read_framed(&mut stream).unwrap()).unwrap();
                 let expected = verdict(&judge, &name, kind).await;
                 let found = compared(answer.metadata.response_code, &answer.answers);
                 if found != expected {
