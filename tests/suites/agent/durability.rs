@@ -23,6 +23,9 @@ use usher_tests::{
 /// Duration of the repeated kills and restarts, and their minimum number.
 const KILLING: Duration = Duration::from_secs(12);
 const MIN_ROUNDS: u32 = 4;
+const MAX_ROUNDS: u32 = 100;
+/// Registrations that make the result meaningful.
+const MIN_KEPT: usize = 21;
 const CLIENTS: u64 = 4;
 
 /// The API through which a client registers.
@@ -165,7 +168,8 @@ fn every_acknowledged_registration_survives_kill_9() {
     let mut id = None;
     let start = Instant::now();
     let mut round = 0;
-    while start.elapsed() < KILLING || round < MIN_ROUNDS {
+    // On a busy host the clients get little done before each crash.
+    while start.elapsed() < KILLING || round < MIN_ROUNDS || (told.there.len() < MIN_KEPT && round < MAX_ROUNDS) {
         round += 1;
         if random.random_bool(0.25) {
             // The agent is killed during its start.
@@ -181,7 +185,7 @@ fn every_acknowledged_registration_survives_kill_9() {
         told.add(work_until_killed(&mut agent, round, &mut random));
     }
     eprintln!("{round} rounds, {} registrations, {} deregistrations", told.there.len(), told.gone.len());
-    assert!(told.there.len() > 20, "the clients got something done");
+    assert!(told.there.len() >= MIN_KEPT, "the clients got something done");
 }
 
 #[test]
