@@ -1,4 +1,4 @@
-//! What a system lacks is refused by the name of the setting and of the system.
+//! Refusals of settings that a system cannot follow. Each names the setting and the system.
 
 use serde_json::json;
 use usher_tests::agent::AgentBuilder;

@@ -1,4 +1,4 @@
-//! What must hold on every system. The agent under test may be a build for another one (`USHER_BIN`, see CONTRIBUTING.md);
+//! Tests for every system. The agent under test may be a build for another one (`USHER_BIN`, see CONTRIBUTING.md);
 //! its partners in a cluster are always the workspace's own build.
 
 mod cluster;

@@ -1,6 +1,6 @@
 //! The states of this service and of others.
 
-/// What the agent tells its service manager.
+/// A notification to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnState {
     Ready,
@@ -8,7 +8,7 @@ pub enum OwnState {
     Stopping,
 }
 
-/// What the service manager tells of a service.
+/// The state of a service, according to the service manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceStatus {
     /// `None` if the manager cannot tell.
