@@ -3,6 +3,7 @@
 use std::{
     ffi::OsString,
     io,
+    os::windows::io::AsRawHandle as _,
     path::{Path, PathBuf},
     sync::{
         Mutex, OnceLock, PoisonError,
@@ -40,7 +41,10 @@ static IS_ASKED_TO_STOP: AtomicBool = AtomicBool::new(false);
 /// Runs an agent and returns its exit code: as a service if the service manager has started this process.
 pub fn run(agent: impl FnOnce() -> u8 + Send + 'static) -> u8 {
     *AGENT.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(agent));
-    // Fails at once if anybody else has started the process.
+    // A service has no standard output. For any other process the call fails, under Wine only after seconds.
+    if !io::stdout().as_raw_handle().is_null() {
+        return run_agent();
+    }
     match service_dispatcher::start(NAME, service_entry) {
         Ok(()) => 0,
         Err(_) => run_agent(),
