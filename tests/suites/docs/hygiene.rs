@@ -164,7 +164,9 @@ fn every_file_is_compiled() {
     let canonical = |path: PathBuf| workspace().join(path).canonicalize().ok();
     let declared: BTreeSet<PathBuf> = sources().iter().flat_map(declared_modules).filter_map(canonical).collect();
     rule("a file is a crate's root or named by a `mod`", |source| {
-        let is_compiled = is_crate_root(&source.path) || declared.contains(&canonical(source.path.clone()).unwrap());
+        let is_compiled = is_crate_root(&source.path)
+            || source.path.ends_with("cli/build.rs")
+            || declared.contains(&canonical(source.path.clone()).unwrap());
         if is_compiled { vec![] } else { vec![String::new()] }
     });
 }
