@@ -18,14 +18,18 @@ use usher_tests::{
     },
 };
 
-/// The backend of an agent that is told none: io_uring where the kernel allows it.
-const DEFAULT_BACKENDS: &[&str] =
-    if cfg!(all(target_os = "linux", not(feature = "portable"))) { &["io_uring", "recvmmsg"] } else { &["hickory"] };
+/// The backend of an agent that is told none: io_uring where the kernel allows it. `tests/emulated` says if the agent is a
+/// build for another system.
+fn default_backends() -> Vec<&'static str> {
+    let is_linux =
+        cfg!(all(target_os = "linux", not(feature = "portable"))) && std::env::var_os("USHER_WINE").is_none();
+    if is_linux { vec!["io_uring", "recvmmsg"] } else { vec!["hickory"] }
+}
 
 /// Replays a file with a backend for UDP and the setting that selects it, or with the default one.
 fn replay(name: &str, backend: Option<(&str, &str)>) {
     let mut case = RecordedCase::load(name).unwrap_or_else(|error| panic!("{error:#}"));
-    let backends = backend.map_or(DEFAULT_BACKENDS.to_vec(), |(backend, _)| vec![backend]);
+    let backends = backend.map_or(default_backends(), |(backend, _)| vec![backend]);
     if let Some((_, setting)) = backend {
         case.agent_args.extend(["-log-level=debug".to_owned(), format!("-hcl=dns_config {{ {setting} }}")]);
     }

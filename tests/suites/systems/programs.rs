@@ -20,7 +20,9 @@ use super::system_of;
 /// A line for the shell that starts the program as a child, and the program's port.
 fn child_of_shell(agent: &TestAgent) -> (String, u16) {
     let command_line = agent.get("/debug/pprof/cmdline").text();
-    let (own, port) = (command_line.split('\0').next().unwrap(), free_port());
+    // The shell of Windows needs the program's path there. Any other needs the script that has the emulator, if there is one.
+    let own = if system_of(agent) == "windows" { command_line.split('\0').next() } else { usher().to_str() };
+    let (own, port) = (own.unwrap(), free_port());
     (format!("{own} forward -http-addr=127.0.0.1:{} {port}=web && exit 0", agent.ports.http), port)
 }
 
