@@ -43,7 +43,7 @@ pub struct DataDirError {
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    _lock: File,
+    lock: File,
     _space: Option<space_monitor::SpaceMonitor>,
 }
 
@@ -54,7 +54,7 @@ impl DataDir {
         let lock = lock(path)?;
         // Renames by a process that crashed are visible here, but perhaps not on disk yet.
         sync_directory(path).map_err(|source| data_dir_error(path, source.to_string()))?;
-        Ok(Self { path: path.to_owned(), _lock: lock, _space: space_monitor::SpaceMonitor::start(path) })
+        Ok(Self { path: path.to_owned(), lock, _space: space_monitor::SpaceMonitor::start(path) })
     }
 
     /// The node's UUID: the configured one, else the stored one, else `new_id`, which is then stored.
@@ -72,6 +72,14 @@ impl DataDir {
         let id = new_id.hyphenated().to_string();
         write_atomically(&path, id.as_bytes()).map_err(|source| data_dir_error(&path, source.to_string()))?;
         Ok(id)
+    }
+}
+
+impl Drop for DataDir {
+    /// Closing is not enough: a child that is being started has a copy of the file, and so the lock, until it runs its
+    /// program.
+    fn drop(&mut self) {
+        let _ends_with_the_file = self.lock.unlock();
     }
 }
 
