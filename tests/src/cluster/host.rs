@@ -345,10 +345,16 @@ impl ClusterHost {
 
     /// Runs a CLI command against this agent.
     pub fn cli(&self, words: &[&str]) -> Finished {
+        self.cli_within(command::TIMEOUT, words)
+    }
+
+    /// The same with another time limit.
+    pub fn cli_within(&self, limit: Duration, words: &[&str]) -> Finished {
         let mut command = self.outside();
         set_environment(&mut command, &self.folder);
         command.args(words).env("CONSUL_HTTP_ADDR", format!("{}:{HTTP}", self.address));
-        command::run(&mut command, &RunOptions::default()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
+        let options = RunOptions { timeout: Some(limit), ..RunOptions::default() };
+        command::run(&mut command, &options).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
 
     /// Runs a CLI command against this agent and returns its output. Panics if it fails.

@@ -5,6 +5,7 @@ use std::{fs, time::Duration};
 use serde_json::{Value, json};
 use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
+    command::TIMEOUT,
     http::Request,
     poll::eventually,
 };
@@ -93,7 +94,8 @@ fn many_values_are_read_through_a_client() {
     let through = get(client, "/v1/kv/large/?recurse");
     assert_eq!((through.status, through.header("content-type")), (200, Some("application/json")));
     assert!(through.index().is_some() && through.body == get(server, "/v1/kv/large/?recurse").body);
-    let exported = client.cli_ok(&["kv", "export", "large/"]);
+    // An unoptimised build encodes these megabytes for seconds, and for longer on a busy host.
+    let exported = client.cli_within(4 * TIMEOUT, &["kv", "export", "large/"]).out();
     assert!(exported.starts_with("[\n\t{\n\t\t\"key\": \"large/a\",") && exported.len() > 10_000_000);
     let held = peak(client).saturating_sub(before);
     assert!(held < through.body.len() / 2, "the client agent has held {held} bytes");

@@ -19,22 +19,33 @@ use crate::dns::encrypted_clients::{Doq, Dot, Secure, question, register};
 
 /// Maximum number of connections from one address.
 const CONNECTIONS: usize = 1024;
+/// Connections that are opened at once: fewer than a listener queues.
+const BATCH: usize = 64;
 /// Time after which an idle connection is closed.
 const SILENCE: Duration = Duration::from_secs(10);
 /// Attempts, as a busy host may need longer than that to open the connections.
 const TRIES: usize = 10;
 
-fn connect(agent: &TestAgent) -> TcpStream {
-    let mut stream = dns::connect(([127, 0, 0, 1], agent.ports.dns).into(), TIMEOUT).unwrap();
-    ask(&mut stream);
-    stream
+/// Opens connections, each of which has been answered. Those of a batch wait together, because on a busy host a thousand
+/// round trips in a row take longer than [`SILENCE`].
+fn connect(agent: &TestAgent, count: usize) -> Vec<TcpStream> {
+    let mut streams = Vec::new();
+    while streams.len() < count {
+        let open = |_| dns::connect(([127, 0, 0, 1], agent.ports.dns).into(), TIMEOUT).unwrap();
+        let mut batch: Vec<TcpStream> = (0..BATCH.min(count - streams.len())).map(open).collect();
+        ask(&mut batch);
+        streams.append(&mut batch);
+    }
+    streams
 }
 
-fn ask(stream: &mut TcpStream) {
+fn ask(streams: &mut [TcpStream]) {
     let question = dns::query("web.service.consul A", &QuestionOptions::default()).unwrap();
-    dns::send_framed(stream, &question.to_vec().unwrap()).unwrap();
-    let answer = dns::parse(&dns::read_framed(stream).unwrap()).unwrap();
-    assert_eq!((answer.metadata.id, answer.answers.len()), (question.metadata.id, 1));
+    streams.iter_mut().for_each(|stream| dns::send_framed(stream, &question.to_vec().unwrap()).unwrap());
+    for stream in streams {
+        let answer = dns::parse(&dns::read_framed(stream).unwrap()).unwrap();
+        assert_eq!((answer.metadata.id, answer.answers.len()), (question.metadata.id, 1));
+    }
 }
 
 #[test]
@@ -42,15 +53,13 @@ fn who_was_silent_for_longest_makes_room_for_who_comes() {
     require_open_files(2 * CONNECTIONS as u64);
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/catalog/register", &json!({"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "web"}}));
-    let mut streams: Vec<TcpStream> = (0..CONNECTIONS).map(|_| connect(&agent)).collect();
-    ask(&mut streams[0]);
-    let mut newest = connect(&agent);
-    assert_eq!(streams[1].read(&mut [0]).unwrap(), 0, "closed: all others have asked since");
-    for stream in [&mut streams[0], &mut newest] {
-        ask(stream);
+    let [mut first, mut second, mut others] = [1, 1, CONNECTIONS - 2].map(|count| connect(&agent, count));
+    ask(&mut first);
+    let mut newest = connect(&agent, 1);
+    assert_eq!(second[0].read(&mut [0]).unwrap(), 0, "closed: all others have asked since");
+    for streams in [&mut first[..], &mut newest, &mut others[CONNECTIONS - 3..]] {
+        ask(streams);
     }
-    let last = streams.last_mut().unwrap();
-    ask(last);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +78,7 @@ async fn connections_of_tls_and_quic_have_places_among_the_others() {
         first.ask(&packets).await;
         let second = Doq::connect(ports.quic, &authority).await.unwrap();
         second.ask(&packets[0]).await;
-        let _others: Vec<TcpStream> = (0..CONNECTIONS).map(|_| connect(&agent)).collect();
+        let _others = connect(&agent, CONNECTIONS);
         first.end().await;
         second.end().await;
         let mut newest = Dot::connect(ports.tls, &authority).await.unwrap();
