@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, authz::AclResolver};
@@ -30,6 +31,10 @@ pub(crate) struct NodeContext {
     pub(crate) router: Router,
     /// The first fatal error outside of Raft.
     pub(crate) failure: watch::Sender<Option<String>>,
+    /// Why this agent cannot get or use the secrets that it needs; empty if it can.
+    pub(crate) secrets_problem: Arc<Mutex<String>>,
+    /// Signals that the files in `secure/` have changed.
+    pub(crate) secrets_changed: watch::Sender<()>,
     pub(crate) tasks: Tasks,
     pub(crate) stop: CancellationToken,
 }
@@ -64,6 +69,8 @@ impl NodeContext {
             servers,
             router,
             failure,
+            secrets_problem: Arc::default(),
+            secrets_changed: watch::Sender::default(),
             tasks,
             stop,
         })
@@ -79,9 +86,9 @@ impl NodeContext {
         self.failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
     }
 
-    /// Gives the agent's node with its current token.
-    pub(crate) fn identity(&self) -> impl Fn() -> AgentIdentity + Send + Sync + use<> {
-        let (node, resolver) = (self.options.node_name.clone(), self.acl_resolver.clone());
-        move || AgentIdentity { node: node.clone(), token: resolver.agent_tokens().agent_token().clone() }
+    /// The agent's node with its current token.
+    pub(crate) fn identity(&self) -> AgentIdentity {
+        let token = self.acl_resolver.agent_tokens().agent_token().clone();
+        AgentIdentity { node: self.options.node_name.clone(), token, can_return: true }
     }
 }

@@ -14,6 +14,7 @@
 //! - [`history`]: status changes of service instances in the last hour.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
+//! - [`secure`]: the secrets of an agent that was started with `-secure`.
 //! - `reintroduced_bugs`: for simulations.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
@@ -33,5 +34,6 @@ mod outage;
 mod reintroduced_bugs;
 mod role;
 pub mod rpc;
+pub mod secure;
 mod server_member;
 pub mod subscription;

@@ -91,6 +91,24 @@ pub struct Options {
     pub version: String,
     /// TLS of the server port, and of connections to other agents.
     pub tls: TlsConfigurator,
+    /// `None` unless the agent was secured with `-secure`.
+    pub secure: Option<SecureOptions>,
+}
+
+/// The start of an agent that was secured with `-secure`.
+#[derive(Clone, Debug)]
+pub struct SecureOptions {
+    /// The folder that has `secure/`.
+    pub data_dir: PathBuf,
+    /// The join string of this start. A ticket is used if the servers refuse the agent's secrets.
+    pub join_string: Option<Secret>,
+}
+
+impl AclOptions {
+    /// Whether another datacenter than this one has the tokens for all of them.
+    pub(crate) fn is_secondary(&self, datacenter: &str) -> bool {
+        !["", datacenter].contains(&self.primary_datacenter.as_str())
+    }
 }
 
 /// A client agent on loopback with Consul's timing, without a data directory and join targets.
@@ -136,6 +154,7 @@ impl Default for Options {
             dnssec: DnssecOptions::default(),
             version: "0.0.0".to_owned(),
             tls: TlsConfigurator::default(),
+            secure: None,
         }
     }
 }

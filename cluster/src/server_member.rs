@@ -46,10 +46,19 @@ impl ServerMember {
         })
     }
 
+    fn lacks(&self, generation: u32) -> bool {
+        self.status != MemberStatus::Left && self.command_generation < generation
+    }
+
     /// Whether it is alive.
     pub(crate) fn is_alive(&self) -> bool {
         self.status == MemberStatus::Alive
     }
+}
+
+/// Whether every server that has not left knows this generation of commands.
+pub(crate) fn all_know(generation: u32, servers: &[ServerMember]) -> bool {
+    !servers.iter().any(|server| server.lacks(generation))
 }
 
 /// Refuses a command that one of the servers does not know, since that server would stop at its log entry. Failed
@@ -62,8 +71,7 @@ pub(crate) fn check_servers_know(
     if needed == 1 {
         return Ok(());
     }
-    let old =
-        servers().into_iter().find(|server| server.status != MemberStatus::Left && server.command_generation < needed);
+    let old = servers().into_iter().find(|server| server.lacks(needed));
     old.map_or(Ok(()), |old| {
         let name = &old.name;
         Err(CommandRefusal::Invalid(format!(

@@ -103,7 +103,7 @@ impl UpdateWriter for DnsUpdateWriter {
         let rules = self.authorizer(token).ok().and_then(|authorizer| authorizer.compiled_rules());
         let caller = rules.map(|rules| {
             let token = rules.token_rules();
-            AuditCaller { accessor: token.accessor, description: token.description.clone() }
+            AuditCaller { accessor: token.accessor, description: token.description.clone(), created: token.created }
         });
         audit.record(AuditEvent {
             caller,

@@ -17,29 +17,25 @@ mod dns_updates;
 mod file_stamps;
 pub mod forward_sockets;
 pub mod forwards;
-mod join_strings;
 mod listeners;
 pub mod open_files;
 mod pid_file;
-mod private_file;
 mod running_agent;
-mod secret_renewal;
-mod secure_error;
 mod secure_setup;
 mod signals;
 mod socket_handover;
 mod startup_hints;
 
-use std::{io::Write as _, process::ExitCode};
+use std::{io::Write as _, process::ExitCode, sync::Arc};
 
 use usher_config::{self as config, AgentFlags, Config, ConfigError, ConfigFiles};
 use usher_net::tls::TlsError;
 use usher_telemetry::{
-    audit::{AuditError, AuditLog},
+    audit::{AuditError, AuditGaps, AuditLog},
     logging::LogHub,
 };
 
-use self::{listeners::BindError, running_agent::RunningAgent};
+use self::{listeners::BindError, running_agent::RunningAgent, secure_setup::SecuredAgent};
 
 /// Reason why the agent did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]
@@ -47,9 +43,7 @@ enum AgentError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
-    Secure(#[from] secure_error::SecureError),
-    #[error(transparent)]
-    JoinString(#[from] join_strings::JoinStringError),
+    Secure(#[from] secure_setup::SetupError),
     #[error(transparent)]
     Listen(#[from] BindError),
     #[error(transparent)]
@@ -74,7 +68,7 @@ enum AgentError {
     Metrics(String),
 }
 
-/// Reason why a running agent keeps its configuration or its secrets.
+/// Reason why a running agent keeps its configuration.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 enum ReloadError {
@@ -84,12 +78,8 @@ enum ReloadError {
     Listen(#[from] BindError),
     Audit(#[from] AuditError),
     Registrations(#[from] usher_local::LocalError),
-    Secrets(#[from] secure_error::SecureError),
-    JoinString(#[from] join_strings::JoinStringError),
     System(#[from] std::io::Error),
     Task(#[from] tokio::task::JoinError),
-    #[error("the agent has no data directory")]
-    NoDataDirectory,
 }
 
 impl AgentError {
@@ -123,21 +113,26 @@ pub fn run(flags: AgentFlags) -> ExitCode {
 }
 
 fn run_to_end(mut flags: AgentFlags) -> u8 {
-    let (config, is_secured) = match load_config(&mut flags) {
+    let (config, secured) = match load_config(&mut flags) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error),
     };
-    let log = match open_log(&config) {
+    let audit_gaps = Arc::default();
+    let log = match open_log(&config, &audit_gaps) {
         Ok(log) => log,
         Err(error) => return fail(&error),
     };
     log.print("==> Starting Usher agent...");
-    match if is_secured { join_strings::write(&config) } else { Ok(Vec::new()) } {
-        Ok(lines) => lines.into_iter().for_each(|line| log.print(line)),
-        Err(error) => return fail(&error.into()),
+    if let Some(secured) = secured.as_ref().filter(|_| config.agent.server) {
+        secure_setup::server_banner(&secured.folder).into_iter().for_each(|line| log.print(line));
     }
     open_files::raise_limit();
-    let result = run_with(flags, config.clone(), log.clone(), is_secured);
+    let secure = secured.map(|secured| secured.options);
+    let result = run_with(
+        RunningAgent::start(flags, config.clone(), secure, log.clone(), audit_gaps.clone()),
+        &log,
+        &audit_gaps,
+    );
     log.flush();
     match result {
         Ok(code) => code,
@@ -149,20 +144,19 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
     }
 }
 
-/// Loads the configuration, with the part that secures the agent. Returns whether there is one.
-fn load_config(flags: &mut AgentFlags) -> Result<(Config, bool), AgentError> {
+/// Loads the configuration, with the part that secures the agent.
+fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>), AgentError> {
     let mut files = ConfigFiles::of(flags)?;
     let mut merged = config::merge(flags, &files)?;
     let secured_by = secure_setup::prepare(&merged, flags.dev)?;
     secure_setup::forget_join_string();
-    let is_secured = secured_by.is_some();
-    if let Some(file) = secured_by {
+    if let Some(file) = secured_by.as_ref().map(|secured| secured.folder.config_file()) {
         // It comes first, so that the operator's files override it.
         files.insert_first(&file, flags)?;
         merged = config::merge(flags, &files)?;
         flags.config_files.insert(0, file);
     }
-    Ok((config::build(merged, flags)?, is_secured))
+    Ok((config::build(merged, flags)?, secured_by))
 }
 
 fn fail(error: &AgentError) -> u8 {
@@ -175,25 +169,27 @@ fn print_error(text: &str) {
     let _closed = writeln!(std::io::stderr(), "==> {}", text.replace('\n', " "));
 }
 
-fn open_log(config: &Config) -> Result<LogHub, AgentError> {
+fn open_log(config: &Config, audit_gaps: &Arc<AuditGaps>) -> Result<LogHub, AgentError> {
     let log = LogHub::open(config.log.clone()).map_err(|source| AgentError::Log {
         path: config.log.file.as_ref().map(|file| file.path.clone()).unwrap_or_default(),
         source,
     })?;
-    log.set_audit_log(config.audit.as_ref().map(AuditLog::open).transpose()?);
+    log.set_audit_log(config.audit.as_ref().map(|options| AuditLog::open(options, audit_gaps)).transpose()?);
     log.install();
     Ok(log)
 }
 
-fn run_with(flags: AgentFlags, config: Config, log: LogHub, is_secured: bool) -> Result<u8, AgentError> {
+fn run_with(
+    start: impl Future<Output = Result<RunningAgent, AgentError>>,
+    log: &LogHub,
+    audit_gaps: &AuditGaps,
+) -> Result<u8, AgentError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(async {
-        let running = RunningAgent::start(flags, config, log).await?;
-        if is_secured {
-            running.keep_join_strings_current();
-        }
-        Ok(running.until_end().await)
-    });
+    let ended = runtime.block_on(async { Ok(start.await?.until_end().await) });
+    log.flush();
+    if let Err(error) = audit_gaps.close() {
+        tracing::warn!(target: "agent", %error, "The next start will tell of a gap in the audit log");
+    }
     // All parts have stopped. Threads that still wait, for example for a file system, are abandoned.
     runtime.shutdown_background();
     ended

@@ -4,16 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{mpsc, oneshot, watch},
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use usher_api::{
-    self as http, ApiState, ClusterSecrets, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter, SecretsStep,
-};
+use usher_api::{self as http, ApiState, Control, EurekaDeltas, EventBuffer, LivePages, RequestLimiter};
 use usher_client::watch::agent::RunningWatches;
-use usher_cluster::agent::{Agent, Options, ReloadableConfig};
+use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
@@ -23,15 +21,15 @@ use usher_platform::{
     tasks,
 };
 use usher_telemetry::{
-    audit::{AuditLog, AuditOptions},
+    audit::{AuditGaps, AuditLog, AuditOptions},
     logging::LogHub,
     metrics::AgentMetrics,
 };
 
 use super::{
     AgentError, ReloadError, auto_reload, banner, certificates::AgentCertificates, dns_updates,
-    file_stamps::FileStamps, forwards::AgentForwards, join_strings, listeners, pid_file::PidFile, print_error,
-    secret_renewal, signals, socket_handover, startup_hints,
+    file_stamps::FileStamps, forwards::AgentForwards, listeners, pid_file::PidFile, print_error, signals,
+    socket_handover, startup_hints,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
@@ -46,7 +44,9 @@ pub(crate) struct RunningAgent {
     flags: AgentFlags,
     config: Config,
     log: LogHub,
+    audit_gaps: Arc<AuditGaps>,
     agent: Agent,
+    secrets_changed: watch::Receiver<()>,
     /// `None` if DNS is disabled.
     dns: Option<DnsServer>,
     forwards: AgentForwards,
@@ -63,7 +63,13 @@ pub(crate) struct RunningAgent {
 
 impl RunningAgent {
     /// Starts every part. When this returns, the agent answers queries.
-    pub(crate) async fn start(flags: AgentFlags, config: Config, log: LogHub) -> Result<Self, AgentError> {
+    pub(crate) async fn start(
+        flags: AgentFlags,
+        config: Config,
+        secure: Option<SecureOptions>,
+        log: LogHub,
+        audit_gaps: Arc<AuditGaps>,
+    ) -> Result<Self, AgentError> {
         let signals = signals::listen()?;
         let stamps = FileStamps::read(config_files(&flags));
         config.agent.health.probe.tls.check().map_err(AgentError::Certificates)?;
@@ -76,8 +82,10 @@ impl RunningAgent {
         let metrics = AgentMetrics::new(config.http.metrics.clone());
         metrics.install().map_err(AgentError::Metrics)?;
 
-        let options = Options { tls: certificates.internal_rpc.clone(), ..config.agent.clone() };
+        let options = Options { tls: certificates.internal_rpc.clone(), secure, ..config.agent.clone() };
         let (agent, server_port) = Agent::start(options).await?;
+        let secrets_changed = agent.watch_secrets();
+        keep_audit_gaps(&log, &agent);
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.
         let pid_file = match &config.process.pid_file {
             None => None,
@@ -118,7 +126,9 @@ impl RunningAgent {
             flags,
             config,
             log,
+            audit_gaps,
             agent,
+            secrets_changed,
             dns,
             forwards,
             certificates,
@@ -145,11 +155,6 @@ impl RunningAgent {
         } else if agent.options().bootstrap_expect == 0 {
             tasks::spawn(startup_hints::warn_while_leaderless(agent, stop));
         }
-    }
-
-    /// Lets the strings for further agents follow the gossip key.
-    pub(crate) fn keep_join_strings_current(&self) {
-        tasks::spawn(join_strings::keep_current(self.config.clone(), self.stop_http.clone()));
     }
 
     /// Announces on standard output, in the log and to the service manager that the agent runs.
@@ -209,15 +214,13 @@ impl RunningAgent {
                 },
                 Some(request) = self.control.recv() => match request {
                     Control::Reload(sender) => reply(sender, self.reload().await.map_err(|it| it.to_string())),
-                    Control::RenewSecrets(step, sender) => {
-                        reply(sender, self.renew_secrets(step).await.map_err(|it| it.to_string()));
-                    }
                     Control::Leave(sender) => {
                         let left = self.leave().await;
                         reply(sender, ());
                         return left;
                     }
                 },
+                Ok(()) = self.secrets_changed.changed() => self.reload_certificates().await,
                 reason = agent.wait_for_failure() => {
                     error!(target: "agent", reason, "Fatal error, the agent exits");
                     self.log.flush();
@@ -303,19 +306,14 @@ impl RunningAgent {
         result
     }
 
-    /// Takes a step in replacing the agent's secrets, and uses those that its files have then.
-    async fn renew_secrets(&mut self, step: SecretsStep) -> Result<Option<ClusterSecrets>, ReloadError> {
-        let changes_files = !matches!(step, SecretsStep::Read | SecretsStep::Make);
-        let folder = self.config.agent.data_dir.as_ref().ok_or(ReloadError::NoDataDirectory)?.join("secure");
-        let (datacenter, domain) = (self.config.agent.datacenter.clone(), self.config.tls.domain.clone());
-        let taken =
-            tokio::task::spawn_blocking(move || secret_renewal::take_step(&folder, (&datacenter, &domain), step));
-        let secrets = taken.await??;
-        if changes_files {
-            self.reload().await?;
-            join_strings::write(&self.config)?;
+    /// Has HTTPS and encrypted DNS use the certificates that a rotation has brought.
+    async fn reload_certificates(&self) {
+        match self.certificates.prepare(&self.config).await {
+            Ok(certificates) => self.certificates.activate(certificates),
+            Err(error) => {
+                error!(target: "agent", %error, "The changed certificates are invalid, keeping the current ones")
+            }
         }
-        Ok(secrets)
     }
 
     /// Applies the settings that can change at run time.
@@ -331,7 +329,7 @@ impl RunningAgent {
         tokio::task::spawn_blocking(move || tls.check()).await??;
         let certificates = self.certificates.prepare(&next).await?;
         let forward_sockets = self.forwards.open(&next, Vec::new())?;
-        let audit = reopen_audit_log(self.log.clone(), next.audit.clone()).await?;
+        let audit = reopen_audit_log(self.log.clone(), next.audit.clone(), self.audit_gaps.clone()).await?;
         let declared = ReloadableConfig {
             services: next.agent.services.clone(),
             checks: next.agent.checks.clone(),
@@ -344,6 +342,7 @@ impl RunningAgent {
             .reload_agent_tokens(&self.config.agent.acl.agent_tokens, &next.agent.acl.agent_tokens);
         self.log.set_level(next.log.level);
         self.log.set_audit_log(audit);
+        keep_audit_gaps(&self.log, &self.agent);
         if let Some(dns) = &self.dns {
             dns.reconfigure(next.dns.policy.clone());
         }
@@ -362,15 +361,27 @@ impl RunningAgent {
 }
 
 /// Opens the files of the audit log, even if its settings are unchanged: another program may have moved them away.
-async fn reopen_audit_log(log: LogHub, options: Option<AuditOptions>) -> Result<Option<AuditLog>, ReloadError> {
+async fn reopen_audit_log(
+    log: LogHub,
+    options: Option<AuditOptions>,
+    gaps: Arc<AuditGaps>,
+) -> Result<Option<AuditLog>, ReloadError> {
     let reopen = move || {
         // The events so far come first in a file that stays.
         if let Some(audit) = log.audit_log() {
             audit.flush();
         }
-        options.as_ref().map(AuditLog::open).transpose()
+        options.as_ref().map(|options| AuditLog::open(options, &gaps)).transpose()
     };
     Ok(tokio::task::spawn_blocking(reopen).await??)
+}
+
+/// Has the audit log tell its gaps, and keep later ones in the data directory, which this agent has locked.
+fn keep_audit_gaps(log: &LogHub, agent: &Agent) {
+    let Some((audit, data_dir)) = log.audit_log().zip(agent.options().data_dir.as_ref()) else { return };
+    if let Err(error) = tokio::task::block_in_place(|| audit.keep_gaps_in(&data_dir.join("audit-gaps.json"))) {
+        warn!(target: "agent", %error, "Gaps in the audit log will not be told after a restart");
+    }
 }
 
 /// Notifies the service manager, if there is one that expects it.

@@ -123,6 +123,7 @@ pub(crate) fn acl_options(settings: &Settings, warnings: &mut Vec<Warning>) -> R
             ..Judging::default()
         },
         agent_tokens: AgentTokens {
+            replaced: std::collections::BTreeSet::new(),
             default: secret(default),
             agent: secret(agent),
             recovery: secret(agent_recovery),

@@ -87,7 +87,7 @@ fn check_protocols(settings: &Settings) -> Result<(), ConfigError> {
 }
 
 /// Splits join entries into addresses and providers. An unknown cloud provider is ignored with a warning.
-fn add_join_entries(
+pub(crate) fn add_join_entries(
     join: &mut RetryJoinOptions,
     key: &str,
     given: [&Vec<String>; 2],

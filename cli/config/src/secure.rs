@@ -3,10 +3,12 @@
 
 use std::path::PathBuf;
 
-use super::{ConfigError, MergedConfig, identity, sources};
+use usher_cluster::agent::{PoolOptions, RetryJoinOptions};
+
+use super::{ConfigError, MergedConfig, cluster::add_join_entries, identity, sources};
 
 /// Settings from all sources, as far as they matter for securing an agent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct SecureSettings {
     /// `secure`. `None` if it is not set.
     pub secure: Option<bool>,
@@ -19,13 +21,18 @@ pub struct SecureSettings {
     pub datacenter: String,
     /// Domain that DNS answers for, without dots around it.
     pub domain: String,
+    /// The agents to join in the datacenter.
+    pub retry_join: RetryJoinOptions,
 }
 
 /// Finds these settings among all.
 pub fn secure_settings(merged: &MergedConfig) -> Result<SecureSettings, ConfigError> {
     let settings = sources::parse_settings(&merged.value)?;
     let path = |text: &String| (!text.is_empty()).then(|| PathBuf::from(text));
+    let mut retry_join = PoolOptions::default().retry_join;
+    add_join_entries(&mut retry_join, "retry_join", [&settings.start_join, &settings.retry_join], &mut Vec::new())?;
     Ok(SecureSettings {
+        retry_join,
         secure: settings.secure,
         data_dir: path(&settings.data_dir),
         join_file: path(&settings.secure_join_file),

@@ -22,7 +22,6 @@ mod v1;
 
 pub use self::{
     handler::{
-        cluster_secrets::{ClusterSecrets, SecretsStep},
         eureka_deltas::EurekaDeltas,
         event_buffer::EventBuffer,
         limits::MAX_VALUE_LIMIT,

@@ -16,6 +16,7 @@ use super::{
     node_coordinates::CoordinateEntry,
     prepared_query::QueryChange,
     restore::RestoreStep,
+    rotation::RotationChange,
     session::SessionChange,
     signing_keys::{self, SigningChange},
     state::CatalogState,
@@ -85,6 +86,8 @@ pub enum Command {
     Signing(SigningChange),
     /// Changes the rules by which services fail open.
     FailOpen(FailOpenChange),
+    /// A step of replacing the secrets of the cluster.
+    Rotation(RotationChange),
 }
 
 impl CatalogState {
@@ -104,7 +107,7 @@ impl CatalogState {
             Command::Key(operation) => return apply::kv::apply(self, index, operation, changes),
             Command::Session(change) => apply::session::apply(self, index, change, changes),
             Command::Transaction(operations) => return apply::transaction::apply(self, index, operations, changes),
-            Command::Restore(step) => apply::restore::apply(self, entry, step, changes),
+            Command::Restore(step) => return apply::restore::apply(self, entry, step, changes),
             Command::Query(change) => apply::prepared_query::apply(self, index, change, changes),
             Command::UpdateCoordinates(entries) => {
                 apply::node_coordinates::update_coordinates(self, index, entries, changes);
@@ -113,6 +116,7 @@ impl CatalogState {
             Command::Access(change) => acl::apply(&mut self.acl, index, change, changes),
             Command::Signing(change) => signing_keys::apply(&mut self.signing_keys, index, change, changes),
             Command::FailOpen(change) => apply::fail_open::apply(self, change, changes),
+            Command::Rotation(change) => apply::rotation::apply(self, index, change, changes),
         };
         applied.map(|()| Vec::new())
     }
@@ -134,13 +138,14 @@ impl fmt::Display for Command {
             Self::Access(_) => formatter.write_str("access control"),
             Self::Signing(_) => formatter.write_str("DNSSEC keys"),
             Self::FailOpen(_) => formatter.write_str("fail-open rule"),
+            Self::Rotation(_) => formatter.write_str("rotation of secrets"),
         }
     }
 }
 
 impl Command {
     /// Version of the command set that this build reads. Servers announce it to each other; it grows with every new kind.
-    pub const GENERATION: u32 = 4;
+    pub const GENERATION: u32 = 5;
 
     /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
     pub fn generation(&self) -> u32 {
@@ -148,6 +153,8 @@ impl Command {
             Self::Transaction(operations) => operations,
             Self::Access(AclChange::ReplaceServerSecret(_)) => return 3,
             Self::FailOpen(_) => return 4,
+            Self::Rotation(_) | Self::Access(AclChange::ExchangeTokens { .. } | AclChange::RevokeHost(_)) => return 5,
+            Self::Restore(RestoreStep::Finish { keeps_members: true, .. }) => return RestoreStep::KEEPS_MEMBERS_SINCE,
             Self::Register(_)
             | Self::Deregister(_)
             | Self::Autopilot(_)

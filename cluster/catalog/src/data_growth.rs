@@ -20,8 +20,10 @@ impl Command {
             Self::Session(change) => matches!(change, SessionChange::Create(_)),
             Self::Query(change) => !matches!(change, QueryChange::Delete(_)),
             Self::Transaction(operations) => operations.iter().any(TxnOp::adds_data),
-            // An operator needs it in an incident, and it is small.
-            Self::Deregister(_) | Self::FailOpen(_) => false,
+            // An operator needs them in an incident, and they are small.
+            Self::Deregister(_) | Self::FailOpen(_) | Self::Rotation(_) | Self::Access(AclChange::RevokeHost(_)) => {
+                false
+            }
             Self::Access(change) => change.adds_data(),
             _ => true,
         }

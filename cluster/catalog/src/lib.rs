@@ -21,6 +21,7 @@
 //! - `snapshot`: a state as a sequence of records.
 //! - [`command`]: all changes as the log carries them, with [`registration`], [`transaction`] and [`restore`]. `apply`: those
 //!   of several tables. `outcome`: their results. `data_growth`: whether a command adds data.
+//!   `command_objects`: what it changes.
 //! - [`query`]: reads, a file for each table, and the [`Topic`] that each pairs with.
 //! - [`authz`]: the permissions that reads and commands need.
 //! - [`condition`]: commands that are refused if the data they rest on has changed. [`lease`]: instances that last only while
@@ -42,6 +43,7 @@ pub mod authz;
 pub mod autopilot;
 mod change_feed;
 pub mod command;
+mod command_objects;
 pub mod condition;
 mod data_growth;
 mod entry;
@@ -62,6 +64,7 @@ pub mod registration;
 mod remote_datacenters;
 pub mod restore;
 mod revision_feed;
+pub mod rotation;
 mod rules;
 mod secret;
 mod service_names;

@@ -71,6 +71,8 @@ pub enum OperationResult {
     Node(Arc<Node>),
     Service(Arc<Service>),
     Check(Arc<Check>),
+    /// A line for the operator who has restored a snapshot.
+    Note(String),
 }
 
 impl OperationResult {

@@ -43,10 +43,21 @@ pub enum RestoreStep {
         checksum: u32,
         /// Client index of the catalog when the snapshot was taken.
         index: u64,
+        /// Whether a secured cluster keeps its own tokens, hosts and tickets. The leader sets it if all servers can.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keeps_members: bool,
+        /// Whether the caller reads notes in the outcome. Agents of 98b75a7 cannot.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        wants_notes: bool,
     },
     /// Drops the staged catalog.
     Abandon {
         /// Id of the restore.
         restore: Uuid,
     },
+}
+
+impl RestoreStep {
+    /// The generation of commands that has `keeps_members`.
+    pub const KEEPS_MEMBERS_SINCE: u32 = 5;
 }

@@ -26,10 +26,17 @@ pub struct TokenRules {
     pub description: String,
     /// The rules of its policies, roles and identities.
     pub rules: Vec<SourcedRule>,
+    /// Creation time, in milliseconds since 1970; 0 if it is not known.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub created: u64,
     /// Expiration time, in milliseconds since 1970.
     pub until: Option<u64>,
     /// Whether it is valid only in this datacenter.
     pub local: bool,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A rule and where it comes from.

@@ -34,6 +34,11 @@ impl Secret {
     pub fn digest(&self) -> SecretDigest {
         SecretDigest(Sha256::digest(self.0.as_bytes()).into())
     }
+
+    /// The digest as text, by which others recognise a secret that they have.
+    pub fn fingerprint(&self) -> String {
+        self.digest().0.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
 }
 
 impl SecretDigest {

@@ -20,6 +20,7 @@ use super::{
     name_ancestors::NameAncestors,
     node_coordinates::SegmentCoordinates,
     prepared_query::PreparedQueryTable,
+    rotation::RotationTable,
     session::SessionTable,
     signing_keys::SigningKeys,
     staged_restore::{RestoreProgress, StagedRestore},
@@ -60,6 +61,7 @@ pub struct CatalogState {
     pub(super) acl: Arc<AclTables>,
     pub(super) signing_keys: Arc<SigningKeys>,
     pub(super) fail_open: FailOpenTable,
+    pub(super) rotations: Arc<RotationTable>,
     /// The agent's corrections in this state, if it doubts its copy.
     pub(super) corrections: Option<Arc<CopyCorrections>>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
@@ -97,7 +99,7 @@ impl CatalogState {
     /// The catalog without data that is tied to this cluster and its log.
     #[must_use]
     pub fn portable(&self) -> Self {
-        Self { index_offset: IndexOffset::default(), staged_restore: None, ..self.clone() }
+        Self { index_offset: IndexOffset::default(), staged_restore: None, rotations: Arc::default(), ..self.clone() }
     }
 }
 
@@ -115,6 +117,11 @@ impl CatalogState {
     /// The settings of autopilot.
     pub fn autopilot(&self) -> &StoredAutopilotConfig {
         &self.autopilot
+    }
+
+    /// The replacements of the cluster's secrets. Pairs with `Topic::Rotation`.
+    pub fn rotations(&self) -> &Arc<RotationTable> {
+        &self.rotations
     }
 
     /// All nodes, ordered by name.

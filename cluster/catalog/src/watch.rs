@@ -85,6 +85,7 @@ pub enum Topic {
     AclToken(SecretDigest),
     Signing,
     FailOpen,
+    Rotation,
     /// The corrections of an old copy (see [`super::knowledge`]).
     Knowledge,
     /// The whole catalog: a snapshot was restored.

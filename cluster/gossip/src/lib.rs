@@ -455,6 +455,11 @@ impl Gossip {
         self.shared.keyring.key_count()
     }
 
+    /// This member's keys.
+    pub fn keyring(&self) -> &Arc<Keyring> {
+        &self.shared.keyring
+    }
+
     /// Applies a key operation at every living member, this one included, and reports the results. A server signs it in
     /// a cluster with access control.
     pub fn apply_keyring_operation<'a>(
@@ -462,9 +467,20 @@ impl Gossip {
         operation: KeyringOperation,
         signer: Option<&'a ServerSigner>,
     ) -> BoxFuture<'a, KeyringReport> {
+        self.apply_keyring_operation_to(&|_| true, operation, signer)
+    }
+
+    /// The same at those living members that `includes` accepts.
+    pub fn apply_keyring_operation_to<'a>(
+        &'a self,
+        includes: &'a (dyn Fn(&Member) -> bool + Sync),
+        operation: KeyringOperation,
+        signer: Option<&'a ServerSigner>,
+    ) -> BoxFuture<'a, KeyringReport> {
         Box::pin(async move {
             let members = self.members();
-            let alive: Vec<Member> = members.iter().filter(|it| it.status == MemberStatus::Alive).cloned().collect();
+            let alive = members.iter().filter(|it| it.status == MemberStatus::Alive && includes(it));
+            let alive: Vec<Member> = alive.cloned().collect();
             let replies = futures_util::stream::iter(alive).map(|member| {
                 let operation = operation.clone();
                 async move {

@@ -38,6 +38,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use imbl::OrdMap;
 use tokio::sync::{MutexGuard, watch};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::acl::Secret;
 use usher_catalog::{
     Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
     authz::AclResolver,
@@ -432,6 +433,11 @@ impl LocalRegistry {
     /// Requests a full sync.
     pub fn request_full_sync(&self) {
         self.sync.request_full_sync();
+    }
+
+    /// Names of the services that were registered with such a token, or one of whose checks was, and those tokens.
+    pub fn services_registered_with(&self, matches: impl Fn(&Secret) -> bool) -> (Vec<String>, Vec<Secret>) {
+        self.sync.services_registered_with(matches)
     }
 
     /// Whether a service with this id is registered on this agent.

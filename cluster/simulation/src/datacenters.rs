@@ -231,7 +231,7 @@ async fn restore(agent: &Agent, former: &CatalogState) {
     let steps = [
         RestoreStep::Begin { restore },
         RestoreStep::Piece { restore, number: 0, piece },
-        RestoreStep::Finish { restore, pieces: 1, checksum, index },
+        RestoreStep::Finish { restore, pieces: 1, checksum, index, keeps_members: false, wants_notes: false },
     ];
     for step in steps {
         // A step that was done already changes nothing.

@@ -15,7 +15,7 @@ use usher_platform::simulation::Bug;
 use crate::{
     ClusterSetup,
     cluster::{self, SimulationReport},
-    datacenters, entropy, log, outages, time,
+    datacenters, entropy, log, outages, secrets, time,
 };
 
 /// Lines of the trace in the report of a violation.
@@ -35,6 +35,8 @@ pub enum Scenario {
     Outages,
     /// Several datacenters.
     Datacenters,
+    /// One secured cluster whose secrets change.
+    Secrets,
 }
 
 /// One simulation.
@@ -87,6 +89,7 @@ impl SimulationRun {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed))),
                 Scenario::Datacenters => datacenters::run(seed),
+                Scenario::Secrets => secrets::run(seed),
             }
         });
         ended.map(|summary| format!("seed {seed}: {summary}")).map_err(|violations| {

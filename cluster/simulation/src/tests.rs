@@ -17,6 +17,7 @@ const CLUSTER_SEEDS: Range<u64> = 0..8;
 /// With one server and with three, with access control and without. With seed 4 tokens become known only after the first
 /// subscriptions.
 const DATACENTER_SEEDS: Range<u64> = 3..6;
+const SECRETS_SEEDS: Range<u64> = 0..4;
 const OUTAGE_SEEDS: Range<u64> = 0..4;
 /// Seeds of which one must find a reintroduced bug. Few bugs need more than three.
 const FINDERS: Range<u64> = 0..40;
@@ -60,6 +61,16 @@ fn datacenters_stay_apart_and_come_together_again() {
 #[test]
 fn no_outage_takes_a_working_service_away() {
     all_pass(OUTAGE_SEEDS, |seed| SimulationRun::new(Scenario::Outages, seed));
+}
+
+#[test]
+fn no_secret_comes_back_and_no_host_is_locked_out() {
+    all_pass(SECRETS_SEEDS, |seed| SimulationRun::new(Scenario::Secrets, seed));
+}
+
+#[test]
+fn a_restore_that_brings_back_secrets_is_found() {
+    finds_by(Scenario::Secrets, Bug::RestoreReplacesMembers, &["dead secrets: "]);
 }
 
 fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {

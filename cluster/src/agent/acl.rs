@@ -231,7 +231,9 @@ impl Datacenter {
 
     /// Commits an ACL change without a permission check: for logins, and for callers that are authorized already.
     pub fn change_acl(&self, change: AclChange) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
-        async move { self.inner.role.forwarder().propose(Command::Access(change)).await }.boxed()
+        let command = Command::Access(change);
+        self.observe(&command);
+        async move { self.inner.role.forwarder().propose(command).await }.boxed()
     }
 
     /// The primary datacenter, where policies, roles and tokens are written; `None` if it is this one.

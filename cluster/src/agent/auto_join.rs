@@ -1,7 +1,11 @@
 //! Auto-join: addresses from providers (a cloud's API, a program) beside the configured ones, and joining them. The
 //! providers themselves are implemented elsewhere.
 
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use usher_gossip::Gossip;
 
@@ -45,6 +49,22 @@ impl JoinTargets {
             Ok(_) => Err(join::format_errors(&problems)),
             Err(text) => Err(format!("{text}{}", problems.join("\n"))),
         }
+    }
+
+    /// The RPC addresses `known`, and after them those of the targets, should they be servers: with the ports of the known
+    /// ones, or else with `default_port`.
+    pub(super) async fn with_server_addresses(&self, mut known: Vec<SocketAddr>, default_port: u16) -> Vec<SocketAddr> {
+        let mut ports: BTreeSet<u16> = known.iter().map(SocketAddr::port).collect();
+        ports.extend(ports.is_empty().then_some(default_port));
+        let (found, _) = self.discover().await;
+        for target in self.options.addresses.iter().chain(&found) {
+            for address in join::resolve(target, default_port).await.unwrap_or_default() {
+                let candidates = ports.iter().map(|port| SocketAddr::new(address.ip(), *port));
+                let new: Vec<SocketAddr> = candidates.filter(|candidate| !known.contains(candidate)).collect();
+                known.extend(new);
+            }
+        }
+        known
     }
 
     /// Addresses from all providers, and the errors of those that failed.

@@ -20,9 +20,12 @@ use usher_model::Check;
 use usher_raft::{Leadership, RaftPeer, RaftStatus};
 use uuid::Uuid;
 
-use super::{Agent, ClusterHealth, Inner, Options, PeerName, SnapshotError, SnapshotRestoreError, snapshot_service};
+use super::{
+    Agent, ClusterHealth, Inner, Options, PeerName, RestoreReport, SnapshotError, SnapshotRestoreError,
+    snapshot_service,
+};
 use crate::{
-    archive::{SkippedRecords, SnapshotStream},
+    archive::SnapshotStream,
     history::History,
     outage::tags,
     role::{AgentRole, LeaderForwarder},
@@ -36,7 +39,12 @@ pub struct Datacenter {
     authorizer: Authorizer,
     /// The program that calls, if rate limits apply to its writes.
     client: Option<Arc<str>>,
+    /// Sees each command before it is proposed.
+    observer: Option<CommandObserver>,
 }
+
+/// A function that is shown commands.
+pub type CommandObserver = Arc<dyn Fn(&Command) + Send + Sync>;
 
 impl Agent {
     /// The datacenter `name` for this caller; empty means the agent's own. Only that one has its catalog here; others
@@ -45,7 +53,7 @@ impl Agent {
         if !self.inner.node.router.is_local(name) {
             return Err(ClusterError::UnknownDatacenter);
         }
-        Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone(), client: None })
+        Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone(), client: None, observer: None })
     }
 
     /// Name of the agent's own datacenter.
@@ -76,6 +84,16 @@ impl Datacenter {
     #[must_use]
     pub fn for_client(self, client: &str) -> Self {
         Self { client: Some(client.into()), ..self }
+    }
+
+    /// The same for a caller whose commands are recorded.
+    #[must_use]
+    pub fn observed_by(self, observer: CommandObserver) -> Self {
+        Self { observer: Some(observer), ..self }
+    }
+
+    pub(super) fn observe(&self, command: &Command) {
+        self.observer.iter().for_each(|observer| observer(command));
     }
 
     /// Whether `name` is this datacenter, or empty.
@@ -157,6 +175,7 @@ impl Datacenter {
 
     /// Commits a command with the caller's permissions. Waits up to `rpc_hold` for a leader.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
+        self.observe(&command);
         let forwarder = self.forwarder().for_client(self.client.clone());
         async move { forwarder.propose_within(command, self.inner.node.options.rpc_hold).await }.boxed()
     }
@@ -224,9 +243,8 @@ impl Datacenter {
     }
 
     /// Replaces the catalog by that of a snapshot, on every server or on none. Agents then register their services
-    /// again. Returns the kinds of Consul's records that were skipped. Once begun it runs to its end, even if the
-    /// caller stops waiting.
-    pub fn restore_snapshot(&self, file: File) -> BoxFuture<'_, Result<SkippedRecords, SnapshotRestoreError>> {
+    /// again. Once begun it runs to its end, even if the caller stops waiting.
+    pub fn restore_snapshot(&self, file: File) -> BoxFuture<'_, Result<RestoreReport, SnapshotRestoreError>> {
         async move {
             // On a server the request is authorized already, and the restore replaces the tokens, perhaps the caller's,
             // too.

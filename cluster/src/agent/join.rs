@@ -73,7 +73,7 @@ async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usi
     (joined, problems)
 }
 
-async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
+pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
     let failed = |reason: &str| format!("Failed to resolve {address}: {reason}");
     let (host, port) = split_host_port(address, default_port).map_err(|reason| failed(&reason))?;
     // Literal addresses need no resolver, which a simulated network lacks.

@@ -7,13 +7,12 @@
 //! ```
 //!
 //! `start` puts the parts together, `rpc_handler` serves other agents. The other modules are the agent's own work: joining,
-//! leaving, events, snapshots, tickets, and the age of its data.
+//! leaving, events, snapshots, secrets, and the age of its data.
 //!
 //! Methods for other crates return boxed futures. An `async fn` is compiled again in every crate that awaits it,
 //! together with everything it awaits itself: here that is all of Raft.
 
 pub mod acl;
-mod auto_encrypt;
 mod auto_join;
 mod bootstrap;
 mod cluster_id;
@@ -21,24 +20,24 @@ mod coordinate_updates;
 mod datacenter;
 mod events;
 mod freshness;
-mod gossip_key_recovery;
-mod host_admission;
 mod identity;
 mod join;
-mod join_strings;
 mod leave;
 mod listen;
-pub mod renewal;
 mod retry_join;
 mod revisions;
 mod rpc_handler;
-pub mod security;
+mod secrets;
 mod server_approval;
 mod snapshot_service;
 mod start;
-pub mod ticket;
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
@@ -46,7 +45,7 @@ use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
-    proposal::ClusterError,
+    acl::AclToken, proposal::ClusterError,
 };
 use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
 use usher_local::{
@@ -65,24 +64,26 @@ use self::{
     snapshot_service::SnapshotService,
 };
 pub use self::{
-    datacenter::Datacenter,
+    datacenter::{CommandObserver, Datacenter},
     rpc_handler::ServerPort,
-    snapshot_service::{SnapshotError, SnapshotRestoreError},
+    secrets::{FirstStart, RotationError},
+    snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
 };
 use crate::{
     context::NodeContext,
     history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService},
+    leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
     role::AgentRole,
     rpc::{
         self, SubscriberRegistry,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
+    secure::SecureError,
     server_member::ServerMember,
 };
 pub use crate::{
     leader::{AclReplicationStatus, ClusterHealth, ServerHealth},
-    options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions},
+    options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions, SecureOptions},
     outage::hold_back::HoldBackOptions,
 };
 
@@ -115,6 +116,8 @@ pub enum AgentStartError {
     /// The gossip keys cannot be used.
     #[error(transparent)]
     Keyring(#[from] KeyringError),
+    #[error(transparent)]
+    Secure(#[from] SecureError),
 }
 
 /// The part of the configuration files that a reload may change.
@@ -147,6 +150,18 @@ pub trait ApiHandler: Send + Sync + 'static {
     fn answer_dns_update(&self, _message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
         std::future::ready(None).boxed()
     }
+
+    /// Records in the audit log that a host has asked for a token.
+    fn record_join(&self, _join: HostJoin<'_>) {}
+}
+
+/// A host's request for a token, with its result.
+pub struct HostJoin<'a> {
+    pub node: &'a str,
+    pub caller: IpAddr,
+    /// The ticket or the token that it has shown, if that is valid.
+    pub proof: Option<Arc<AclToken>>,
+    pub error: Option<String>,
 }
 
 /// Result of a key operation in one gossip pool.
@@ -183,6 +198,7 @@ struct Inner {
     events: Arc<EventService>,
     health_report: HealthReport,
     renewals: RenewalService,
+    rotation_report: RotationReport,
     acl_replication: AclReplicationReport,
     /// Coordinates reported to this server and not written yet.
     coordinates: Arc<CoordinateBatch>,

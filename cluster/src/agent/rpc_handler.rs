@@ -14,11 +14,13 @@ use usher_catalog::{
     command::Command,
     proposal::ClusterError,
 };
-use usher_gossip::{Keyring, event::EventError};
+use usher_gossip::event::EventError;
 use usher_model::permission::{Permission, Resource};
 use usher_platform::net::TcpListener;
 
-use super::{ApiHandler, Inner, freshness, host_admission::ServerAdmission, identity, snapshot_service::SnapshotError};
+use super::{
+    ApiHandler, Inner, freshness, identity, secrets::host_admission::ServerAdmission, snapshot_service::SnapshotError,
+};
 use crate::{
     archive::SnapshotStream,
     context::NodeContext,
@@ -43,18 +45,18 @@ pub struct ServerPort {
     pub(super) agent: Arc<Inner>,
     /// `None` on a client agent.
     pub(super) listener: Option<TcpListener>,
-    pub(super) keyring: Arc<Keyring>,
 }
 
 impl ServerPort {
     /// Serves other agents until the agent stops. `api` gets the requests that they forward for their clients.
     pub fn serve(self, api: Arc<dyn ApiHandler>) {
-        let Self { agent, listener, keyring } = self;
+        let Self { agent, listener } = self;
         let (AgentRole::Server(server), Some(listener)) = (agent.role.clone(), listener) else { return };
         let (node, consensus, subscribers) = (server.node.clone(), server.consensus.clone(), agent.subscribers.clone());
         let leader = consensus.clone();
         let feed = UpdateFeed::start(node.catalog.clone(), move || leader.leadership(), &node.tasks, &node.stop);
-        let admission = ServerAdmission { server: server.clone(), keyring, admitting: tokio::sync::Mutex::default() };
+        let (keyring, admitting) = (agent.lan.keyring().clone(), tokio::sync::Mutex::default());
+        let admission = ServerAdmission { server: server.clone(), keyring, api: api.clone(), admitting };
         let handler = Arc::new(ServerRpcHandler { agent, server, feed, api, admission });
         rpc::serve(listener, node.transport.clone(), handler, consensus, subscribers, &node.tasks, node.stop.clone());
     }

@@ -14,9 +14,11 @@ use std::{sync::Arc, time::Duration};
 use futures_util::FutureExt as _;
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
+use usher_catalog::rotation::RotationTable;
 use usher_gossip::{KeyringGuard, LeaveGuard, ServerKey, ServerSigner, event::ServerSignature, membership::MemberList};
+use usher_platform::clock;
 use usher_raft::Consensus;
 
 use crate::{
@@ -28,8 +30,14 @@ use crate::{
 
 /// Time limit for a server's reply with the key of the signatures.
 const KEY_DEADLINE: Duration = Duration::from_secs(2);
-/// Shortest interval between two requests for the key.
+/// Mean interval between requests for the key, of which there may be so many in a row. Signatures that nobody has made
+/// cause no more than that.
 const KEY_INTERVAL: Duration = Duration::from_secs(5);
+const KEY_BURST: u32 = 6;
+/// Pause before the key is asked for again: the server may not have applied the end of a rotation yet.
+const KEY_PAUSE: Duration = Duration::from_millis(200);
+/// Time after a rotation in which the former key verifies what was under way.
+const FORMER_KEY_TIME: Duration = Duration::from_secs(10);
 
 /// Signs what this server allows, and verifies the signatures of others.
 pub(super) struct ServerApproval {
@@ -43,8 +51,40 @@ pub(super) struct ServerApproval {
 /// The servers of a client agent.
 struct SigningServers {
     forwarder: Arc<ClientRole>,
-    /// Their signatures, and when they were last asked for.
-    signatures: Mutex<(ServerSignatures, Option<Instant>)>,
+    known: Mutex<KnownSignatures>,
+}
+
+#[derive(Default)]
+struct KnownSignatures {
+    current: ServerSignatures,
+    /// The key before the current one, and the time at which this agent has learned of the change.
+    former: Option<(ServerKey, Instant)>,
+    /// The time at which all requests so far are paid for by [`KEY_INTERVAL`].
+    paid_until: Option<Instant>,
+}
+
+impl KnownSignatures {
+    fn verify(&self, has_signed: impl Fn(&ServerKey) -> bool) -> bool {
+        matches!(&self.current, ServerSignatures::Key(key) if has_signed(key))
+            || self.former.as_ref().is_some_and(|(key, since)| since.elapsed() < FORMER_KEY_TIME && has_signed(key))
+    }
+
+    fn may_ask(&mut self) -> bool {
+        let now = Instant::now();
+        let paid_until = self.paid_until.map_or(now, |until| until.max(now)) + KEY_INTERVAL;
+        let may_ask = paid_until <= now + KEY_INTERVAL * KEY_BURST;
+        self.paid_until = if may_ask { Some(paid_until) } else { self.paid_until };
+        may_ask
+    }
+
+    fn learn(&mut self, signatures: ServerSignatures) {
+        if let (ServerSignatures::Key(before), ServerSignatures::Key(now)) = (&self.current, &signatures)
+            && before != now
+        {
+            self.former = Some((before.clone(), Instant::now()));
+        }
+        self.current = signatures;
+    }
 }
 
 /// A client agent's knowledge of its servers' signatures.
@@ -62,7 +102,7 @@ impl ServerApproval {
     pub(super) fn new(role: &AgentRole) -> Self {
         Self {
             node: role.node().clone(),
-            servers: role.client().cloned().map(|forwarder| SigningServers { forwarder, signatures: Mutex::default() }),
+            servers: role.client().cloned().map(|forwarder| SigningServers { forwarder, known: Mutex::default() }),
             is_closed: role.consensus().map(Consensus::watch_access_control),
         }
     }
@@ -94,6 +134,7 @@ impl ServerApproval {
                 let has_signed =
                     |key: &ServerKey| key.has_signed_key_operation(&member, &operation, signature.as_ref());
                 has_signed(&own)
+                    || approval.neighbouring_keys().iter().any(has_signed)
                     || signature.is_some() && approval.node.router.server_keys().await.iter().any(has_signed)
             }
             .boxed()
@@ -157,8 +198,9 @@ impl ServerApproval {
     }
 
     /// Whether a server has allowed something, which is signed if `has_signed` says so. A client agent asks a server
-    /// for the key of the signatures, and again when one does not fit: the key changes when another cluster's snapshot
-    /// is restored. `members` are gossip's own, with those that came with an event; the published ones follow later.
+    /// for the key of the signatures, and again when one does not fit: the key changes with a rotation, and
+    /// when another cluster's snapshot is restored. `members` are gossip's own, with those that came with an event; the
+    /// published ones follow later.
     pub(super) async fn is_allowed(
         &self,
         members: Option<&MemberList>,
@@ -172,37 +214,45 @@ impl ServerApproval {
                     || members.is_some_and(has_closed_server)
             };
             let is_known = self.node.catalog.is_ready() || !may_be_closed();
-            return is_known && self.key().is_none_or(|key| has_signed(&key));
+            return is_known
+                && self.key().is_none_or(|key| has_signed(&key) || self.neighbouring_keys().iter().any(&has_signed));
         };
         if !self.has_access_control() {
             return true;
         }
-        let mut known = servers.signatures.lock().await;
-        let (signatures, asked_at) = &mut *known;
-        // Servers that sign nothing may do so soon: after an update, or when access control has begun.
-        let is_settled = matches!(signatures, ServerSignatures::Key(_)) && signatures.allow(&has_signed);
-        if !is_settled && asked_at.is_none_or(|at| at.elapsed() >= KEY_INTERVAL) {
-            *asked_at = Some(Instant::now());
-            *signatures = match timeout(KEY_DEADLINE, servers.forwarder.server_key()).await {
-                Ok(Ok(Some(key))) => ServerSignatures::Key(key),
-                Ok(Ok(None)) => ServerSignatures::Unused,
-                Ok(Err(_)) | Err(_) => ServerSignatures::Unknown,
-            };
+        let mut known = servers.known.lock().await;
+        for pause in [Duration::ZERO, KEY_PAUSE] {
+            // Servers that sign nothing may do so soon: after an update, or when access control has begun.
+            if known.verify(&has_signed) || !known.may_ask() {
+                break;
+            }
+            sleep(pause).await;
+            match timeout(KEY_DEADLINE, servers.forwarder.server_key()).await {
+                Ok(Ok(Some(key))) => known.learn(ServerSignatures::Key(key)),
+                Ok(Ok(None)) => {
+                    known.learn(ServerSignatures::Unused);
+                    break;
+                }
+                Ok(Err(_)) | Err(_) => {
+                    known.learn(ServerSignatures::Unknown);
+                    break;
+                }
+            }
         }
-        signatures.allow(&has_signed)
+        known.verify(&has_signed) || matches!(known.current, ServerSignatures::Unused)
+    }
+
+    /// On a server, the keys of those that have applied the end of a rotation sooner or later than this one.
+    fn neighbouring_keys(&self) -> Vec<ServerKey> {
+        let state = self.node.catalog.load();
+        let RotationTable { current, last, .. } = &**state.rotations();
+        let is_recent = |ended| Duration::from_millis(clock::unix_millis().abs_diff(ended)) < FORMER_KEY_TIME;
+        let former = last.iter().filter(|last| is_recent(last.ended)).map(|last| &last.former_server_secret);
+        let next = current.iter().filter(|it| it.secrets.is_some()).map(|rotation| &rotation.server_secret);
+        former.chain(next).filter_map(|secret| ServerSigner::from_secret(secret.reveal())).map(|it| it.key()).collect()
     }
 }
 
 fn has_closed_server(members: &MemberList) -> bool {
     members.servers().iter().filter_map(ServerMember::of).any(|server| server.has_acl)
-}
-
-impl ServerSignatures {
-    fn allow(&self, has_signed: impl Fn(&ServerKey) -> bool) -> bool {
-        match self {
-            Self::Key(key) => has_signed(key),
-            Self::Unused => true,
-            Self::Unknown => false,
-        }
-    }
 }

@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use usher_catalog::{
     SnapshotRecord,
-    command::{Command, CommandRefusal},
+    command::{Command, CommandRefusal, OperationResult},
     proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
@@ -74,6 +74,15 @@ pub enum SnapshotRestoreError {
     /// The last step may have been committed.
     #[error("{0}: whether the snapshot was restored is not known")]
     OutcomeUnknown(ClusterError),
+}
+
+/// What the operator has to know about a restore.
+#[derive(Debug)]
+pub struct RestoreReport {
+    /// The kinds of Consul's records that were skipped.
+    pub skipped: SkippedRecords,
+    /// Lines about tokens and hosts.
+    pub notes: Vec<String>,
 }
 
 /// Takes snapshots of a server's catalog. Clones share the limit.
@@ -162,12 +171,12 @@ impl LiveNodeIds {
     }
 }
 
-/// Replaces the catalog by that of a snapshot. Returns the kinds of Consul's records that were skipped.
+/// Replaces the catalog by that of a snapshot.
 pub(super) async fn restore(
     forwarder: &LeaderForwarder,
     members: &[Member],
     file: File,
-) -> Result<SkippedRecords, SnapshotRestoreError> {
+) -> Result<RestoreReport, SnapshotRestoreError> {
     let file = Arc::new(file);
     let checked = file.clone();
     let read = |error: io::Error| ArchiveError::File(error);
@@ -183,7 +192,7 @@ pub(super) async fn restore(
     } else {
         tracing::info!(target: "agent.server", index = info.index, without = %skipped, "A snapshot was restored");
     }
-    restored.map(|()| skipped)
+    restored.map(|notes| RestoreReport { skipped, notes })
 }
 
 async fn replace(
@@ -192,7 +201,7 @@ async fn replace(
     file: Arc<File>,
     restore: Uuid,
     index: u64,
-) -> Result<(), SnapshotRestoreError> {
+) -> Result<Vec<String>, SnapshotRestoreError> {
     commit(forwarder, RestoreStep::Begin { restore }).await.map_err(not_done)?;
     let (sender, mut pieces) = mpsc::channel::<Arc<SnapshotPiece>>(WAITING);
     let reading = tasks::spawn(usher_platform::blocking::run(move || {
@@ -208,7 +217,8 @@ async fn replace(
     }
     let read = reading.await.map_err(io::Error::other).and_then(|read| read);
     read.map_err(ArchiveError::File)??;
-    let last = RestoreStep::Finish { restore, pieces: number, checksum, index };
+    let last =
+        RestoreStep::Finish { restore, pieces: number, checksum, index, keeps_members: false, wants_notes: true };
     commit(forwarder, last).await.map_err(|failure| match failure {
         RestoreStepError::Refused(refusal) => SnapshotRestoreError::Refused(refusal),
         RestoreStepError::Propose(error) => SnapshotRestoreError::OutcomeUnknown(error),
@@ -227,12 +237,14 @@ fn not_done(failure: RestoreStepError) -> SnapshotRestoreError {
     }
 }
 
-/// Commits a step. One that may have been committed is repeated, which then changes nothing.
-async fn commit(forwarder: &LeaderForwarder, step: RestoreStep) -> Result<(), RestoreStepError> {
+/// Commits a step, and returns its notes. One that may have been committed is repeated, which then changes nothing.
+async fn commit(forwarder: &LeaderForwarder, step: RestoreStep) -> Result<Vec<String>, RestoreStepError> {
+    let note = |result| if let OperationResult::Note(note) = result { Some(note) } else { None };
+    let notes = |results: Vec<OperationResult>| results.into_iter().filter_map(note).collect();
     let mut retries = Retries::within(PATIENCE, Backoff::constant(PAUSE));
     loop {
         let error = match forwarder.propose(Command::Restore(step.clone())).await {
-            Ok(applied) => return applied.outcome.map(drop).map_err(RestoreStepError::Refused),
+            Ok(applied) => return applied.outcome.map(notes).map_err(RestoreStepError::Refused),
             Err(error) => error,
         };
         // A step may be repeated: the catalog knows it by its number.

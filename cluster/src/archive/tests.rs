@@ -75,7 +75,14 @@ fn an_archive_comes_back_in_pieces() {
     let (count, checksum) = (pieces.len() as u64, pieces.iter().fold(0, |sum, piece| piece.extend_checksum(sum)));
     let mut steps = vec![RestoreStep::Begin { restore }];
     steps.extend((0..).zip(pieces).map(|(number, piece)| RestoreStep::Piece { restore, number, piece }));
-    steps.push(RestoreStep::Finish { restore, pieces: count, checksum, index: info.index });
+    steps.push(RestoreStep::Finish {
+        restore,
+        pieces: count,
+        checksum,
+        index: info.index,
+        keeps_members: false,
+        wants_notes: false,
+    });
     let mut target = CatalogState::default();
     for (entry, step) in (1..).zip(steps) {
         target.apply(entry, Command::Restore(step), &mut ChangeSet::default()).unwrap();

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use usher_catalog::{
     CatalogState, RemoteDatacenters as _, SubscriptionKey, Topic, TopicWatch,
-    acl::{AclChange, AclDefaults, AclPolicy, AclRecord, AclTemplatedPolicy, AclToken, Secret},
+    acl::{AclChange, AclDefaults, AclRecord, AclToken, Secret},
     command::{Command, split_into_batches},
 };
 use usher_platform::clock;
@@ -93,6 +93,8 @@ async fn initialize_acl(context: &LeaderContext) {
             is_restored = false;
         }
         if all_know
+            // The options keep the tokens of this process's start.
+            && context.node.catalog.state().rotations().replaced.is_empty()
             && known.len() < initial_tokens(&context.node.options.acl).count()
             && !std::mem::replace(&mut has_warned, true)
         {
@@ -134,21 +136,10 @@ fn missing_tokens(options: &AclOptions, state: &CatalogState, lost: &[Secret]) -
 /// The default records, with those tokens of the configuration that are `missing`.
 fn acl_defaults(options: &AclOptions, missing: &[Secret]) -> AclDefaults {
     let now = now();
-    let token = |secret: &Secret, description: &str| AclToken {
-        accessor: Uuid::new_v4(),
-        secret: secret.clone(),
-        description: description.to_owned(),
-        created: now,
-        ..AclToken::default()
-    };
-    let management = options
-        .initial_management
-        .iter()
-        .map(|it| AclToken { policies: vec![AclPolicy::MANAGEMENT], ..token(it, "Master Token") });
-    let templates =
-        || vec![AclTemplatedPolicy { template: "builtin/agents".to_owned(), ..AclTemplatedPolicy::default() }];
-    let agents = options.agents.iter().map(|it| AclToken { templates: templates(), ..token(it, "Agents") });
-    let tokens = management.chain(agents).filter(|it| missing.contains(&it.secret)).collect();
+    let management = options.initial_management.clone().map(AclToken::first);
+    let tokens = management.into_iter().chain(options.agents.clone().map(AclToken::shared_by_agents));
+    let tokens = tokens.filter(|token| missing.contains(&token.secret));
+    let tokens = tokens.map(|token| AclToken { accessor: Uuid::new_v4(), created: now, ..token }).collect();
     AclDefaults { now, server_secret: Secret::new(Uuid::new_v4().to_string()), tokens }
 }
 
@@ -311,6 +302,8 @@ fn difference(state: &CatalogState, records: &[AclRecord]) -> (Vec<AclRecord>, V
 
 #[cfg(test)]
 mod tests {
+    use usher_catalog::acl::AclPolicy;
+
     use super::*;
 
     #[test]

@@ -12,7 +12,8 @@ use usher_platform::clock;
 use usher_raft::RaftPeer;
 
 use super::{
-    LeaderContext, acl, autopilot_loop, catalog_maintenance, dnssec_keys, host_census::HELD_BACK_GAUGE, sessions,
+    LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, dnssec_keys, host_census::HELD_BACK_GAUGE,
+    rotation, sessions,
 };
 use crate::rpc::message::{RpcRequest, RpcResponse};
 
@@ -50,6 +51,8 @@ async fn lead(context: &LeaderContext) {
         abandon_stale_restores(context),
         hand_over_when_disk_full(context),
         acl::maintain_acl(context),
+        departed_hosts::end_their_tokens(context),
+        rotation::drive_rotations(context),
         dnssec_keys::roll_over_keys(context)
     );
 }

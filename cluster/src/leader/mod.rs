@@ -10,6 +10,8 @@
 //!   a restore that stands still ─► leader_loop ─► command ─► catalog
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog
+//!   hosts that are gone ─► departed_hosts ─► commands ─► catalog
+//!   a rotation of secrets, what members say of theirs ─► rotation ─► gossip keys, commands ─► catalog
 //! ```
 //!
 //! Every duty only writes differences, so a new leader in a stable cluster writes nothing.
@@ -18,6 +20,7 @@ mod acl;
 pub(crate) mod autopilot;
 mod autopilot_loop;
 mod catalog_maintenance;
+mod departed_hosts;
 mod dnssec_keys;
 mod dnssec_rollover;
 mod duty_error;
@@ -28,6 +31,7 @@ mod host_census;
 mod leader_loop;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
+mod rotation;
 mod serf_health;
 mod sessions;
 
@@ -39,7 +43,8 @@ use usher_platform::backoff::Backoff;
 use usher_raft::Consensus;
 
 pub(crate) use self::{
-    acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, sessions::RenewalService,
+    acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, rotation::RotationReport,
+    sessions::RenewalService,
 };
 pub use self::{
     acl::AclReplicationStatus,
@@ -58,6 +63,9 @@ pub(crate) struct LeaderContext {
     pub(crate) proposer: Arc<dyn Proposer>,
     pub(crate) local: Arc<LocalRegistry>,
     pub(crate) gossip: Gossip,
+    /// The pool between datacenters.
+    pub(crate) wan: Option<Gossip>,
+    pub(crate) rotation_report: RotationReport,
     pub(crate) health_report: HealthReport,
     pub(crate) renewals: RenewalService,
     /// Status of the ACL replication from the primary datacenter.

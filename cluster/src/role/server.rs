@@ -6,6 +6,7 @@ use usher_catalog::{
     authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
     proposal::{AppliedCommand, ClusterError},
+    restore::RestoreStep,
 };
 use usher_raft::Consensus;
 
@@ -17,7 +18,7 @@ use crate::{
     context::NodeContext,
     leader::node_takeover,
     rpc::message::{RpcRequest, RpcResponse},
-    server_member::check_servers_know,
+    server_member::{all_know, check_servers_know},
 };
 
 /// Attempts to take over another agent's node, if it changes at the same time.
@@ -122,6 +123,13 @@ impl ServerRole {
 
     /// Commits a command if this server leads.
     async fn commit(&self, mut command: Command) -> Result<AppliedCommand, ClusterError> {
+        if let Command::Restore(RestoreStep::Finish { keeps_members, .. }) = &mut command {
+            *keeps_members = all_know(RestoreStep::KEEPS_MEMBERS_SINCE, &self.node.servers.all());
+            #[cfg(feature = "simulation")]
+            if usher_platform::simulation::Bug::RestoreReplacesMembers.is_reintroduced() {
+                *keeps_members = false;
+            }
+        }
         if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
             return Ok(refused(refusal));
         }
@@ -169,7 +177,7 @@ impl ServerRole {
     }
 
     /// Waits until a log entry has been applied to the local catalog.
-    pub(super) async fn wait_until_applied(&self, index: u64) -> Result<(), ClusterError> {
+    pub(crate) async fn wait_until_applied(&self, index: u64) -> Result<(), ClusterError> {
         tokio::time::timeout(self.node.options.rpc_hold, self.node.catalog.wait_for_index(index))
             .await
             .map_err(|_| ClusterError::NoLeader)

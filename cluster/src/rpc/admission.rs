@@ -1,6 +1,8 @@
 //! Admission of client agents, on connections without a client certificate: a host gets what it needs to join for a
 //! ticket, and an agent gets a certificate for the node that its token is for.
 
+use std::net::IpAddr;
+
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use usher_catalog::{acl::Secret, proposal::ClusterError};
@@ -13,6 +15,9 @@ pub(crate) struct AgentIdentity {
     pub(crate) node: String,
     /// Secret of a token that may write the node.
     pub(crate) token: Secret,
+    /// See [`JoinRequest::can_return`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) can_return: bool,
 }
 
 /// A request for a certificate by an agent that says which one it is.
@@ -34,27 +39,48 @@ pub(crate) struct JoinRequest {
     pub(crate) ticket: Secret,
     /// Secret of the token that the host wants, chosen by itself: so it can repeat a request whose answer was lost.
     pub(crate) token: Secret,
+    /// Whether the host asks for another token when its own has ended. Agents of 98b75a7 do not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) can_return: bool,
+    /// Services that were registered at the host with tokens that are replaced.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) services: Vec<String>,
+    /// Those tokens.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) service_tokens: Vec<Secret>,
+}
+
+impl JoinRequest {
+    pub(crate) fn new(node: &str, ticket: Secret, token: Secret) -> Self {
+        Self { node: node.to_owned(), ticket, token, can_return: true, ..Self::default() }
+    }
 }
 
 /// The data with which a host joins the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct JoinReply {
+pub(crate) struct JoinReply {
     /// The gossip key; empty if gossip is not encrypted.
-    pub gossip_key: String,
+    pub(crate) gossip_key: String,
     /// Gossip addresses of servers.
-    pub join: Vec<String>,
+    pub(crate) join: Vec<String>,
     /// Certificate of the authority that signs for the servers, in PEM.
-    pub authority: String,
+    pub(crate) authority: String,
+    /// The token has ended, and the host gets the gossip key only with another one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) must_renew: bool,
+    /// Fingerprints of the cluster's tokens that rotations replace or have replaced.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) replaced: Vec<String>,
 }
 
 /// Admits client agents on a server.
 pub(crate) trait HostAdmission: Send + Sync {
     /// Checks that the token is one for the node, and returns its accessor id; `None` without access control.
-    fn identify(&self, identity: AgentIdentity) -> BoxFuture<'_, Result<Option<Uuid>, ClusterError>>;
+    fn identify(&self, identity: AgentIdentity, caller: IpAddr) -> BoxFuture<'_, Result<Option<Uuid>, ClusterError>>;
 
     /// Exchanges a ticket for a token of the host's own.
-    fn admit(&self, request: JoinRequest) -> BoxFuture<'_, Result<JoinReply, ClusterError>>;
+    fn admit(&self, request: JoinRequest, caller: IpAddr) -> BoxFuture<'_, Result<JoinReply, ClusterError>>;
 
     /// Refuses a certificate that was signed for the token with that accessor id if the token was deleted.
     fn check_certificate(&self, accessor: Uuid) -> BoxFuture<'_, Result<(), ClusterError>>;

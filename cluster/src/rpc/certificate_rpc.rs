@@ -5,7 +5,7 @@
 //!   agent:   REQUEST (certificate signing request) │
 //!            IDENTIFIED (the same, with its token) │
 //!            JOIN (ticket)                         │
-//!   server:                                        │ CERTIFICATE, JOINED, or FAILED (reason)
+//!   server:                                        │ CERTIFICATE, JOINED, FAILED (reason), or UNDECIDED (reason)
 //! ```
 
 use std::{
@@ -16,6 +16,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use usher_catalog::proposal::ClusterError;
+use usher_net::tls::{SignedIdentity, UnsignedIdentity};
 use usher_net::transport::{
     AgentTransport, CertificateHolder,
     frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
@@ -24,7 +25,7 @@ use usher_net::transport::{
 
 use super::{
     admission::{AgentIdentity, HostAdmission, IdentifiedRequest, JoinReply, JoinRequest},
-    wire,
+    released, wire,
 };
 
 pub(super) const REQUEST: u8 = 1;
@@ -33,6 +34,8 @@ pub(super) const FAILED: u8 = 3;
 pub(super) const IDENTIFIED: u8 = 4;
 pub(super) const JOIN: u8 = 5;
 pub(super) const JOINED: u8 = 6;
+/// The server cannot decide, for want of a leader. Agents of 98b75a7 take it for [`FAILED`].
+const UNDECIDED: u8 = 7;
 
 /// The largest frame body, in bytes.
 const LIMIT: usize = 16 * 1024;
@@ -40,8 +43,19 @@ const LIMIT: usize = 16 * 1024;
 const DIAL: Duration = Duration::from_secs(3);
 const REPLY_DEADLINE: Duration = Duration::from_secs(10);
 
+/// Makes a key, and has a server sign its certificate.
+pub(crate) async fn obtain_certificate(
+    transport: &AgentTransport,
+    server: SocketAddr,
+    identity: AgentIdentity,
+) -> io::Result<SignedIdentity> {
+    let mut unsigned = UnsignedIdentity::new().map_err(io::Error::other)?;
+    let signed = request_certificate(transport, server, identity, std::mem::take(&mut unsigned.request)).await?;
+    unsigned.into_identity(signed).map_err(io::Error::other)
+}
+
 /// Asks a server to sign `request` for the agent with that identity. Some servers sign only if its token proves it.
-pub(crate) async fn request_certificate(
+async fn request_certificate(
     transport: &AgentTransport,
     server: SocketAddr,
     identity: AgentIdentity,
@@ -64,16 +78,19 @@ pub(crate) async fn request_certificate(
     }
 }
 
-/// Presents a host's ticket to a server. The inner error is the server's refusal.
+/// Presents a host's ticket to a server. An error that is not transient is the server's refusal.
 pub(crate) async fn join(
     transport: &AgentTransport,
     server: SocketAddr,
     request: &JoinRequest,
-) -> io::Result<Result<JoinReply, String>> {
-    let answer = ask(transport, server, JOIN, &encode(request)?).await?;
+) -> Result<JoinReply, ClusterError> {
+    let answer = ask(transport, server, JOIN, &wire::encode(request, LIMIT)?).await;
+    let answer = answer.map_err(|error| ClusterError::Unreachable(error.to_string()))?;
+    let reason = || String::from_utf8_lossy(&answer.body).into_owned();
     match answer.kind {
-        JOINED => wire::decode(&answer.body).map(Ok).map_err(io::Error::other),
-        _ => Ok(Err(String::from_utf8_lossy(&answer.body).into_owned())),
+        JOINED => Ok(wire::decode(&answer.body)?),
+        UNDECIDED => Err(ClusterError::Unreachable(reason())),
+        _ => Err(released::join_error(reason())),
     }
 }
 
@@ -83,7 +100,8 @@ fn encode<T: serde::Serialize>(message: &T) -> io::Result<Vec<u8>> {
 
 async fn ask(transport: &AgentTransport, server: SocketAddr, kind: u8, body: &[u8]) -> io::Result<RpcFrame> {
     let handshake = Handshake { rpc_type: RpcType::Certificate, sender: 0, target: 0 };
-    let mut stream = handshake::dial(transport, server, handshake, DIAL).await?;
+    // The agent's certificate may have expired, or be revoked.
+    let mut stream = handshake::dial(&transport.without_certificate(), server, handshake, DIAL).await?;
     send_frame(&mut stream, &RpcFrame::new(kind, 0, body.to_vec())).await?;
     read(&mut stream).await
 }
@@ -104,7 +122,7 @@ where
         Err(error) => {
             let reason = error.to_string();
             tracing::info!(target: "agent.rpc", reason, "a request of the client agent at {caller} is refused");
-            RpcFrame::new(FAILED, 0, reason)
+            RpcFrame::new(if error.is_transient() { UNDECIDED } else { FAILED }, 0, reason)
         }
     };
     send_frame(&mut stream, &answer).await?;
@@ -120,13 +138,13 @@ async fn answer(
     let admission = || admission.ok_or_else(|| ClusterError::refused("this server does not admit hosts"));
     let certificate = match request.kind {
         JOIN => {
-            let reply = admission()?.admit(wire::decode(&request.body)?).await?;
+            let reply = admission()?.admit(wire::decode(&request.body)?, caller).await?;
             return Ok(RpcFrame::new(JOINED, 0, wire::encode(&reply, LIMIT)?));
         }
         IDENTIFIED => {
             let IdentifiedRequest { identity, request } = wire::decode(&request.body)?;
             let node = identity.node.clone();
-            let token = admission()?.identify(identity).await?;
+            let token = admission()?.identify(identity, caller).await?;
             transport.sign_certificate(&request, caller, token.map(|token| CertificateHolder { node, token }))
         }
         _ => transport.sign_certificate(&request.body, caller, None),

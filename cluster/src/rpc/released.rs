@@ -50,6 +50,15 @@ impl From<ReleasedError> for ClusterError {
     }
 }
 
+/// The error of a host's request to join, which those servers send as a text whatever its kind.
+pub(super) fn join_error(text: String) -> ClusterError {
+    let transient = [ClusterError::NoLeader, ClusterError::NotLeader(None), ClusterError::OutcomeUnknown];
+    match transient.iter().any(|error| error.to_string() == text) || text.starts_with("rpc error: ") {
+        true => ClusterError::Unreachable(text),
+        false => ClusterError::Refused(text),
+    }
+}
+
 /// The response to a `Propose` request.
 pub(crate) fn applied_response(AppliedCommand { index, outcome }: AppliedCommand) -> RpcResponse {
     let refusal = outcome.as_ref().err().cloned();

@@ -1,15 +1,20 @@
 //! The audit log and its settings: the file, its permissions, and changes by a reload.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
+use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    binary::usher,
     command::{self, RunOptions},
     http::Request,
     poll::eventually,
+    ports::Ports,
+    process::Signal,
     programs::find_program,
 };
+
+use crate::security::closed_cluster::ClosedCluster;
 
 /// An agent that writes its audit log to a file and accepts DNS updates from this host.
 fn start(log: &Path) -> TestAgent {
@@ -56,6 +61,79 @@ fn changes_and_refusals_are_in_the_file_of_the_settings() {
     agent.put_ok("/v1/kv/b", &json!("x"));
     wait_for_event(&other, "PUT /v1/kv/b 200");
     assert!(!fs::read_to_string(&log).unwrap().contains("/v1/kv/b"));
+}
+
+#[test]
+fn events_have_objects_and_joins_and_no_secrets() {
+    let folder = tempfile::tempdir().unwrap();
+    let [at_server, at_host] = ["server.json", "host.json"].map(|name| folder.path().join(name));
+    let audit = |path| json!({"audit": {"enabled": true, "sink": {"all": {"path": path}}}});
+    let cluster = ClosedCluster::start_with(usher().to_owned(), audit(&at_server));
+    let host = cluster.host("c1", &cluster.ticket(&[])).config(audit(&at_host)).spawn();
+    cluster.wait_until_it_works("c1", &host);
+    let joined = wait_for_event(&at_server, "JOIN c1 admitted");
+    assert_eq!((&joined["type"], &joined["auth"]["description"]), (&json!("JoinEvent"), &json!("Ticket for one host")));
+
+    let send = |method, path: &str, body: Value| {
+        let mut request = Request::new(method, path).body(body.to_string());
+        request.headers.push(("X-Consul-Token".to_owned(), cluster.token()));
+        host.http().send(&request).unwrap()
+    };
+    send(
+        "PUT",
+        "/v1/txn",
+        json!([{"KV": {"Verb": "delete-tree", "Key": "prod/"}}, {"KV": {"Verb": "get-tree", "Key": "a"}}]),
+    );
+    assert_eq!(
+        wait_for_event(&at_host, "PUT /v1/txn 200")["request"]["objects"],
+        json!(["keys with prefix \"prod/\""])
+    );
+    // The leader answers these.
+    let made = send("PUT", "/v1/acl/token", json!({"Description": "ops"})).json();
+    let event = wait_for_event(&at_host, "PUT /v1/acl/token 200");
+    assert_eq!(event["request"]["objects"], json!([format!("token {} \"ops\"", made["AccessorID"].as_str().unwrap())]));
+    assert!(event["auth"]["create_time"].is_string(), "{event}");
+    let secret = made["SecretID"].as_str().unwrap();
+    let status = send("DELETE", &format!("/v1/acl/token/{secret}"), Value::Null).status;
+    wait_for_event(&at_host, &format!("DELETE /v1/acl/token/<hidden> {status}"));
+    let all = fs::read_to_string(&at_host).unwrap() + &host.output() + &cluster.server.output();
+    assert!(!all.contains(secret), "{all}");
+}
+
+#[test]
+fn every_change_that_took_effect_is_recorded_or_told_as_a_gap() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("audit.json");
+    let server = AgentBuilder::server(&folder.path().join("data"))
+        .ports(Ports::free())
+        .config(json!({"audit": {"enabled": true, "sink": {"all": {"path": log}}}}));
+    let gaps = || fs::read_to_string(&log).unwrap().matches("MissingEvents").count();
+    let mut agent = server.start();
+    // Each client hangs up as soon as its request is out.
+    for number in 0..50 {
+        let request = format!("PUT /v1/kv/{number} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx");
+        TcpStream::connect(("127.0.0.1", agent.ports.http)).unwrap().write_all(request.as_bytes()).unwrap();
+    }
+    agent.put_ok("/v1/kv/last", &json!(1));
+    for key in agent.get("/v1/kv/?keys").json().as_array().unwrap() {
+        wait_for_event(&log, &format!("PUT /v1/kv/{} 200", key.as_str().unwrap()));
+    }
+    agent.signal(Signal::TERM);
+    agent.wait();
+    let mut agent = server.start();
+    assert_eq!(gaps(), 0, "it has ended in order");
+    agent.kill();
+    let _agent = server.start();
+    assert_eq!(gaps(), 1, "the events of its last moment may be lost");
+}
+
+#[test]
+fn events_go_to_standard_output() {
+    let agent = AgentBuilder::dev()
+        .config(json!({"audit": {"enabled": true, "sink": {"out": {"path": "/dev/stdout"}}}}))
+        .start();
+    agent.put_ok("/v1/kv/a", &json!(1));
+    agent.wait_for_output(r#""operation":"PUT","endpoint":"/v1/kv/a""#);
 }
 
 #[test]

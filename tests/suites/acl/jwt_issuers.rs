@@ -39,7 +39,7 @@ impl IssuerKey {
     fn sign(&self, issuer: &str) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let head = json!({"alg": "EdDSA", "kid": self.id});
-        let claims = json!({"iss": issuer, "iat": now, "exp": now + 600, "project": "shop"});
+        let claims = json!({"iss": issuer, "sub": "pipeline-7", "iat": now, "exp": now + 600, "project": "shop"});
         let message = [head, claims].map(|part| BASE64.encode(part.to_string())).join(".");
         let signature = self.pair.sign(message.as_bytes()).unwrap();
         format!("{message}.{}", BASE64.encode(signature))
@@ -52,8 +52,15 @@ fn publish(server: &HttpBackend, keys: &[&IssuerKey]) {
 }
 
 fn start_agent() -> TestAgent {
+    start_agent_with(json!({}))
+}
+
+fn start_agent_with(more: Value) -> TestAgent {
     let tokens = json!({"initial_management": ROOT, "default": ROOT});
-    AgentBuilder::dev().config(json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}})).start()
+    AgentBuilder::dev()
+        .config(json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}}))
+        .config(more)
+        .start()
 }
 
 fn create_method(agent: &TestAgent, name: &str, config: Value) {
@@ -70,7 +77,7 @@ fn log_in(agent: &TestAgent, method: &str, token: &str) -> Result<String, String
     let response = agent.http().send(&request).map_err(|error| error.to_string())?;
     match response.status {
         200 => Ok(response.json()["ServiceIdentities"][0]["ServiceName"].as_str().unwrap_or_default().to_owned()),
-        _ => Err(response.text()),
+        status => Err(format!("{status} {}", response.text())),
     }
 }
 
@@ -113,6 +120,34 @@ fn replaced_keys_are_fetched_and_the_last_ones_outlive_the_issuer() {
         let refused = agent.put("/v1/acl/auth-method", &method).text();
         assert!(refused.contains("error checking JWKSURL") && refused.contains(problem), "{refused}");
     }
+}
+
+#[test]
+fn a_withdrawn_key_is_dead_and_keys_never_come_without_tls() {
+    let (authority, key) = (TestCa::new(), IssuerKey::new("first"));
+    let (server, plain) = (HttpBackend::start_tls(&authority), HttpBackend::start());
+    [&server, &plain].into_iter().for_each(|server| publish(server, &[&key]));
+    let agent = start_agent_with(json!({"audit": {"enabled": true, "sink": {"out": {"path": "/dev/stdout"}}}}));
+    let config = |path: &str| {
+        let authority = fs::read_to_string(authority.file()).unwrap();
+        json!({"JWKSURL": server.url(path), "JWKSCACert": authority, "ClaimMappings": {"project": "project"}})
+    };
+    create_method(&agent, "ci", config("/keys"));
+    assert_eq!(log_in(&agent, "ci", &key.sign("ci")).as_deref(), Ok("shop"), "by the algorithm of the issuer's key");
+    agent.wait_for_output(r#"subject \"pipeline-7\" of auth method"#);
+
+    publish(&server, &[]);
+    let refused = eventually("the key is refused", || {
+        // An unknown key has the set fetched again.
+        log_in(&agent, "ci", &IssuerKey::new("other").sign("ci")).unwrap_err();
+        log_in(&agent, "ci", &key.sign("ci")).err().ok_or("it is accepted")
+    });
+    assert!(refused.starts_with("403 ") && !agent.output().contains("[ERROR]"), "{refused}\n{}", agent.output());
+
+    server.set_at("/moved", HttpBehavior::Redirect(plain.url("/keys")));
+    let refused =
+        agent.put("/v1/acl/auth-method", &json!({"Name": "moved", "Type": "jwt", "Config": config("/moved")}));
+    assert!(refused.text().contains("redirects to plain HTTP") && plain.count() == 0, "{}", refused.text());
 }
 
 #[test]

@@ -1,6 +1,8 @@
-//! TLS and secured clusters: certificates, tickets, rotation of secrets.
+//! TLS and secured clusters: certificates, tickets, rotations and restores.
 
 mod certificate_files;
+pub(crate) mod closed_cluster;
+mod restore;
 mod rotation;
 #[cfg(target_os = "linux")]
 mod secure_check;

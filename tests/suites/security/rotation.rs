@@ -2,29 +2,14 @@
 
 use std::{
     fs,
-    path::Path,
     sync::atomic::{AtomicBool, Ordering},
     thread,
 };
 
 use serde_json::json;
-use usher_tests::{
-    agent::{AgentBuilder, TestAgent},
-    poll::eventually,
-};
+use usher_tests::{agent::TestAgent, poll::eventually};
 
-fn agent(folder: &Path, node: &str) -> AgentBuilder {
-    let settings = json!({"secure": true, "node_name": node, "ports": {"https": -1}});
-    AgentBuilder::server(&folder.join(node)).config(settings).flag("-bootstrap-expect=2")
-}
-
-fn client(folder: &Path, node: &str) -> AgentBuilder {
-    agent(folder, node).flag("-server=false").flag("-bootstrap-expect=0")
-}
-
-fn read(folder: &Path, file: &str) -> String {
-    fs::read_to_string(folder.join(file)).unwrap_or_default()
-}
+use super::closed_cluster::{ClosedCluster, FAILED};
 
 fn answers(agent: &TestAgent) -> Vec<String> {
     agent.dns_answers("web.service.consul A")
@@ -32,46 +17,34 @@ fn answers(agent: &TestAgent) -> Vec<String> {
 
 #[test]
 fn all_secrets_are_replaced_while_the_cluster_works() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let s1 = agent(folder, "s1").spawn();
-    let join = |file: &str| eventually(file, || Some(read(folder, file)).filter(|text| !text.is_empty()).ok_or(()));
-    let s2 = agent(folder, "s2").env("USHER_JOIN", &join("s1/secure/join-servers")).spawn();
-    let token = format!("-token={}", join("s1/secure/token"));
-    let ticket = || {
-        eventually("a ticket", || {
-            let made = s1.cli(&["secure", "ticket", &token]);
-            if made.code == 0 { Ok(made.out().trim().to_owned()) } else { Err(made) }
-        })
-    };
-    // This host is gone when the secrets are replaced, and still has its token.
-    let lost = client(folder, "lost").env("USHER_JOIN", &ticket()).spawn();
-    lost.wait_for_output("Started DNS server");
-    s1.wait_for_output("EventMemberJoin: lost");
-    drop(lost);
-    eventually("the lost host is no member", || {
-        s1.cli(&["force-leave", "-prune", &token, "lost"]);
-        Some(s1.cli(&["members", &token])).filter(|it| it.code == 0 && !it.out().contains("lost")).ok_or("it is")
-    });
-    let knows_lost = |token: &str| s1.get(&format!("/v1/acl/tokens?{}", &token[1..])).text().contains("\"lost\"");
-    assert!(knows_lost(&token));
+    let cluster = ClosedCluster::start();
+    let second = cluster.other_server("s2");
+    let s2 = second.spawn();
     let service = json!({"Node": "web1", "Address": "10.0.0.1", "Service": {"Service": "web", "Port": 80}});
-    s1.put_ok(&format!("/v1/catalog/register?{}", &token[1..]), &service);
-    let c1 = client(folder, "c1").env("USHER_JOIN", &ticket()).spawn();
+    cluster.server.put_ok(&format!("/v1/catalog/register?token={}", cluster.token()), &service);
+    let c1 = cluster.join("c1", &cluster.ticket(&[]));
+    c1.put_ok(&format!("/v1/agent/service/register?token={}", cluster.token()), &json!({"Name": "own", "Port": 80}));
     // This one shares its token with others, until it gets one of its own.
-    let c2 = client(folder, "c2").env("USHER_JOIN", &join("s1/secure/join-clients")).spawn();
-    let agents = [&s1, &s2, &c1, &c2];
+    let c2 = cluster.join("c2", &cluster.read("s1/secure/join-clients"));
+    let (ticket, [accessor, of_user]) = (cluster.ticket(&["-reusable"]), cluster.user_token("backups"));
+    let agents = [&cluster.server, &s2, &c1, &c2];
     for agent in agents {
         agent.wait_for_output("Started DNS server");
         eventually("DNS knows the service", || if answers(agent).len() == 1 { Ok(()) } else { Err(agent.output()) });
     }
     let files = ["ca.pem", "agent.json", "token", "server.pem", "server-key.pem", "ca-key.pem", "join-clients"];
-    let secrets = |node: &str| files.map(|file| read(folder, &format!("{node}/secure/{file}")));
+    let secrets = |node: &str| files.map(|file| cluster.read(&format!("{node}/secure/{file}")));
     let nodes = ["s1", "s2", "c1", "c2"];
-    let before = nodes.map(secrets);
+    let (before, former_tokens) = (nodes.map(secrets), nodes.map(|node| cluster.host_token(node)));
+    let planned = cluster.run(&["secure", "rotate", "-dry-run"]);
+    assert!(
+        planned.contains(&format!("{accessor} \"backups\"")) && planned.contains("Tickets that end: 1"),
+        "{planned}"
+    );
+    assert_eq!(nodes.map(secrets), before);
 
     let is_done = AtomicBool::new(false);
-    thread::scope(|scope| {
+    let rotations = thread::scope(|scope| {
         for agent in agents {
             scope.spawn(|| {
                 while !is_done.load(Ordering::Relaxed) {
@@ -79,9 +52,15 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
                 }
             });
         }
-        let rotated = s2.cli(&["secure", "rotate", &token]);
+        let rotations = [&s2, &c1].map(|agent| cluster.run_at(agent, &["secure", "rotate"]));
         is_done.store(true, Ordering::Relaxed);
-        assert_eq!(rotated.code, 0, "{rotated:?}\n{}\n{}\n{}", s1.output(), c1.output(), c2.output());
+        rotations
+    });
+    assert!(rotations.iter().all(|it| it.code == 0), "{rotations:?}\n{}\n{}", cluster.server.output(), c1.output());
+    cluster.run(&["event", "-name=after"]);
+    eventually("events arrive", || {
+        let events = c2.get(&format!("/v1/event/list?token={}", cluster.token())).text();
+        if events.contains("after") { Ok(()) } else { Err(c2.output()) }
     });
 
     for (node, before) in nodes.iter().zip(&before) {
@@ -89,22 +68,103 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
             assert!(old.is_empty() && new.is_empty() || *old != new, "{node}: {file} is replaced");
         }
     }
-    assert_eq!(s1.cli(&["members", &token]).code, 1, "the former token is refused");
-    let token = format!("-token={}", read(folder, "s1/secure/token"));
-    let all_agree = |agent: &TestAgent| {
-        let checked = agent.cli(&["secure", "check", &token]);
-        if checked.out().contains("No differences (agents: 4)") { Ok(()) } else { Err(checked) }
-    };
-    eventually("all agree", || all_agree(&s1));
-    assert!(!knows_lost(&token), "the token of the lost host is deleted");
+    assert!(
+        former_tokens.iter().chain([&before[0][2]]).all(|token| !cluster.is_valid(token)) && cluster.is_valid(&of_user)
+    );
+    assert!(cluster.host("late", &ticket).start_refused().err().contains("the ticket is not valid"));
+    cluster.wait_until_all_agree(4);
 
-    // The files are enough to start again.
+    // The files are enough to start again, and what was registered with the former token stays.
     drop((s2, c1));
-    let s2 = agent(folder, "s2").spawn();
-    let c1 = client(folder, "c1").spawn();
-    eventually("all agree after a restart", || all_agree(&s2));
-    eventually("DNS answers with the new secrets alone", || match c1.http().get("/v1/status/leader") {
-        Ok(_) if answers(&c1).len() == 1 => Ok(()),
-        _ => Err(c1.output()),
+    let deregister = format!("/v1/catalog/deregister?token={}", cluster.token());
+    let _s2 = second.spawn();
+    let node = json!({"Node": "c1", "ServiceID": "own"});
+    eventually("a leader", || Some(cluster.server.put(&deregister, &node)).filter(|it| it.status == 200).ok_or("none"));
+    let _c1 = cluster.join("c1", "");
+    cluster.wait_for_instances("own", 1);
+    cluster.wait_until_all_agree(4);
+}
+
+#[test]
+fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
+    let mut cluster = ClosedCluster::start();
+    let [s2, s3] = ["s2", "s3"].map(|node| cluster.other_server(node).spawn());
+    eventually("three voters", || {
+        let peers = cluster.get("/v1/operator/raft/configuration");
+        if (0..3).all(|server| peers["Servers"][server]["Voter"] == true) { Ok(()) } else { Err(peers) }
     });
+    let former = cluster.token();
+    // This server cannot write its files.
+    let obstacle = cluster.folder.path().join("s3/secure/former-ca.pem");
+    fs::create_dir(&obstacle).unwrap();
+    s2.put_ok(&format!("/v1/operator/rotation?token={former}"), &json!({}));
+    let wait_for_status = |expected: &str| {
+        eventually(expected, || {
+            let status = s2.cli(&["secure", "rotate", "-status", &format!("-token={former}")]);
+            if status.code == 2 && status.out().contains(expected) { Ok(()) } else { Err(status) }
+        });
+    };
+    wait_for_status("Waiting for s3: it cannot take new secrets");
+    let checked = s3.cli(&["secure", "check", &format!("-token={former}")]);
+    assert!(checked.code == 2 && checked.out().contains("are being replaced"), "{checked:?}");
+
+    cluster.server.kill();
+    fs::remove_dir(&obstacle).unwrap();
+    wait_for_status("Waiting for s1: it is down");
+    cluster.server = cluster.builder.spawn();
+    wait_for_status("All agents that are up have the new secrets");
+    let ended = s3.cli(&["secure", "rotate", &format!("-token={former}")]);
+    assert_eq!(ended.code, 0, "{ended:?}");
+    cluster.wait_until_all_agree(3);
+    assert!(
+        !cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("The last one has ended")
+    );
+}
+
+#[test]
+fn hosts_that_are_down_return_within_the_grace_or_with_a_ticket() {
+    let cluster = ClosedCluster::start();
+    let own = cluster.join("own", &cluster.ticket(&[]));
+    let shares = cluster.join("shares", &cluster.read("s1/secure/join-clients"));
+    let start = |node, ticket: &str| {
+        let host = cluster.host(node, ticket).config(json!({"ports": {"server": cluster.server.ports.server}})).spawn();
+        cluster.wait_until_it_works(node, &host);
+        host
+    };
+    let former = cluster.host_token("own");
+    drop((own, shares));
+    ["own", "shares"].into_iter().for_each(|node| cluster.wait_for_status(node, FAILED));
+    for _ in 0..2 {
+        let said = cluster.run(&["secure", "rotate"]);
+        assert!(said.contains("return by themselves within 72h") && said.contains(": own, shares\n"), "{said}");
+    }
+    assert!(!cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("own is away"));
+    let [own, _shares] = ["own", "shares"].map(|node| start(node, ""));
+    cluster.wait_until_all_agree(3);
+
+    drop(own);
+    cluster.wait_for_status("own", FAILED);
+    assert!(
+        cluster
+            .run(&["secure", "rotate", "-grace=0"])
+            .contains("need a ticket to return (usher secure ticket -node=…): own")
+    );
+    cluster.host("own", "").spawn().wait_for_output("usher secure ticket -node=own");
+    let _own = start("own", &cluster.ticket(&["-node=own"]));
+    cluster.wait_until_all_agree(3);
+}
+
+#[test]
+#[cfg(unix)]
+fn a_host_that_slept_through_a_rotation_gets_a_certificate_that_is_accepted() {
+    use usher_tests::process::Signal;
+
+    let cluster = ClosedCluster::start();
+    let mut host = cluster.join("c1", &cluster.ticket(&[]));
+    host.signal(Signal::STOP);
+    cluster.wait_for_status("c1", FAILED);
+    cluster.run(&["secure", "rotate"]);
+    host.signal(Signal::CONT);
+    cluster.wait_until_it_works("c1", &host);
+    cluster.wait_until_all_agree(2);
 }

@@ -1,147 +1,132 @@
 //! Hosts that join a secured cluster with a ticket: each has the permissions of its own node alone, and can be revoked.
 
-use std::{fs, path::Path};
-
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use serde_json::{Value, json};
-use usher_tests::{
-    agent::{AgentBuilder, TestAgent},
-    http::Request,
-    poll::eventually,
-};
+use usher_tests::{binary::usher, poll::eventually};
 
-/// A secured agent. The HTTPS API has no port, so that tests can run in parallel.
-fn agent(folder: &Path, node: &str) -> AgentBuilder {
-    let settings = json!({"secure": true, "node_name": node, "ports": {"https": -1}});
-    AgentBuilder::server(&folder.join(node)).config(settings)
-}
-
-fn client(folder: &Path, node: &str, ticket: &str) -> AgentBuilder {
-    agent(folder, node).flag("-server=false").flag("-bootstrap-expect=0").env("USHER_JOIN", ticket)
-}
-
-struct ClosedCluster {
-    server: TestAgent,
-    /// The token with all permissions.
-    token: String,
-    folder: tempfile::TempDir,
-}
-
-impl ClosedCluster {
-    fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let server = agent(folder.path(), "s1").spawn();
-        let token = eventually("the first token counts", || {
-            let token = fs::read_to_string(folder.path().join("s1/secure/token")).map_err(|error| error.to_string())?;
-            match server.http().get(&format!("/v1/acl/token/self?token={token}")) {
-                Ok(response) if response.status == 200 => Ok(token),
-                other => Err(format!("{other:?}")),
-            }
-        });
-        Self { server, token, folder }
-    }
-
-    fn ticket(&self, flags: &[&str]) -> String {
-        let token = format!("-token={}", self.token);
-        let words = [&["secure", "ticket", token.as_str()], flags].concat();
-        let made = eventually("a ticket", || {
-            let made = self.server.cli(&words);
-            if made.code == 0 { Ok(made) } else { Err(made) }
-        });
-        made.out().trim().to_owned()
-    }
-
-    /// Starts a host that joins with this ticket, and waits until its node is in the catalog.
-    fn join(&self, node: &str, ticket: &str) -> TestAgent {
-        let host = client(self.folder.path(), node, ticket).spawn();
-        eventually("the node registers itself", || {
-            let found = self.server.get(&format!("/v1/catalog/node/{node}?token={}", self.token)).json();
-            // Metadata come from the agent itself, with its own token.
-            if found["Node"]["TaggedAddresses"]["lan"].is_string() { Ok(()) } else { Err(host.output()) }
-        });
-        host
-    }
-
-    fn host_token(&self, node: &str) -> String {
-        let path = self.folder.path().join(node).join("secure/agent.json");
-        let config: Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
-        config["acl"]["tokens"]["agent"].as_str().unwrap().to_owned()
-    }
-}
+use super::closed_cluster::{ALIVE, ClosedCluster, FAILED, LEFT};
 
 #[test]
 fn a_host_gets_its_own_node_and_nothing_else() {
-    let cluster = ClosedCluster::start();
-    let ticket = cluster.ticket(&[]);
-    let _c1 = cluster.join("c1", &ticket);
+    let wan_key = "AAECAwQFBgcICQoLDA0ODw==";
+    let cluster = ClosedCluster::start_with(usher().to_owned(), json!({"encrypt_wan": wan_key}));
+    let ticket = cluster.ticket(&["-service=web"]);
+    let c1 = cluster.join("c1", &ticket);
     let own = cluster.host_token("c1");
-    let write = |node: &str, token: &str| {
-        let body = json!({"Node": node, "Address": "10.0.0.9"}).to_string();
-        let request = Request::new("PUT", &format!("/v1/catalog/register?token={token}")).body(body);
-        cluster.server.http().send(&request).unwrap().status
+    let write = |node: &str| {
+        cluster
+            .server
+            .put(&format!("/v1/catalog/register?token={own}"), &json!({"Node": node, "Address": "10.0.0.9"}))
+            .status
     };
-    assert_eq!((write("c1", &own), write("s1", &own)), (200, 403));
-    let ticket_alone = cluster.ticket(&["-reusable"]);
-    let read = |token: &str| cluster.server.get(&format!("/v1/catalog/nodes?token={token}")).text();
-    assert!(read(&own).contains("s1"), "it answers DNS for all nodes");
+    assert_eq!((write("c1"), write("s1")), (200, 403));
+    let register =
+        |name: &str| c1.put(&format!("/v1/agent/service/register?token={own}"), &json!({"Name": name})).status;
+    assert_eq!((register("web"), register("bank")), (200, 403));
+    let read = |path: &str| cluster.server.get(&format!("{path}?token={own}")).text();
+    assert!(read("/v1/catalog/nodes").contains("s1"), "it answers DNS for all nodes");
+    assert!(!read("/v1/operator/keyring").contains(wan_key) && cluster.run(&["keyring", "-list"]).contains(wan_key));
 
-    let refused = client(cluster.folder.path(), "c2", &ticket).start_refused().err();
+    let refused = cluster.host("c2", &ticket).start_refused().err();
     assert!(refused.contains("the ticket is not valid"), "{refused}");
     // The name of a known host is no one else's, whatever the ticket.
-    fs::remove_dir_all(cluster.folder.path().join("c2")).unwrap();
-    let refused = client(&cluster.folder.path().join("other"), "c1", &ticket_alone).start_refused().err();
+    let image = cluster.ticket(&["-reusable"]);
+    let refused = cluster.host("other", &image).flag("-node=c1").start_refused().err();
     assert!(refused.contains("usher secure ticket -node=c1"), "{refused}");
-    let _new = [cluster.join("c2", &ticket_alone), cluster.join("c3", &ticket_alone)];
+    let _new = [cluster.join("c2", &image), cluster.join("c3", &image)];
 }
 
 #[test]
-fn a_lost_host_is_refused_within_seconds() {
+fn tickets_permit_nothing_and_are_listed_and_deleted() {
     let cluster = ClosedCluster::start();
-    let lost = cluster.join("lost", &cluster.ticket(&["-node=lost"]));
-    let nodes = || lost.http().get(&format!("/v1/catalog/nodes?token={}", cluster.token));
-    eventually("it reaches a server", || match nodes() {
-        Ok(response) if response.status == 200 => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    let token = format!("-token={}", cluster.token);
-    let revoked = cluster.server.cli(&["secure", "revoke", &token, "lost"]);
-    assert_eq!(revoked.code, 0, "{revoked:?}");
-    assert!(revoked.out().contains("usher secure rotate -gossip"), "it is a member, and knows the key: {revoked:?}");
+    let ticket = cluster.ticket(&["-reusable", "-service=web"]);
+    let secret = serde_json::from_slice::<Value>(&BASE64.decode(&ticket).unwrap()).unwrap()["ticket"].take();
+    let path = format!("/v1/agent/service/register?token={}", secret.as_str().unwrap());
+    assert_eq!(cluster.server.put(&path, &json!({"Name": "web"})).status, 403);
+    let listed = cluster.run(&["secure", "ticket", "-list"]);
+    let row: Vec<&str> = listed.lines().nth(1).unwrap().split_whitespace().collect();
+    assert_eq!(row[1..3], ["reusable", "web"], "{listed}");
+    let [of_user, _] = cluster.user_token("no ticket");
+    assert_eq!(cluster.run_at(&cluster.server, &["secure", "ticket", &format!("-delete={of_user}")]).code, 1);
+    cluster.run(&["secure", "ticket", &format!("-delete={}", row[0])]);
+    assert_eq!(cluster.run(&["secure", "ticket", "-list"]).trim(), "No tickets");
+    assert!(cluster.host("c1", &ticket).start_refused().err().contains("the ticket is not valid"));
+}
+
+#[test]
+fn a_revoked_host_is_refused_and_returns_only_with_a_new_ticket() {
+    let cluster = ClosedCluster::start();
+    let image = cluster.ticket(&["-reusable"]);
+    let [lost, other] = ["lost", "other"].map(|node| cluster.join(node, &image));
+    let former = cluster.host_token("lost");
+    let revoked = cluster.run_at(&other, &["secure", "revoke", "lost"]);
+    assert!(revoked.code == 0 && revoked.out().contains("-delete="), "it knows the ticket of its image: {revoked:?}");
     cluster.server.wait_for_output("the token of its certificate was deleted");
-    eventually("no server takes its requests", || match nodes() {
-        Ok(response) if response.status != 200 => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    let again = cluster.server.cli(&["secure", "revoke", &token, "lost"]);
-    assert_eq!(again.code, 1, "{again:?}");
+    lost.wait_for_output("lost was revoked");
+    assert_ne!(cluster.read("lost/serf/local.keyring"), cluster.read("other/serf/local.keyring"));
+    let checked = cluster.run_at(&other, &["secure", "check"]);
+    assert!(checked.code == 2 && checked.out().contains("lost  membership  it is revoked"), "{checked:?}");
+    drop(lost);
+    let refused = cluster.host("fresh", &image).flag("-node=lost").start_refused().err();
+    assert!(refused.contains("lost was revoked"), "{refused}");
+
+    let _back = cluster.join("lost", &cluster.ticket(&["-node=lost"]));
+    assert!(!cluster.is_valid(&former));
+    cluster.wait_until_all_agree(3);
 }
 
 #[test]
 fn a_host_that_was_off_gets_the_new_gossip_key_and_a_lost_one_does_not() {
     let cluster = ClosedCluster::start();
-    let hosts = ["off", "lost"].map(|node| cluster.join(node, &cluster.ticket(&[])));
-    for node in ["off", "lost"] {
-        eventually("the server is remembered", || {
-            let snapshot = fs::read(cluster.folder.path().join(node).join("serf/local.snapshot")).unwrap_or_default();
-            let snapshot: Value = serde_json::from_slice(&snapshot).unwrap_or_default();
-            if snapshot["servers"][0].is_string() { Ok(()) } else { Err(snapshot) }
-        });
-    }
-    drop(hosts);
-    let wait_for_status = |node: &str, status: u64| {
-        eventually("a member's status", || {
-            let members = cluster.server.get(&format!("/v1/agent/members?token={}", cluster.token)).json();
-            let member = members.as_array().into_iter().flatten().find(|member| member["Name"] == node);
-            if member.is_some_and(|member| member["Status"] == status) { Ok(()) } else { Err(members) }
-        });
-    };
-    let (alive, failed) = (1, 4);
-    wait_for_status("off", failed);
-    wait_for_status("lost", failed);
-    let revoked = cluster.server.cli(&["secure", "revoke", &format!("-token={}", cluster.token), "lost"]);
-    assert!(revoked.out().contains("Gossip has a new key"), "{revoked:?}");
+    drop(["off", "lost"].map(|node| cluster.join(node, &cluster.ticket(&[]))));
+    cluster.wait_for_status("off", FAILED);
+    cluster.wait_for_status("lost", FAILED);
+    assert!(cluster.run(&["secure", "revoke", "lost"]).contains("Gossip has a new key"));
 
-    let [_off, lost] = ["off", "lost"].map(|node| client(cluster.folder.path(), node, "").spawn());
-    wait_for_status("off", alive);
+    let start = |node| cluster.host(node, "").config(json!({"ports": {"server": cluster.server.ports.server}})).spawn();
+    let [_off, lost] = ["off", "lost"].map(start);
+    cluster.wait_for_status("off", ALIVE);
     lost.wait_for_output("does not tell the gossip key");
-    wait_for_status("lost", failed);
+    cluster.wait_for_status("lost", FAILED);
+}
+
+#[test]
+fn the_name_of_a_host_that_is_gone_is_free() {
+    let cluster = ClosedCluster::start();
+    let image = cluster.ticket(&["-reusable"]);
+    for node in ["left", "pruned"] {
+        let mut host = cluster.join(node, &image);
+        host.put_ok(&format!("/v1/agent/leave?token={}", cluster.token()), &json!({}));
+        host.wait();
+        cluster.wait_for_status(node, LEFT);
+    }
+    cluster.run(&["force-leave", "-prune", "pruned"]);
+    eventually("its token ends", || (!cluster.is_valid(&cluster.host_token("pruned"))).then_some(()).ok_or("valid"));
+    let _back_by_itself = cluster.join("pruned", "");
+
+    let _next = cluster.host("next", &image).flag("-node=left").spawn();
+    cluster.wait_for_status("left", ALIVE);
+    assert!(!cluster.is_valid(&cluster.host_token("left")));
+}
+
+#[test]
+fn a_host_waits_for_a_leader_and_asks_the_servers_of_retry_join() {
+    let mut cluster = ClosedCluster::start();
+    let mut ticket: Value = serde_json::from_slice(&BASE64.decode(cluster.ticket(&[])).unwrap()).unwrap();
+    // The server of the ticket has another address by now, at which nobody listens.
+    ticket["servers"] = json!([format!("[::1]:{}", cluster.server.ports.server)]);
+    let second = cluster.other_server("s2");
+    let mut s2 = second.spawn();
+    eventually("two voters", || {
+        let peers = cluster.get("/v1/operator/raft/configuration");
+        if peers["Servers"][1]["Voter"] == true && peers["Servers"][0]["Voter"] == true { Ok(()) } else { Err(peers) }
+    });
+    s2.kill();
+    cluster.server.kill();
+    cluster.server = cluster.builder.clone().config(json!({"performance": {"rpc_hold_timeout": "200ms"}})).spawn();
+    cluster.server.wait_for_output("Started DNS server");
+    let host = cluster.host("c1", &BASE64.encode(ticket.to_string())).flag("-retry-join=127.0.0.1:1").spawn();
+    assert!(host.wait_for_output("Waiting for a server to admit this host").contains("No cluster leader"));
+    let _s2 = second.spawn();
+    cluster.wait_until_it_works("c1", &host);
 }

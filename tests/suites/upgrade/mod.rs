@@ -3,4 +3,5 @@
 mod interface;
 #[cfg(target_os = "linux")]
 mod rolling;
+mod secured;
 mod stored_data;

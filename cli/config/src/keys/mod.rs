@@ -200,7 +200,7 @@ settings! {
     key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
     ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
         help: "File with the certificates of trusted authorities." }
-    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted authorities." }
+    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted authorities. It counts only without `ca_file`." }
     verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
         help: "Require a certificate from a trusted authority from clients of the HTTP API, and from agents that connect to a server." }
     verify_incoming_https: Option<bool> { reload: Now, default_text: "`false`",
@@ -538,7 +538,7 @@ settings! {
     key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
     ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
         help: "File with the certificates of trusted authorities." }
-    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted authorities." }
+    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted authorities. It counts only without `ca_file`." }
     verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
         help: "Require a certificate from a trusted authority from clients of the HTTP API, and from agents that connect to a server." }
     verify_outgoing: Option<bool> { reload: Now, default_text: "`false`", help: "Connect to servers over TLS only." }

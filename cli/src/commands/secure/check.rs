@@ -16,8 +16,9 @@ const DIFFERENT: u8 = 2;
 /// Find agents that are secured differently from the cluster
 ///
 /// Compares access control, TLS, gossip keys and clocks of all agents, and prints each difference with
-/// the way to end it. The exit code is 0 if there is none, 2 if there are some, and 1 if the agents
-/// cannot be asked.
+/// the way to end it. So it does for members that are revoked or refused, expired certificates and a
+/// rotation under way. The exit code is 0 if there is nothing, 2 if there is something, and 1 if the
+/// agents cannot be asked.
 ///
 /// Example:
 ///     usher secure check

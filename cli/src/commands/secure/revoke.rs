@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use serde_json::Value;
+use serde_json::json;
 use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::{AgentMember, TokenView};
+use usher_model::api::RevokedHost;
 
-use super::rotate::replace_gossip_key;
+use super::rotate::follow;
 use crate::{
     commands::{CommandError, error::ErrorContext},
     output::Output,
@@ -14,9 +14,8 @@ use crate::{
 
 /// Revoke the token and the certificates of a lost host
 ///
-/// Servers end the connections of the host's agent and accept its certificates no more. This applies to
-/// hosts that have joined with a ticket. If the host is down, the gossip key that it knows is replaced, too.
-/// Otherwise the command says how to do that.
+/// Servers end the connections of the host's agent and accept its certificates no more, and gossip gets a
+/// key that the host does not. It returns only with a ticket that is made afterwards.
 ///
 /// Example:
 ///     usher secure revoke db7
@@ -35,66 +34,28 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let [node] = args.names.as_slice() else {
         return Err(CommandError::Usage("A single node name must be given".into()));
     };
-    let tokens: Option<Vec<TokenView>> =
-        client.get(client.agent_request("/v1/acl/tokens")).await.context("Error listing tokens")?;
-    let tokens = tokens.unwrap_or_default();
-    let mut count = 0;
-    for token in tokens.iter().filter(|token| is_of_host(token, node)) {
-        let request = client.agent_request("/v1/acl/token").segment(&token.accessor_id);
-        let _done: Value = client.delete(request).await.context("Error deleting the host's token")?;
-        count += 1;
-    }
-    if count == 0 {
-        let text = format!(
-            "Host {node} has no token of its own: it was revoked already, or it joined with the string in join-clients. \
-             In that case keep the host away from the network, and run `usher secure rotate`"
-        );
-        return Err(CommandError::Other(text));
-    }
+    let request = client.agent_request("/v1/operator/revoke").segment(node);
+    let RevokedHost { had_token, tickets, gossip_error } =
+        client.put_and_read(request, &json!({})).await.context("Error revoking the host")?;
     out.step(format!("==> Revoked the token and the certificates of {node}"))?;
-    let members = client.members().await.context("Error retrieving members")?;
-    if is_active(&members, node) {
+    if !tickets.is_empty() {
         out.line(format!(
-            "{node} is still connected and knows the gossip key. As a member it would learn the next one, too. Keep it \
-             away from the network, then run: usher secure rotate -gossip"
+            "If {node} has one of these reusable tickets, whoever has the host can join under another name. Delete it then \
+             (usher secure ticket -delete=…): {}",
+            tickets.join(", ")
         ))?;
-        return Ok(ExitCode::SUCCESS);
     }
-    replace_gossip_key(client).await?;
+    if !gossip_error.is_empty() {
+        let advice = "Replace it with `usher keyring`, or run this command again";
+        return Err(CommandError::Other(format!("{node} still knows the gossip key: {gossip_error}. {advice}")));
+    }
+    follow(client, out, true).await?;
     out.line(format!("Gossip has a new key, which {node} does not know"))?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Whether the node's agent takes part in gossip.
-fn is_active(members: &[AgentMember], node: &str) -> bool {
-    members.iter().any(|member| member.name.eq_ignore_ascii_case(node) && ACTIVE.contains(&member.status))
-}
-
-/// Serf's numbers for members that are alive or about to leave.
-const ACTIVE: [i64; 2] = [1, 2];
-
-/// Whether a token was made for the agent on that node.
-fn is_of_host(token: &TokenView, node: &str) -> bool {
-    token.auth_method == HOST_METHOD
-        && token.links.node_identities.iter().any(|it| it.node_name.eq_ignore_ascii_case(node))
-}
-
-/// Auth method of tokens that hosts got for tickets.
-const HOST_METHOD: &str = "builtin/host";
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_tokens_of_the_hosts_agent_are_its_own() {
-        let token = |method: &str, node: &str| json!({"AccessorID": "id", "AuthMethod": method, "NodeIdentities": [{"NodeName": node, "Datacenter": "dc1"}]});
-        let is_of_db1 = |token: &Value| is_of_host(&serde_json::from_value(token.clone()).unwrap(), "db1");
-        assert!(is_of_db1(&token(HOST_METHOD, "Db1")));
-        for other in [token(HOST_METHOD, "db2"), token("", "db1"), json!({"AccessorID": "id"})] {
-            assert!(!is_of_db1(&other), "{other}");
-        }
+    if !had_token {
+        return Err(CommandError::Other(format!(
+            "Host {node} had no token of its own: it joined with the string in join-clients, whose token is still valid. \
+             Keep the host away from the network, and run `usher secure rotate`"
+        )));
     }
+    Ok(ExitCode::SUCCESS)
 }

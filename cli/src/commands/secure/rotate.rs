@@ -1,37 +1,59 @@
 //! `usher secure rotate`.
 
-use std::{process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
-use hyper::Method;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
-use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::{KeyringResponse, WaitingAgents};
+use tokio::time::Instant;
+use usher_client::{ApiClient, ClientError, flags::HttpFlags};
+use usher_model::api::{RotationPlan, RotationStatus};
+use usher_platform::backoff::Backoff;
+use usher_syntax::{duration, values::go_duration_or_zero};
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
     output::Output,
 };
 
-/// Time for client agents to get their new secrets.
-const DEADLINE: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_secs(1);
+const PATH: &str = "/v1/operator/rotation";
+/// Time for which one phase is waited for, and after which the command says whom it waits for.
+const PHASE_TIME: Duration = Duration::from_secs(120);
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+/// Time for which the agent may fail to answer, as during an election.
+const SILENCE_TIME: Duration = Duration::from_secs(15);
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(500));
+/// Tokens that are listed. The others are counted.
+const MAX_LISTED: usize = 20;
+/// Exit code of `-status` during a rotation.
+const UNDER_WAY: u8 = 2;
+const GOES_ON: &str = "The rotation goes on by itself, and the former secrets are valid until it ends. Follow it with \
+                       `usher secure rotate -status`";
 
 /// Replace the keys, certificates and tokens of a secured cluster
 ///
 /// For clusters whose agents were started with -secure. Everything keeps working meanwhile, as the former
-/// secrets are valid until all agents have new ones. An interrupted command continues when it is run
-/// again. Tokens that you have made yourself stay valid.
+/// secrets are valid until all agents that are up have new ones. The servers go on if the command is
+/// interrupted. Tokens that you have made yourself stay valid.
 ///
 /// Examples:
+///     usher secure rotate -dry-run
 ///     usher secure rotate
+///     usher secure rotate -grace=0
 ///     usher secure rotate -gossip
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
     /// Replace the gossip key alone. Agents that are down get it from a server when they return.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["grace", "dry_run", "status"])]
     gossip: bool,
+    /// Time in which hosts that are down return by themselves. With 0 they need a ticket.
+    #[arg(long, value_name = "duration", value_parser = go_duration_or_zero, default_value = "72h")]
+    grace: Duration,
+    /// Say who would be locked out and which tokens would stay, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Say where a rotation is and whom it waits for. The exit code is 2 while one is under way.
+    #[arg(long, conflicts_with_all = ["grace", "dry_run"])]
+    status: bool,
     #[command(flatten)]
     ignored: IgnoredArgs,
     #[command(flatten)]
@@ -40,55 +62,155 @@ pub struct Args {
 
 /// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    if args.status {
+        let status: RotationStatus =
+            client.get(client.agent_request(PATH)).await.context("Error querying the rotation")?;
+        status_lines(&status).into_iter().try_for_each(|line| out.line(line))?;
+        return Ok(if status.phase.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNDER_WAY) });
+    }
     if args.gossip {
-        replace_gossip_key(client).await?;
+        let request = client.agent_request(PATH).segment("gossip");
+        client
+            .send_json(hyper::Method::PUT, request, None::<&Value>)
+            .await
+            .context("Error replacing the gossip key")?;
+        follow(client, out, true).await?;
         out.line("Gossip has a new key")?;
         return Ok(ExitCode::SUCCESS);
     }
-    let request = || client.agent_request("/v1/operator/secrets");
-    let _begun: Value = client.put_and_read(request(), &json!({})).await.context("Error replacing the secrets")?;
-    out.step("==> All servers have new certificates, and a new authority and tokens")?;
-    replace_gossip_key(client).await?;
-    out.step("==> Gossip has a new key")?;
-    let until = Instant::now() + DEADLINE;
-    let down = loop {
-        let finish = request().with("finish", "");
-        let agents: WaitingAgents =
-            client.put_and_read(finish, &json!({})).await.context("Error ending the replacement")?;
-        let waiting = agents.waiting.join(", ");
-        if waiting.is_empty() {
-            break agents.down.join(", ");
+    let body = json!({"Grace": duration::format(args.grace), "DryRun": args.dry_run});
+    let mut plan: RotationPlan =
+        client.put_and_read(client.agent_request(PATH), &body).await.context("Error replacing the secrets")?;
+    if args.dry_run {
+        out.line("All servers are ready for a rotation. Nothing was changed")?;
+    } else {
+        if let Some(ended) = follow(client, out, false).await? {
+            // Hosts may have failed or returned meanwhile.
+            plan.returning = ended.away.into_keys().collect();
         }
-        if Instant::now() >= until {
-            let text = format!(
-                "These client agents have the former secrets: {waiting}. Their logs say why; agents of an older version \
-                 need an update. Then run this command again: until it ends, the former secrets are valid, too"
-            );
-            return Err(CommandError::Other(text));
-        }
-        sleep(PAUSE).await;
-    };
-    out.step("==> All client agents have new tokens and certificates. The former secrets are refused")?;
-    if !down.is_empty() {
-        out.line(format!("These agents are down, and need a ticket to return (usher secure ticket -node=…): {down}"))?;
+        out.step("==> The former secrets are refused")?;
+        out.line(
+            "The token with all permissions is a new one: it is in secure/token, in each server's data directory",
+        )?;
     }
-    out.line("The token with all permissions is a new one: it is in secure/token, in each server's data directory")?;
+    plan_lines(&plan, args.grace).into_iter().try_for_each(|line| out.line(line))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes all agents use a new gossip key, and removes the others.
-pub(super) async fn replace_gossip_key(client: &ApiClient) -> Result<(), CommandError> {
-    const FAILED: &str = "Error replacing the gossip key";
-    let request = || client.agent_request("/v1/operator/keyring");
-    let pools: Vec<KeyringResponse> = client.get(request()).await.context(FAILED)?;
-    let new = usher_gossip::generate_key();
-    let former = pools.iter().flat_map(|pool| pool.keys.keys());
-    let mut former: Vec<&String> = former.collect();
-    former.sort_unstable();
-    former.dedup();
-    let removals = former.into_iter().map(|key| (Method::DELETE, key));
-    for (method, key) in [(Method::POST, &new), (Method::PUT, &new)].into_iter().chain(removals) {
-        client.send_json(method, request(), Some(&json!({"Key": key}))).await.context(FAILED)?;
+/// Waits until the rotation has ended, or `until_gossip` has a new key. Returns the last status, if the token could read it.
+pub(super) async fn follow(
+    client: &ApiClient,
+    out: &mut Output,
+    until_gossip: bool,
+) -> Result<Option<RotationStatus>, CommandError> {
+    let (mut known, mut pauses) = (RotationStatus::default(), PAUSES);
+    let (mut since, mut answered, mut has_reported) = (Instant::now(), Instant::now(), false);
+    loop {
+        let is_ready = known.phase == "ready";
+        let status: Result<RotationStatus, ClientError> = match is_ready {
+            true => client.put_and_read(client.agent_request(PATH).segment("finish"), &json!({})).await,
+            false => client.get(client.agent_request(PATH)).await,
+        };
+        match status {
+            Ok(status) if status.phase.is_empty() || until_gossip && status.phase == "ready" => {
+                return Ok(Some(status));
+            }
+            Ok(status) => {
+                answered = Instant::now();
+                if status.phase != known.phase {
+                    (since, has_reported, pauses) = (answered, false, PAUSES);
+                    describe_phase(&status)
+                        .filter(|_| !until_gossip)
+                        .map_or(Ok(()), |it| out.step(format!("==> {it}")))?;
+                }
+                known = status;
+            }
+            // The token has ended with the former secrets, and the response to that was lost.
+            Err(ClientError::Status { code: 403, .. }) if is_ready => return Ok(None),
+            Err(error)
+                if matches!(error, ClientError::Status { code: 403, .. }) || answered.elapsed() >= SILENCE_TIME =>
+            {
+                return Err(CommandError::Other(format!("Error following the rotation: {error}. {GOES_ON}")));
+            }
+            Err(_) => {}
+        }
+        if since.elapsed() >= PHASE_TIME {
+            return Err(CommandError::Other(format!("{}\n{GOES_ON}", waiting_lines(&known.waiting).join("\n"))));
+        }
+        if since.elapsed() >= REPORT_AFTER && !known.waiting.is_empty() && !std::mem::replace(&mut has_reported, true) {
+            waiting_lines(&known.waiting).into_iter().try_for_each(|line| out.step(line))?;
+        }
+        pauses.wait().await;
     }
-    Ok(())
+}
+
+fn describe_phase(status: &RotationStatus) -> Option<&'static str> {
+    Some(match status.phase.as_str() {
+        "servers" => "Servers take a new authority, new certificates and new tokens",
+        "hosts" => "Client agents get new tokens and certificates",
+        "gossip" => "Gossip gets a new key",
+        "ready" => "All agents that are up have the new secrets",
+        _ => return None,
+    })
+}
+
+fn waiting_lines(waiting: &BTreeMap<String, String>) -> Vec<String> {
+    let lines = waiting.iter().map(|(node, reason)| format!("Waiting for {node}: {reason}"));
+    let advice = "To go on without a server: usher force-leave NAME. Without a client agent: usher secure revoke NAME";
+    lines.chain((!waiting.is_empty()).then(|| advice.to_owned())).collect()
+}
+
+fn status_lines(status: &RotationStatus) -> Vec<String> {
+    let what = if status.gossip_only { "the gossip key" } else { "all secrets" };
+    let mut lines = match (describe_phase(status), status.last_ended.as_str()) {
+        (Some(phase), _) => vec![format!("A rotation of {what} is under way since {}: {phase}", status.started)],
+        (None, "") => vec!["No rotation is under way".to_owned()],
+        (None, ended) => vec![format!("No rotation is under way. The last one has ended at {ended}")],
+    };
+    if status.phase == "ready" {
+        lines.push("The former ones end within a minute, or at once with `usher secure rotate`".to_owned());
+    }
+    lines.extend(waiting_lines(&status.waiting));
+    lines.extend(
+        status.away.iter().map(|(node, until)| format!("{node} is away, and may return by itself until {until}")),
+    );
+    lines
+}
+
+fn plan_lines(plan: &RotationPlan, grace: Duration) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut add = |names: &[String], text: &str| {
+        lines.extend((!names.is_empty()).then(|| format!("{text}: {}", names.join(", "))));
+    };
+    let returning = format!(
+        "These hosts are down, and return by themselves within {}. Whoever has their former tokens can take their place \
+         until then (-grace=0 and `usher secure revoke` prevent that)",
+        duration::format(grace)
+    );
+    add(&plan.returning, &returning);
+    add(&plan.locked_out, "These hosts are down, and need a ticket to return (usher secure ticket -node=…)");
+    add(
+        &plan.former_servers,
+        "These servers have left. To return, they delete secure/ and join with secure/join-servers",
+    );
+    if !plan.returning.is_empty() {
+        lines.push(
+            "On those that were stopped, register again what was registered with the former secure/token".to_owned(),
+        );
+    }
+    if plan.tickets > 0 {
+        lines.push(format!("Tickets that end: {}. Machine images need new ones", plan.tickets));
+    }
+    if !plan.other_tokens.is_empty() {
+        lines.push(
+            "These other tokens stay valid. Every server knows them, so replace them if one was lost:".to_owned(),
+        );
+        lines.extend(
+            plan.other_tokens.iter().take(MAX_LISTED).map(|(id, description)| format!("    {id} {description:?}")),
+        );
+    }
+    if let Some(others @ 1..) = plan.other_tokens.len().checked_sub(MAX_LISTED) {
+        lines.push(format!("    and {others} more (usher acl token list)"));
+    }
+    lines
 }

@@ -4,12 +4,12 @@ use std::{process::ExitCode, time::Duration};
 
 use serde_json::json;
 use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api::TicketView;
+use usher_model::api::{TicketEntry, TicketView};
 use usher_syntax::{duration, values::go_duration};
 
 use crate::{
     commands::{CommandError, IgnoredArgs, error::ErrorContext},
-    output::Output,
+    output::{Output, columns::columns},
 };
 
 /// Make a ticket with which a host joins a secured cluster
@@ -20,7 +20,8 @@ use crate::{
 /// Examples:
 ///     usher secure ticket
 ///     usher secure ticket -node=db1
-///     usher secure ticket -reusable -ttl=720h
+///     usher secure ticket -reusable -ttl=720h -service=web
+///     usher secure ticket -list
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
@@ -34,6 +35,15 @@ pub struct Args {
     /// Time after which the ticket expires: 1m to 8760h, by default 1h.
     #[arg(long, value_name = "duration", value_parser = go_duration)]
     ttl: Option<Duration>,
+    /// The host may register this service. Can be repeated.
+    #[arg(long = "service", value_name = "name")]
+    services: Vec<String>,
+    /// List the tickets that are valid, and make none.
+    #[arg(long, conflicts_with_all = ["node", "reusable", "ttl", "services", "delete"])]
+    list: bool,
+    /// Delete the ticket with this id, and make none.
+    #[arg(long, value_name = "id", conflicts_with_all = ["node", "reusable", "ttl", "services"])]
+    delete: Option<String>,
     #[command(flatten)]
     ignored: IgnoredArgs,
     #[command(flatten)]
@@ -42,10 +52,42 @@ pub struct Args {
 
 /// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    if args.list || args.delete.is_some() {
+        let request = client.agent_request("/v1/acl/tickets");
+        let tickets: Vec<TicketEntry> = client.get(request).await.context("Error listing tickets")?;
+        match &args.delete {
+            Some(id) => delete(id, &tickets, client, out).await?,
+            None if tickets.is_empty() => out.line("No tickets")?,
+            None => out.line(table(tickets))?,
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
     let lifetime = args.ttl.map(duration::format).unwrap_or_default();
-    let body = json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime});
+    let mut body = json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime});
+    // Servers of 98b75a7 refuse the field.
+    if let Some(fields) = body.as_object_mut().filter(|_| !args.services.is_empty()) {
+        fields.insert("Services".to_owned(), json!(args.services));
+    }
     let made: TicketView =
         client.put_and_read(client.agent_request("/v1/acl/ticket"), &body).await.context("Error creating a ticket")?;
     out.line(made.ticket)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn table(mut tickets: Vec<TicketEntry>) -> String {
+    tickets.sort_by(|one, other| one.expiration_time.cmp(&other.expiration_time));
+    let head = ["ID", "Kind", "Node", "Services", "Expires"].map(str::to_owned).to_vec();
+    let row = |it: TicketEntry| vec![it.accessor_id, it.kind, it.node, it.services.join(","), it.expiration_time];
+    columns([head].into_iter().chain(tickets.into_iter().map(row)))
+}
+
+async fn delete(id: &str, tickets: &[TicketEntry], client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
+    if !tickets.iter().any(|ticket| ticket.accessor_id.eq_ignore_ascii_case(id)) {
+        return Err(CommandError::Other(
+            "There is no ticket with this id. `usher secure ticket -list` has them".to_owned(),
+        ));
+    }
+    let request = client.agent_request("/v1/acl/token").segment(id);
+    let _done: bool = client.delete(request).await.context("Error deleting the ticket")?;
+    Ok(out.line(format!("Deleted ticket {id}"))?)
 }

@@ -20,6 +20,10 @@ use usher_telemetry::audit::AuditCaller;
 /// expire, and a client agent does not see every change.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Objects that an event of the audit log names, and the length of each.
+const MAX_OBJECTS: usize = 128;
+const MAX_OBJECT_CHARS: usize = 512;
+
 /// The permissions that a request needed so far.
 pub(crate) struct GrantedAccess {
     agent: Agent,
@@ -28,6 +32,8 @@ pub(crate) struct GrantedAccess {
     permissions: Mutex<Vec<GrantedPermission>>,
     /// The token that a login of this request is for.
     login: OnceLock<AuditCaller>,
+    /// What the request changes, and how many more objects there are.
+    objects: Mutex<(Vec<String>, usize)>,
 }
 
 /// An owned [`Permission`].
@@ -46,7 +52,8 @@ impl GrantedPermission {
 impl GrantedAccess {
     /// Access of a caller that was resolved for this entry point. No permission is granted yet.
     pub(crate) fn new(agent: Agent, authorizer: Authorizer, entry_point: EntryPoint) -> Arc<Self> {
-        Arc::new(Self { agent, authorizer, entry_point, permissions: Mutex::default(), login: OnceLock::new() })
+        let (permissions, objects) = Default::default();
+        Arc::new(Self { agent, authorizer, entry_point, permissions, login: OnceLock::new(), objects })
     }
 
     /// Passes if the caller has the permission, which is then checked again after each wait.
@@ -88,9 +95,29 @@ impl GrantedAccess {
         let from_rules = || {
             let rules = self.authorizer.compiled_rules()?;
             let token = rules.token_rules();
-            Some(AuditCaller { accessor: token.accessor, description: token.description.clone() })
+            Some(AuditCaller {
+                accessor: token.accessor,
+                description: token.description.clone(),
+                created: token.created,
+            })
         };
         self.login.get().cloned().or_else(from_rules)
+    }
+
+    /// Notes for the audit log what the request changes.
+    pub(crate) fn name_object(&self, object: impl std::fmt::Display) {
+        let object: String = object.to_string().chars().take(MAX_OBJECT_CHARS).collect();
+        let (named, others) = &mut *self.objects.lock();
+        if named.len() >= MAX_OBJECTS {
+            *others += 1;
+        } else if !named.contains(&object) {
+            named.push(object);
+        }
+    }
+
+    pub(crate) fn objects(&self) -> Vec<String> {
+        let (named, others) = &*self.objects.lock();
+        named.iter().cloned().chain((*others > 0).then(|| format!("and {others} more"))).collect()
     }
 
     /// The permissions granted so far, for the audit log.

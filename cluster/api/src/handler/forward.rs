@@ -45,6 +45,9 @@ pub(crate) const CLIENT_IP_HEADER: HeaderName = HeaderName::from_static("x-usher
 /// Header of a response to another agent: the accessor ID and description of the caller's token, for the audit log.
 pub(crate) const CALLER_HEADER: &str = "x-usher-caller";
 
+/// Another one: the creation time of that token and the objects of the request, as percent-encoded JSON.
+pub(crate) const AUDIT_HEADER: &str = "x-usher-audit";
+
 /// Limit of a body sent to another datacenter, in bytes. Only a snapshot to restore can be larger.
 const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
 
@@ -267,7 +270,8 @@ pub(crate) fn reply_from_agent(response: ApiResponse) -> Reply {
         (Some(other), None) => ReplyBody::Text(Cow::Owned(other.to_owned()), response.body),
     };
     let belongs = |name: &str| {
-        name.starts_with("x-consul-") || matches!(name, CALLER_HEADER | WARNING_HEADER | "x-cache" | "age" | "location")
+        name.starts_with("x-consul-")
+            || matches!(name, CALLER_HEADER | AUDIT_HEADER | WARNING_HEADER | "x-cache" | "age" | "location")
     };
     let headers = response.headers.into_iter().filter(|(name, _)| belongs(name));
     let headers = headers.map(|(name, value)| (Cow::Owned(name), value)).collect();

@@ -7,7 +7,6 @@ pub(crate) mod access;
 pub(crate) mod body;
 pub(crate) mod body_encoding;
 pub(crate) mod body_limit;
-pub(crate) mod cluster_secrets;
 pub(crate) mod context;
 pub(crate) mod eureka_deltas;
 pub(crate) mod event_buffer;

@@ -8,11 +8,7 @@ use usher_model::api::{DnsInspector, ForwardReport};
 use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
 use super::{
-    cluster_secrets::{ClusterSecrets, SecretsStep},
-    eureka_deltas::EurekaDeltas,
-    event_buffer::EventBuffer,
-    live_pages::LivePages,
-    options::Options,
+    eureka_deltas::EurekaDeltas, event_buffer::EventBuffer, live_pages::LivePages, options::Options,
     request_limiter::RequestLimiter,
 };
 
@@ -44,7 +40,5 @@ pub struct ApiState {
 #[derive(Debug)]
 pub enum Control {
     Reload(oneshot::Sender<Result<(), String>>),
-    /// Take a step in replacing the agent's secrets.
-    RenewSecrets(SecretsStep, oneshot::Sender<Result<Option<ClusterSecrets>, String>>),
     Leave(oneshot::Sender<()>),
 }

@@ -98,7 +98,7 @@ impl JwtConfig {
         Ok(Self {
             key_server: (!url.is_empty()).then_some(KeyServer { url, authorities, is_issuer }),
             keys: keys.iter().enumerate().map(|(index, pem)| key(index, pem)).collect::<Result<_, _>>()?,
-            algorithms: algorithms(&fields.strings("JWTSupportedAlgs")?)?,
+            algorithms: algorithms(&fields.strings("JWTSupportedAlgs")?, keys.is_empty())?,
             issuer: fields.string("BoundIssuer")?,
             audiences: fields.strings("BoundAudiences")?,
             claim_mappings: fields.mappings("ClaimMappings")?,
@@ -132,9 +132,15 @@ fn key(index: usize, pem: &str) -> Result<DecodingKey, String> {
 }
 
 /// Parses the algorithms. Those with a shared secret (HMAC) are refused: the key is public here.
-fn algorithms(names: &[String]) -> Result<Vec<Algorithm>, String> {
+fn algorithms(names: &[String], has_key_server: bool) -> Result<Vec<Algorithm>, String> {
+    use Algorithm::{ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512};
     if names.is_empty() {
-        return Ok(vec![Algorithm::RS256]);
+        // An issuer chooses its algorithms by the keys that it publishes.
+        return Ok(if has_key_server {
+            vec![RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA]
+        } else {
+            vec![RS256]
+        });
     }
     let read = |name: &String| match Algorithm::from_str(name) {
         Ok(algorithm) if algorithm.family() != AlgorithmFamily::Hmac => Ok(algorithm),

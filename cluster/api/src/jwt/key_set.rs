@@ -1,5 +1,6 @@
 //! The documents in which an issuer publishes its keys: JSON Web Key Sets (RFC 7517) and OpenID Connect discovery.
 
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use jsonwebtoken::{
     AlgorithmFamily, DecodingKey,
     jwk::{Jwk, PublicKeyUse},
@@ -36,6 +37,10 @@ impl KeyServer {
         if issuer != self.url {
             return Err(format!("its tokens are issued by {issuer:?}: OIDCDiscoveryURL must be exactly that"));
         }
+        let has_tls = |url: &str| url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
+        if has_tls(&self.url) && !has_tls(&jwks_uri) {
+            return Err(format!("its keys are at {jwks_uri:?}, without HTTPS, where anybody on the way could answer"));
+        }
         Ok(jwks_uri)
     }
 }
@@ -57,7 +62,7 @@ struct PublishedKey {
 }
 
 impl KeySet {
-    /// Reads a key set. Keys that cannot verify signatures are left out; at least one must remain.
+    /// Reads a key set. Keys that cannot verify signatures are left out.
     pub(crate) fn parse(document: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Document {
@@ -65,11 +70,11 @@ impl KeySet {
         }
         let Document { keys } =
             serde_json::from_slice(document).map_err(|error| format!("this is not a JSON Web Key Set: {error}"))?;
-        let keys: Vec<PublishedKey> = keys.into_iter().filter_map(PublishedKey::read).collect();
-        if keys.is_empty() {
-            return Err("the key set has no public key that verifies signatures".to_owned());
-        }
-        Ok(Self(keys))
+        Ok(Self(keys.into_iter().filter_map(PublishedKey::read).collect()))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The keys that may have signed a token: those with the ID that it names, or all if it names none.
@@ -80,7 +85,15 @@ impl KeySet {
 }
 
 impl PublishedKey {
-    fn read(key: Value) -> Option<Self> {
+    fn read(mut key: Value) -> Option<Self> {
+        // Some libraries pad the base64, or write a zero byte before a number (RFC 7518 6.3.1.1).
+        for name in ["n", "e", "x", "y"] {
+            if let Some(Value::String(text)) = key.get_mut(name) {
+                let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()?;
+                let zeros = bytes.iter().take_while(|byte| **byte == 0 && matches!(name, "n" | "e")).count();
+                *text = BASE64_URL_SAFE_NO_PAD.encode(bytes.get(zeros..)?);
+            }
+        }
         let key: Jwk = serde_json::from_value(key).ok()?;
         let verifies = key.common.public_key_use != Some(PublicKeyUse::Encryption);
         let decoding_key = DecodingKey::from_jwk(&key).ok().filter(|_| verifies)?;

@@ -25,6 +25,8 @@ pub(crate) use self::{
 /// The claims of a token, by their names in binding rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Claims {
+    /// `sub`, for the audit log.
+    pub subject: String,
     /// Claims of `ClaimMappings`. A claim that the token lacks is empty.
     pub values: BTreeMap<String, String>,
     /// Claims of `ListClaimMappings`. A claim that the token lacks is empty.
@@ -39,6 +41,9 @@ pub(crate) enum JwtError {
     UnknownKey,
     #[error("{0}")]
     Invalid(String),
+    /// The keys of the issuer cannot be fetched, so no token can be judged.
+    #[error("{0}")]
+    NoKeys(String),
 }
 
 impl From<String> for JwtError {

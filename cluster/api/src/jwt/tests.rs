@@ -55,6 +55,7 @@ fn at(seconds: i64) -> SystemTime {
 fn claims(values: &[(&str, &str)], lists: &[(&str, &[&str])]) -> Claims {
     let owned = |text: &&str| (*text).to_owned();
     Claims {
+        subject: "alice".to_owned(),
         values: values.iter().map(|(name, value)| (owned(name), owned(value))).collect(),
         lists: lists.iter().map(|(name, values)| (owned(name), values.iter().map(owned).collect())).collect(),
     }
@@ -198,7 +199,7 @@ fn claims_are_mapped() {
         &[("team", "ops"), ("n", "7"), ("yes", "true"), ("url", "z"), ("gone", "")],
         &[("first", &["a", "2"]), ("one", &["a"]), ("none", &[])],
     );
-    assert_eq!(verify(&own(mappings), &sign(&payload), at(1990)), Ok(expected));
+    assert_eq!(verify(&own(mappings), &sign(&payload), at(1990)), Ok(Claims { subject: String::new(), ..expected }));
     let single = own(json!({"ClaimMappings": {"org": "org"}}));
     assert!(verify(&single, &sign(&payload), at(1990)).unwrap_err().contains("'org'"));
 }
@@ -309,9 +310,10 @@ fn published_keys_are_chosen_by_their_id() {
         let expected = if is_accepted { Ok(Claims::default()) } else { Err(JwtError::UnknownKey) };
         assert_eq!(verified, expected, "{kid:?}");
     }
-    for unusable in [json!([]), json!([{"kty": "oct", "k": "AAAA"}]), json!("x")] {
-        assert!(set(unusable.clone()).is_err(), "{unusable}");
+    for without_keys in [json!([]), json!([{"kty": "oct", "k": "AAAA"}])] {
+        assert!(set(without_keys.clone()).unwrap().is_empty(), "{without_keys}");
     }
+    assert!(set(json!("x")).is_err());
 }
 
 /// The coordinates of the public key that the tests sign with.

@@ -131,7 +131,7 @@ fn check_audience(expected: &[String], claims: &Value) -> Result<(), String> {
 fn map_claims(config: &JwtConfig, claims: &Value) -> Result<Claims, String> {
     // A JSON pointer names a nested claim.
     let find = |name: &str| if name.starts_with('/') { claims.pointer(name) } else { claims.get(name) };
-    let mut read = Claims::default();
+    let mut read = Claims { subject: claims.get("sub").and_then(text).unwrap_or_default(), ..Claims::default() };
     for (claim, name) in &config.claim_mappings {
         let value = match find(claim) {
             None | Some(Value::Null) => String::new(),

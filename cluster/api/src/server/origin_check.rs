@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use http::{
     HeaderMap, HeaderName, Method, StatusCode,
-    header::{ACCEPT_LANGUAGE, HOST, ORIGIN, REFERER, USER_AGENT},
+    header::{ACCEPT_LANGUAGE, CONNECTION, HOST, ORIGIN, REFERER, USER_AGENT},
 };
 use percent_encoding::percent_decode_str;
 
@@ -82,8 +82,13 @@ fn forbidden(text: String) -> ApiError {
 fn is_browser(headers: &HeaderMap) -> bool {
     let has =
         |name: &HeaderName, test: fn(&[u8]) -> bool| headers.get(name).is_some_and(|value| test(value.as_bytes()));
+    // The `fetch` of Node and of Deno accepts any language, as a page may say, too. But Node sends `Sec-Fetch-Mode` without
+    // HTTPS and Deno neither `Connection` nor `Priority`, and a page can imitate neither.
+    let is_runtime = headers.contains_key("sec-fetch-mode") && !headers.contains_key(FETCH_SITE)
+        || !headers.contains_key(CONNECTION) && !headers.contains_key("priority");
     has(&USER_AGENT, |agent| agent.starts_with(b"Mozilla/"))
         || has(&ACCEPT_LANGUAGE, |languages| languages != b"*")
+        || headers.contains_key(ACCEPT_LANGUAGE) && !is_runtime
         || headers.contains_key(ORIGIN)
         || headers.contains_key(REFERER)
 }
@@ -148,6 +153,9 @@ mod tests {
             // A page can replace the browser's `User-Agent`, but not omit `Accept-Language`.
             let hidden = [("host", host), ("user-agent", "curl/8"), ("accept-language", "en")];
             assert_eq!(rejection("GET", &hidden, &options).is_none(), passes, "{host}");
+            let as_node =
+                [("host", host), ("user-agent", "node"), ("accept-language", "*"), ("connection", "keep-alive")];
+            assert_eq!(rejection("GET", &as_node, &options).is_none(), passes, "{host}");
         }
         let error = rejection("GET", &[("host", "evil.example"), FIREFOX], &options).unwrap();
         assert!(error.contains("http_config.host_names") && error.ends_with("not as \"evil.example\""), "{error}");
@@ -182,7 +190,9 @@ mod tests {
                 ("user-agent", "node"),
                 ("accept-language", "*"),
                 ("sec-fetch-mode", "cors"),
+                ("connection", "keep-alive"),
             ],
+            &[("host", "consul.example.com"), ("user-agent", "Deno/2"), ("accept-language", "*")],
             &[],
         ] {
             assert_eq!(rejection("PUT", headers, &options), None);

@@ -83,6 +83,7 @@ pub(crate) static ROUTES: &[Route] = &[
     get("/v1/acl/tokens", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_tokens(cx)))).by(AnsweredBy::Server),
     put("/v1/acl/token", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::create_token(cx)))).by(AnsweredBy::Leader),
     put("/v1/acl/ticket", Auth::AclWrite, Agent(|cx| Box::pin(acl::create_ticket(cx)))).by(AnsweredBy::Server),
+    get("/v1/acl/tickets", Auth::AclRead, Datacenter(|cx| Box::pin(acl::list_tickets(cx)))).by(AnsweredBy::Server),
     get("/v1/acl/token/self", Auth::InHandler, Datacenter(|cx| Box::pin(acl::own_token(cx)))).by(AnsweredBy::Server),
     get("/v1/acl/token/", Auth::AclRead, Datacenter(|cx| Box::pin(acl::read_token(cx)))).by(AnsweredBy::Server),
     put("/v1/acl/token/", Auth::AclWrite, Datacenter(|cx| Box::pin(acl::update_token(cx)))).by(AnsweredBy::Leader),
@@ -239,8 +240,17 @@ pub(crate) static ROUTES: &[Route] = &[
     get("/v1/operator/autopilot/state", Auth::OperatorRead, Datacenter(|cx| Box::pin(operator::state(cx))))
         .by(AnsweredBy::Leader),
     get("/v1/operator/usage", Auth::OperatorRead, Datacenter(|cx| Box::pin(usage::usage(cx)))).by(AnsweredBy::Server),
-    put("/v1/operator/secrets", Auth::AclWrite, Agent(|cx| Box::pin(secrets::renew(cx)))).by(AnsweredBy::Server),
-    put("/v1/internal/secrets", Auth::AclWrite, Agent(|cx| Box::pin(secrets::step(cx)))).by(AnsweredBy::AnyAgent),
+    get("/v1/operator/rotation", Auth::InHandler, Agent(|cx| Box::pin(secrets::status(cx)))).by(AnsweredBy::Leader),
+    put("/v1/operator/rotation", Auth::AclWrite, Agent(|cx| Box::pin(secrets::rotate(cx)))).by(AnsweredBy::Leader),
+    put("/v1/operator/rotation/gossip", Auth::KeyringWrite, Agent(|cx| Box::pin(secrets::rotate_gossip(cx))))
+        .by(AnsweredBy::Leader),
+    put("/v1/operator/rotation/finish", Auth::AclWrite, Agent(|cx| Box::pin(secrets::finish(cx))))
+        .by(AnsweredBy::Leader),
+    put("/v1/operator/revoke/", Auth::AclWrite, Agent(|cx| Box::pin(secrets::revoke(cx)))).by(AnsweredBy::Leader),
+    put("/v1/operator/secrets", Auth::AclWrite, Agent(|cx| Box::pin(secrets::released_rotate(cx))))
+        .by(AnsweredBy::Leader),
+    put("/v1/internal/secrets", Auth::AclWrite, Agent(|cx| Box::pin(secrets::released_step(cx))))
+        .by(AnsweredBy::AnyAgent),
     get("/v1/operator/security", Auth::OperatorRead, Agent(|cx| Box::pin(security::security(cx)))),
     get("/v1/operator/keyring", Auth::KeyringRead, Agent(|cx| Box::pin(operator::list_keys(cx)))),
     post("/v1/operator/keyring", Auth::KeyringWrite, Agent(|cx| Box::pin(operator::install_key(cx)))),

@@ -58,6 +58,12 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("PUT /v1/agent/join/", "127.0.0.1:1", "", All(&["agent"])),
     ("PUT /v1/agent/force-leave/", "nobody", "", All(&["operator"])),
     ("PUT /v1/acl/ticket", "", "{}", All(&["acl"])),
+    ("GET /v1/acl/tickets", "", "", All(&["acl"])),
+    ("GET /v1/operator/rotation", "", "", All(&["operator"])),
+    ("PUT /v1/operator/rotation/gossip", "", "", All(&["keyring"])),
+    ("PUT /v1/operator/rotation", "", "{}", All(&["acl"])),
+    ("PUT /v1/operator/rotation/finish", "", "", All(&["acl"])),
+    ("PUT /v1/operator/revoke/", "nobody", "", All(&["acl"])),
     ("PUT /v1/operator/secrets", "", "{}", All(&["acl"])),
     ("PUT /v1/internal/secrets", "", "{}", All(&["acl"])),
     ("GET /v1/operator/security", "", "", All(&["operator"])),
@@ -230,7 +236,6 @@ impl AclServer {
                 match command {
                     Control::Reload(done) => _ = done.send(Ok(())),
                     Control::Leave(done) => _ = done.send(()),
-                    Control::RenewSecrets(_, done) => _ = done.send(Err("it has none".to_owned())),
                 }
             }
         });
@@ -331,8 +336,13 @@ async fn each_route_requires_exactly_its_permissions() {
         let path = format!("{pattern}{more}").replace("SESSION", &session).replace("QUERY", &query);
         let all_but = |without: &str| -> Vec<&str> {
             // `acl:write` gives access to all prepared queries.
-            let also = if without == "query" { "acl" } else { without };
-            RESOURCES.into_iter().filter(|resource| ![without, also].contains(resource)).collect()
+            let also: &[&str] = match without {
+                "query" => &["acl"],
+                // Who may begin a rotation may follow it.
+                _ if path == "/v1/operator/rotation" && without == "operator" => &["acl", "keyring"],
+                _ => &[],
+            };
+            RESOURCES.into_iter().filter(|resource| *resource != without && !also.contains(resource)).collect()
         };
         let unknown = acl_server.head(method, &path, "99999999-0001-4000-8000-000000000009", body).await;
         if (unknown.status == 403) == matches!(needs, Nothing) {

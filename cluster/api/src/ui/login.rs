@@ -55,7 +55,11 @@ pub(crate) async fn submit_login(cx: AgentContext) -> Result<Reply, ApiError> {
         }
         if let Some(rules) = authorizer.compiled_rules() {
             let token = rules.token_rules();
-            cx.access.log_in(AuditCaller { accessor: token.accessor, description: token.description.clone() });
+            cx.access.log_in(AuditCaller {
+                accessor: token.accessor,
+                description: token.description.clone(),
+                created: token.created,
+            });
         }
     }
     let logins = &cx.api.live_pages.logins;

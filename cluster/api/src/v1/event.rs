@@ -17,7 +17,6 @@ use usher_model::{
 use usher_platform::tasks;
 use uuid::Uuid;
 
-use super::operator::secrets;
 use crate::handler::{
     context::{AgentContext, RequestContext},
     event_buffer::{Audience, SharedEvent},
@@ -39,9 +38,8 @@ pub(crate) fn collect(api: &Arc<ApiState>) -> impl Future<Output = ()> {
                     let agent = agent.clone();
                     tasks::spawn(async move { remote_action::handle_event(&agent, &event.event.payload).await });
                 }
-                Ok(event) if event.event.name == RENEWAL_EVENT => {
-                    tasks::spawn(secrets::renew_agent(api.clone()));
-                }
+                // The agent itself acts on it.
+                Ok(event) if event.event.name == RENEWAL_EVENT => {}
                 Ok(event) => api.events.ingest(event, &agent.options().node_name, &agent.local().state()),
                 Err(RecvError::Lagged(missed)) => {
                     tracing::warn!(target: "agent", missed, "too many events at once: some were dropped");

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
-use usher_cluster::agent::{SnapshotError, SnapshotRestoreError};
+use usher_cluster::agent::{RestoreReport, SnapshotError, SnapshotRestoreError};
 
 use crate::handler::{
     context::RequestContext,
@@ -30,15 +30,13 @@ pub(crate) async fn save(cx: RequestContext) -> Result<Reply, ApiError> {
 }
 
 /// `PUT /v1/snapshot` replaces the catalog on all servers or on none. The reply lists the parts of a snapshot from
-/// Consul that Usher does not support.
+/// Consul that Usher does not support, and the tokens that come back.
 pub(crate) async fn restore(cx: RequestContext) -> Result<Reply, ApiError> {
     let datacenter = cx.datacenter?;
     let file = cx.body_file.ok_or_else(|| ApiError::plain_bad_request("Missing snapshot"))?;
-    let unsupported = datacenter.restore_snapshot(file).await?;
-    if unsupported.is_empty() {
-        return Ok(Reply::empty());
-    }
-    Ok(Reply::text(TEXT, format!("Not restored, because it is not supported: {unsupported}\n")))
+    let RestoreReport { skipped, mut notes } = datacenter.restore_snapshot(file).await?;
+    notes.extend((!skipped.is_empty()).then(|| format!("Not restored, because it is not supported: {skipped}")));
+    Ok(if notes.is_empty() { Reply::empty() } else { Reply::text(TEXT, notes.join("\n") + "\n") })
 }
 
 impl From<SnapshotError> for ApiError {

@@ -361,6 +361,8 @@ enum TxnResultView<'a> {
 /// The result with its kind as the key.
 fn result(found: &OperationResult) -> BTreeMap<&'static str, TxnResultView<'_>> {
     BTreeMap::from([match found {
+        // Transactions have none.
+        OperationResult::Note(_) => return BTreeMap::new(),
         OperationResult::Key(pair) => ("KV", TxnResultView::Key(KvPairView(pair))),
         OperationResult::Node(node) => ("Node", TxnResultView::Node(NodeView::from(&**node))),
         OperationResult::Service(service) => {

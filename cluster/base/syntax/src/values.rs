@@ -15,6 +15,11 @@ pub fn go_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a duration that may be zero.
+pub fn go_duration_or_zero(text: &str) -> Result<Duration, String> {
+    if duration::parse(text).is_ok_and(|nanoseconds| nanoseconds == 0) { Ok(Duration::ZERO) } else { go_duration(text) }
+}
+
 /// Returns the `known` name most similar to an unknown one, if they differ by at most two typing errors.
 pub fn did_you_mean<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     const SLIPS: usize = 2;

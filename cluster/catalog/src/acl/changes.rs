@@ -93,6 +93,19 @@ fn apply_change(acl: &mut AclWriter, index: u64, change: AclChange) -> Result<()
         AclChange::CreateToken(token) => return create_token(acl, index, *token),
         AclChange::UpdateToken(token) => return update_token(acl, index, *token),
         AclChange::ReplaceServerSecret(secret) => acl.server_secret = secret,
+        AclChange::ExchangeTokens { node, proof, ended, created } => {
+            let proof = acl.tokens.get(&proof).ok_or(CommandRefusal::Stale)?.token.clone();
+            if acl.revocation(&node).is_some_and(|revocation| revocation.create_index > proof.create_index) {
+                return Err(CommandRefusal::Stale);
+            }
+            ended.iter().for_each(|accessor| acl.remove_token(accessor));
+            return create_token(acl, index, *created);
+        }
+        AclChange::RevokeHost(revocation) => {
+            let ended = acl.about_host(revocation.revoked_host().unwrap_or_default());
+            ended.iter().for_each(|token| acl.remove_token(&token.accessor));
+            return create_token(acl, index, *revocation);
+        }
         AclChange::DeleteTokens(accessors) => {
             let is_removable = |accessor: &&Uuid| **accessor != AclToken::ANONYMOUS;
             accessors.iter().filter(is_removable).for_each(|accessor| acl.remove_token(accessor));
@@ -241,7 +254,7 @@ fn update_token(acl: &mut AclWriter, index: u64, token: AclToken) -> Result<(), 
 }
 
 /// Removes duplicates and links to policies and roles that were removed in the meantime.
-fn existing_links(policy_set: &PolicySet, policies: Vec<Uuid>, roles: Vec<Uuid>) -> (Vec<Uuid>, Vec<Uuid>) {
+pub(super) fn existing_links(policy_set: &PolicySet, policies: Vec<Uuid>, roles: Vec<Uuid>) -> (Vec<Uuid>, Vec<Uuid>) {
     let existing = |ids: Vec<Uuid>, exists: &dyn Fn(&Uuid) -> bool| {
         let mut kept: Vec<Uuid> = Vec::with_capacity(ids.len());
         for id in ids.into_iter().filter(exists) {

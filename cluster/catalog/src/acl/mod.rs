@@ -11,21 +11,22 @@
 
 mod built_in_policies;
 mod changes;
+mod membership;
 mod model;
+mod restored;
 mod table;
 #[cfg(test)]
 mod tests;
-mod ticket;
 mod token_rules;
 
-pub(crate) use self::{changes::apply, table::AclTables};
+pub(crate) use self::{changes::apply, restored::after_restore, table::AclTables};
 pub use self::{
+    membership::Ticket,
     model::{
         AclChange, AclDefaults, AclPolicy, AclRecord, AclRole, AclTemplatedPolicy, AclToken, AuthMethod, BindType,
         BindingRule, NodeIdentity, ServiceIdentity,
     },
     table::RulesCache,
-    ticket::Ticket,
     token_rules::template_rules,
 };
 pub use crate::secret::{Secret, SecretDigest};

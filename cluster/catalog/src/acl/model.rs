@@ -221,6 +221,16 @@ pub enum AclChange {
     DeleteBinding(Uuid),
     /// Replaces the secret that servers authenticate to each other with.
     ReplaceServerSecret(Secret),
+    /// Replaces tokens, tickets and revocations of a host by another one, all at once. Refused as stale if the token
+    /// `proof` is gone, or if the host has a revocation that is newer than `proof`.
+    ExchangeTokens {
+        node: String,
+        proof: Uuid,
+        ended: Vec<Uuid>,
+        created: Box<AclToken>,
+    },
+    /// Replaces all tokens and tickets of a host by this record of its revocation.
+    RevokeHost(Box<AclToken>),
     /// Replicates changes of another datacenter.
     Mirror {
         put: Vec<AclRecord>,

@@ -19,6 +19,8 @@ pub(crate) struct AclTables {
     /// Accessor ids by secret. Tokens of two datacenters may have the same secret; then the lowest id counts, on every
     /// server alike.
     pub(crate) by_secret: OrdSet<(SecretDigest, Uuid)>,
+    /// Accessor ids of the tokens, tickets and revocations of hosts, by the host's name in lower case.
+    by_host: OrdSet<(String, Uuid)>,
     /// Policies and roles. A change replaces the `Arc`, which invalidates rules compiled from the old one.
     pub(crate) policy_set: Arc<PolicySet>,
     pub(crate) auth_methods: OrdMap<String, Arc<AuthMethod>>,
@@ -111,6 +113,7 @@ impl AclTables {
     pub(crate) fn put_token(&mut self, token: AclToken) {
         self.remove_token(&token.accessor);
         self.by_secret.insert((token.secret.digest(), token.accessor));
+        self.by_host.extend(token.named_host().map(|host| (host.to_ascii_lowercase(), token.accessor)));
         self.tokens.insert(
             token.accessor,
             Arc::new(TokenEntry { token: Arc::new(token), rules_cache: RulesCache::default() }),
@@ -120,6 +123,9 @@ impl AclTables {
     pub(crate) fn remove_token(&mut self, accessor: &Uuid) -> Option<Arc<TokenEntry>> {
         let entry = self.tokens.remove(accessor)?;
         self.by_secret.remove(&(entry.token.secret.digest(), *accessor));
+        if let Some(host) = entry.token.named_host() {
+            self.by_host.remove(&(host.to_ascii_lowercase(), *accessor));
+        }
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::SecretOfOneToken.is_reintroduced() {
             self.by_secret = self.by_secret.iter().filter(|it| it.0 != entry.token.secret.digest()).copied().collect();
@@ -131,6 +137,17 @@ impl AclTables {
         let digest = secret.digest();
         let (known, accessor) = self.by_secret.range((digest, Uuid::nil())..).next()?;
         self.tokens.get(accessor).filter(|_| *known == digest)
+    }
+
+    /// The tokens of a host, the tickets for its name, and its revocation.
+    pub(crate) fn about_host(&self, node: &str) -> Vec<Arc<AclToken>> {
+        let node = node.to_ascii_lowercase();
+        let named = self.by_host.range((node.clone(), Uuid::nil())..=(node, Uuid::max()));
+        named.filter_map(|(_, accessor)| self.tokens.get(accessor)).map(|entry| entry.token.clone()).collect()
+    }
+
+    pub(crate) fn revocation(&self, node: &str) -> Option<Arc<AclToken>> {
+        self.about_host(node).into_iter().find(|token| token.revoked_host().is_some())
     }
 
     /// All entries, for a snapshot.

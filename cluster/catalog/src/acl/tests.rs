@@ -116,3 +116,58 @@ fn mirrored_tokens_are_added_and_local_ones_stay() {
     let tokens = state.tokens().value;
     assert!(tokens.iter().any(|token| **token == remote) && tokens.len() == 3, "{tokens:?}");
 }
+
+#[test]
+fn a_rotation_moves_rights_and_is_in_raft_snapshots_alone() {
+    use crate::rotation::{ClusterSecrets, Rotation, RotationChange};
+
+    let mut state = state_with_defaults();
+    let given = vec![ServiceIdentity { name: "web".into(), datacenters: Vec::new() }];
+    let host = |number, node: &str| AclToken {
+        accessor: Uuid::from_u128(number),
+        ..AclToken::for_host(node, "dc1", token(number).secret)
+    };
+    let create = |state: &mut CatalogState, index, token| {
+        apply(state, index, AclChange::CreateToken(Box::new(token))).0.unwrap()
+    };
+    create(
+        &mut state,
+        2,
+        AclToken { accessor: Uuid::from_u128(10), services: given.clone(), ..AclToken::shared_by_agents("10".into()) },
+    );
+    create(&mut state, 3, host(11, "up"));
+    create(&mut state, 4, AclToken { services: given.clone(), ..host(12, "down") });
+    let former_tokens = vec!["deleted".into(), "10".into()];
+    let secrets =
+        Some(ClusterSecrets { management: "m".into(), agents: "a".into(), former_tokens, ..ClusterSecrets::default() });
+    let id = Uuid::from_u128(100);
+    let rotation = Rotation { id, grace_ms: 50, secrets, server_secret: "next".into(), ..Rotation::default() };
+    let step = |state: &mut CatalogState, index, change| {
+        state.apply(index, Command::Rotation(change), &mut ChangeSet::default())
+    };
+    step(&mut state, 5, RotationChange::Begin(Box::new(rotation))).unwrap();
+    create(&mut state, 6, host(13, "up"));
+    assert!(
+        CatalogState::from_records(state.records()).unwrap() == state && state.portable().rotations().current.is_none()
+    );
+
+    let finish = RotationChange::Finish { id, now: 1000, failed: vec!["down".into(), "shares".into()] };
+    step(&mut state, 7, finish.clone()).unwrap();
+    assert!(step(&mut state, 8, finish).is_err());
+    let find = |secret: &str| state.token_by_secret(&secret.into());
+    assert_eq!(
+        ["m", "a", "13", "10", "11", "12"].map(|it| find(it).is_some()),
+        [true, true, true, false, false, false]
+    );
+    assert_eq!((&find("a").unwrap().services, state.server_secret().reveal()), (&given, "next"));
+    for (node, former, may_return) in
+        [("down", "12", true), ("shares", "10", true), ("down", "10", false), ("up", "11", false)]
+    {
+        let ticket = state.token_by_secret(&AclToken::return_secret(node, &former.into()));
+        assert_eq!(
+            ticket.map(|it| (it.until, it.services.clone())),
+            may_return.then(|| (Some(1050), given.clone())),
+            "{node}"
+        );
+    }
+}

@@ -7,8 +7,8 @@ use usher_model::permission::{AccessLevel, AclRule, Resource};
 use super::{
     AclTemplatedPolicy, AclToken, NodeIdentity, Secret, ServiceIdentity,
     built_in_policies::management_policy,
+    membership,
     table::{AclTables, PolicySet},
-    ticket,
 };
 use crate::rules::{CompiledRules, SourcedRule, TokenRules};
 
@@ -33,7 +33,7 @@ pub fn template_rules(template: &str, name: &str) -> Option<Vec<AclRule>> {
     Some(match template {
         "builtin/service" => service_rules(name),
         "builtin/node" => node_rules(name),
-        "builtin/agents" => discovery_rules()
+        membership::AGENTS => discovery_rules()
             .into_iter()
             .chain([all(Resource::Node, AccessLevel::Write), all(Resource::Query, AccessLevel::Read)])
             // Agents need the DNSSEC keys to sign responses.
@@ -54,9 +54,11 @@ pub fn template_rules(template: &str, name: &str) -> Option<Vec<AclRule>> {
         ],
         // It is for identities of the service mesh, which does not exist here.
         "builtin/workload-identity" => Vec::new(),
-        ticket::DNSSEC => vec![all(Resource::Keyring, AccessLevel::Read)],
+        membership::DNSSEC => vec![all(Resource::Keyring, AccessLevel::Read)],
         // Servers exchange tickets; they permit nothing.
-        ticket::TICKET | ticket::IMAGE_TICKET => Vec::new(),
+        membership::TICKET | membership::IMAGE_TICKET | membership::RETURN_TICKET | membership::REVOCATION => {
+            Vec::new()
+        }
         _ => return None,
     })
 }
@@ -66,8 +68,10 @@ impl AclToken {
     fn token_rules(&self, policy_set: &PolicySet) -> TokenRules {
         let mut rules = Vec::new();
         let no_owner = String::new();
-        add_rules(policy_set, &mut rules, &no_owner, RuleSources::of_token(self));
-        for role in self.roles.iter().filter_map(|id| policy_set.roles.get(id)) {
+        // What a ticket has is for the token that it is exchanged for.
+        let token = if self.as_ticket().is_some() { &Self::default() } else { self };
+        add_rules(policy_set, &mut rules, &no_owner, RuleSources::of_token(token));
+        for role in token.roles.iter().filter_map(|id| policy_set.roles.get(id)) {
             let owner = format!(" of role {:?}", role.name);
             let holder = RuleSources {
                 policies: &role.policies,
@@ -81,6 +85,7 @@ impl AclToken {
             accessor: self.accessor,
             description: self.description.clone(),
             rules,
+            created: self.created,
             until: self.until,
             local: self.local,
         }

@@ -20,6 +20,7 @@ mod node_writer;
 pub(super) mod prepared_query;
 pub(super) mod registration;
 pub(super) mod restore;
+pub(super) mod rotation;
 pub(super) mod session;
 mod subscription;
 pub(super) mod transaction;

@@ -1,9 +1,16 @@
 //! Applies the steps of a restore.
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 
 use crate::{
-    outcome::CommandRefusal, restore::RestoreStep, staged_restore::StagedRestore, state::CatalogState, watch::ChangeSet,
+    acl,
+    outcome::{CommandOutcome, CommandRefusal, OperationResult},
+    restore::RestoreStep,
+    staged_restore::StagedRestore,
+    state::CatalogState,
+    watch::ChangeSet,
 };
 
 /// Applies the step in log entry `entry`.
@@ -12,43 +19,35 @@ pub(crate) fn apply(
     entry: u64,
     step: RestoreStep,
     changes: &mut ChangeSet,
-) -> Result<(), CommandRefusal> {
+) -> CommandOutcome {
     match step {
         RestoreStep::Begin { restore } => {
             if !state.is_restored(restore) && state.staged_restore.as_ref().is_none_or(|staged| !staged.is(restore)) {
                 state.staged_restore = Some(StagedRestore::new(restore));
             }
-            Ok(())
         }
         RestoreStep::Piece { restore, number, piece } => {
-            let staged = state.staged_restore_mut(restore)?;
-            let added = staged.add_piece(number, &piece);
-            state.unstage_on_error(added)
+            let added = state.staged_restore_mut(restore)?.add_piece(number, &piece);
+            state.unstage_on_error(added)?;
         }
-        RestoreStep::Finish { restore, pieces, checksum, index } => {
-            if state.is_restored(restore) {
-                return Ok(());
-            }
+        RestoreStep::Finish { restore, .. } if state.is_restored(restore) => {}
+        RestoreStep::Finish { restore, pieces, checksum, index, keeps_members, wants_notes } => {
             let finished = state.staged_restore_mut(restore)?.finish(pieces, checksum);
-            let restored = match finished {
-                Ok(restored) => restored,
-                Err(refusal) => return state.unstage_on_error(Err(refusal)),
-            };
+            let restored = state.unstage_on_error(finished)?;
+            let (acl, notes) = acl::after_restore(&state.acl, &state.rotations, &restored.acl, keeps_members);
             *state = CatalogState {
                 index_offset: state.index_offset.after_restore(entry, index, restore),
                 applied_index: state.applied_index,
+                acl: Arc::new(acl),
+                rotations: state.rotations.clone(),
                 ..restored
             };
             changes.merge(ChangeSet::everything());
-            Ok(())
+            return Ok(notes.into_iter().filter(|_| wants_notes).map(OperationResult::Note).collect());
         }
-        RestoreStep::Abandon { restore } => {
-            if state.staged_restore.as_ref().is_some_and(|staged| staged.is(restore)) {
-                state.staged_restore = None;
-            }
-            Ok(())
-        }
+        RestoreStep::Abandon { restore } => _ = state.staged_restore.take_if(|staged| staged.is(restore)),
     }
+    Ok(Vec::new())
 }
 
 impl CatalogState {
@@ -63,7 +62,7 @@ impl CatalogState {
     }
 
     /// Drops the staged catalog after an error, since it can never be complete.
-    fn unstage_on_error(&mut self, result: Result<(), CommandRefusal>) -> Result<(), CommandRefusal> {
+    fn unstage_on_error<T>(&mut self, result: Result<T, CommandRefusal>) -> Result<T, CommandRefusal> {
         if result.is_err() {
             self.staged_restore = None;
         }

@@ -1,5 +1,6 @@
 //! Resolves tokens to permissions on one agent, for HTTP, DNS and RPC.
 
+use std::collections::BTreeSet;
 use std::{
     fmt,
     sync::Arc,
@@ -98,6 +99,9 @@ pub struct AgentTokens {
     pub config_file_registration: Secret,
     /// For DNS queries of certain clients; the first match applies.
     pub dns_clients: Vec<(DnsClientMatcher, Secret)>,
+    /// [Fingerprints](Secret::fingerprint) of tokens that a rotation has replaced. What was registered with them is written
+    /// with the agent's own token.
+    pub replaced: BTreeSet<String>,
 }
 
 impl AgentTokens {
@@ -115,6 +119,10 @@ impl AgentTokens {
     pub fn tokens_for_reads(&self) -> impl Iterator<Item = &Secret> {
         let clients = self.dns_clients.iter().map(|(_, secret)| secret);
         [&self.default, &self.agent, &self.dns].into_iter().chain(clients).filter(|secret| !secret.is_empty())
+    }
+
+    pub fn is_replaced(&self, token: &Secret) -> bool {
+        !self.replaced.is_empty() && self.replaced.contains(&token.fingerprint())
     }
 
     /// The token for DNS queries without a client-specific one.

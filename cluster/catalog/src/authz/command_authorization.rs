@@ -23,6 +23,7 @@ use crate::{
     session::SessionChange,
     state::CatalogState,
     transaction::{CatalogVerb, TxnOp},
+    virtual_node::VirtualNode,
 };
 
 /// The reason why a command is rejected before it enters the log.
@@ -65,7 +66,9 @@ impl Authorizer {
             }
             Command::FailOpen(FailOpenChange::Expire(_)) => require(Permission::write_service_prefix("")),
             Command::Signing(_) => require(Permission::write(Resource::Keyring, "")),
-            Command::Restore(_) | Command::Access(_) => require(Permission::write(Resource::Acl, "")),
+            Command::Restore(_) | Command::Access(_) | Command::Rotation(_) => {
+                require(Permission::write(Resource::Acl, ""))
+            }
             Command::Query(change) => self.authorize_query_change(change, state),
             Command::UpdateCoordinates(entries) => entries.iter().try_for_each(|it| self.require_node_write(&it.node)),
         }
@@ -76,7 +79,7 @@ impl Authorizer {
         let entry = state.node_entry(&fold_case(node));
         let is_unchanged =
             |entry: &Arc<NodeEntry>| registration.skip_node_update || registration.leaves_unchanged(&entry.node);
-        if !entry.is_some_and(is_unchanged) {
+        if !entry.is_some_and(is_unchanged) && !has_only_challenges(registration) {
             self.authorize_node_change(node, &registration.node_id, state)?;
         }
         if let Some(service) = service {
@@ -123,6 +126,9 @@ impl Authorizer {
     fn require_check_write(&self, check: &Check, node: &str, entry: Option<&NodeEntry>) -> AuthorizationResult {
         if check.id.eq_ignore_ascii_case(SERF_HEALTH) {
             return self.require_node_write(node);
+        }
+        if let Some(permission) = challenge_permission(node, &fold_case(&check.id)) {
+            return Ok(self.require(&permission)?);
         }
         let service = entry.and_then(|entry| entry.service(&check.service_id));
         match service.filter(|_| !check.service_id.is_empty()) {
@@ -226,6 +232,8 @@ impl Authorizer {
         let service = |name: &str| self.may(&Permission::read(Resource::Service, name));
         match found {
             OperationResult::Key(pair) => self.may(&Permission::read(Resource::Key, &pair.key)),
+            // Only a restore has notes, and who may restore may read all of access control.
+            OperationResult::Note(_) => true,
             OperationResult::Node(found) => node(&found.name),
             OperationResult::Service(found) => service(&found.name),
             OperationResult::Check(check) => match check.service_name.is_empty() {
@@ -244,6 +252,40 @@ fn is_result_of(check: &Check, known: &Check) -> bool {
         && check.notes == known.notes
         && check.kind == known.kind
         && check.definition == known.definition
+}
+
+/// The permission for the TXT record of an ACME challenge (RFC 8555 8.4): who writes it gets certificates for the name after
+/// it. `None` for other checks, and for names that belong to nobody.
+fn challenge_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission<'a>> {
+    let name = folded_id
+        .strip_prefix("_acme-challenge.")
+        .filter(|_| node.eq_ignore_ascii_case(VirtualNode::DNS_TXT.name()))?;
+    Some(match name.rsplit_once('.').unwrap_or(("", name)) {
+        // A wildcard for all of them.
+        ("", "service") => Permission::write_service_prefix(""),
+        // Labels before the service's are tags.
+        (labels, "service") => Permission::write(Resource::Service, labels.rsplit('.').next()?),
+        ("", _) => return None,
+        (node, "node") => Permission::write(Resource::Node, node),
+        (query, "query") => Permission::write(Resource::Query, query),
+        _ => return None,
+    })
+}
+
+/// Whether the node of a registration is merely the container of ACME challenges.
+fn has_only_challenges(registration: &Registration) -> bool {
+    let Registration { node, datacenter, checks, .. } = registration;
+    let (address, datacenter) = (VirtualNode::ADDRESS.to_owned(), datacenter.clone());
+    !checks.is_empty()
+        && checks.iter().all(|check| challenge_permission(node, &fold_case(&check.id)).is_some())
+        && *registration
+            == Registration {
+                node: node.clone(),
+                address,
+                datacenter,
+                checks: checks.clone(),
+                ..Registration::default()
+            }
 }
 
 fn kv_permission(operation: &KvOperation) -> Permission<'_> {

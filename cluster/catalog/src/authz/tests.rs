@@ -350,3 +350,29 @@ fn compiled_rules_are_cached_until_their_sources_change() {
     first.refresh(&state);
     assert!(first.require_known_token().is_err() && Secret::new("x") != Secret::default());
 }
+
+#[test]
+fn the_right_to_an_acme_challenge_follows_its_name() {
+    let mut state = state();
+    let rules = ["service shop write", "node db.lan write", "query geo write", "node _dns-txt write"];
+    let authorizers = rules.map(|rule| authorizer_with(&mut state, &[rule]));
+    let add = |id: &str| {
+        let (node, address) = ("_dns-txt".to_owned(), "100::".to_owned());
+        let checks = vec![Check { id: id.to_owned(), ..Check::default() }];
+        Command::Register(Registration { node, address, checks, ..Registration::default() })
+    };
+    for (id, holder) in [
+        ("_acme-challenge.shop.service", Some(0)),
+        ("_ACME-challenge.blue.Shop.service", Some(0)),
+        ("_acme-challenge.db.lan.node", Some(1)),
+        ("_acme-challenge.geo.query", Some(2)),
+        ("_acme-challenge", Some(3)),
+        ("shop.service", Some(3)),
+        ("_acme-challenge.bank.service", None),
+        ("_acme-challenge.shop.bank.service", None),
+        ("_acme-challenge.service", None),
+    ] {
+        let allowed = (0..rules.len()).filter(|it| authorizers[*it].authorize_command(&add(id), &state).is_ok());
+        assert_eq!(allowed.collect::<Vec<_>>(), Vec::from_iter(holder), "{id}");
+    }
+}

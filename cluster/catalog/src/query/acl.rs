@@ -33,6 +33,16 @@ impl CatalogState {
         self.acl.by_secret(secret).map(|entry| entry.token.clone())
     }
 
+    /// The tokens of a host, the tickets for its name, and its revocation.
+    pub fn tokens_about_host(&self, node: &str) -> Vec<Arc<AclToken>> {
+        self.acl.about_host(node)
+    }
+
+    /// The record that this host was revoked.
+    pub fn revocation(&self, node: &str) -> Option<Arc<AclToken>> {
+        self.acl.revocation(node)
+    }
+
     /// All stored policies, ordered by id. Built-in policies are included only if they are stored.
     pub fn policies(&self) -> Indexed<Vec<Arc<AclPolicy>>> {
         self.with_acl_index(self.acl.policy_set.policies.values().cloned().collect())

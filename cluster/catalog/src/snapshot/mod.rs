@@ -35,6 +35,7 @@ use super::{
     kv::KvPair,
     node_coordinates::CoordinateEntry,
     prepared_query::PreparedQuery,
+    rotation::RotationTable,
     session::{LockDelay, Session},
     signing_keys::SigningKeys,
     staged_restore::StagedRestore,
@@ -98,6 +99,7 @@ pub enum SnapshotRecord {
     Access(AclRecord),
     Signing(Arc<SigningKeys>),
     FailOpen(FailOpenRule),
+    Rotations(Arc<RotationTable>),
     /// The indexes of the tables. Always the last record.
     Indexes {
         /// Indexes of whole-table queries.
@@ -136,6 +138,7 @@ impl CatalogState {
             acl,
             signing_keys,
             fail_open,
+            rotations,
             table_indexes,
             // These follow from nodes and services.
             node_ids: _,
@@ -193,6 +196,7 @@ impl CatalogState {
             .chain(acl.records().into_iter().map(SnapshotRecord::Access))
             .chain((signing_keys.index > 0).then(|| SnapshotRecord::Signing(signing_keys.clone())))
             .chain(fail_open.rules().cloned().map(SnapshotRecord::FailOpen))
+            .chain((**rotations != RotationTable::default()).then(|| SnapshotRecord::Rotations(rotations.clone())))
             .chain([last])
     }
 
@@ -259,6 +263,7 @@ impl StateBuilder {
                 let what = format!("the fail-open rule {:?}", rule.pattern);
                 refuse_second(state.fail_open.put(rule).is_some(), &what)?;
             }
+            SnapshotRecord::Rotations(rotations) => state.rotations = rotations,
             SnapshotRecord::Indexes {
                 lists,
                 unknown_node,
@@ -318,6 +323,7 @@ impl SnapshotRecord {
             Self::Access(AclRecord::Meta { .. }) => "Standing",
             Self::Signing(_) => "SigningKeys",
             Self::FailOpen(_) => "FailOpenRule",
+            Self::Rotations(_) => "Rotations",
             Self::Indexes { .. } => "Indexes",
         }
     }

@@ -45,7 +45,14 @@ fn steps(state: &CatalogState, restore: Uuid, records: usize) -> Vec<RestoreStep
     let mut steps = vec![RestoreStep::Begin { restore }];
     let count = pieces.len() as u64;
     steps.extend((0..).zip(pieces).map(|(number, piece)| RestoreStep::Piece { restore, number, piece }));
-    steps.push(RestoreStep::Finish { restore, pieces: count, checksum, index: state.client_index() });
+    steps.push(RestoreStep::Finish {
+        restore,
+        pieces: count,
+        checksum,
+        index: state.client_index(),
+        keeps_members: false,
+        wants_notes: false,
+    });
     steps
 }
 
@@ -110,7 +117,14 @@ fn an_invalid_restore_changes_nothing() {
         number: 0,
         piece: Arc::new(SnapshotPiece::pack(records).unwrap()),
     };
-    let finish = |pieces, checksum| RestoreStep::Finish { restore: RESTORE, pieces, checksum, index: 1 };
+    let finish = |pieces, checksum| RestoreStep::Finish {
+        restore: RESTORE,
+        pieces,
+        checksum,
+        index: 1,
+        keeps_members: false,
+        wants_notes: false,
+    };
     let begin = good[0].clone();
     let check = source.state.records().find(|record| matches!(record, SnapshotRecord::Check(_))).unwrap();
     for (steps, expected) in [

@@ -49,6 +49,7 @@ impl CatalogSync {
             match self.push_results_with(own_token.reveal(), keys).await {
                 Err(ClusterError::Denied(_)) => {}
                 Err(error) => return Err(error),
+                Ok(()) if self.acl_resolver.agent_tokens().is_replaced(token) => return Ok(()),
                 Ok(()) => {
                     tracing::warn!(
                         target: "agent",

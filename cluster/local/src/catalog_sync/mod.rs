@@ -464,7 +464,7 @@ impl CatalogSync {
             }
             let applied = match &command {
                 Command::Deregister(_) => self.propose_removal(target, mode, &token, command).await?,
-                _ => self.proposer.propose_with_token(token.reveal(), command).await?,
+                _ => self.propose_registration(&token, command).await?,
             };
             self.writes.record_write([target], applied.index);
             *self.unsent_reason.lock() = None;
@@ -500,6 +500,24 @@ impl CatalogSync {
             }
         }
         result
+    }
+
+    /// Proposes a registration with `token`, or with the agent's own if a rotation has replaced that one.
+    async fn propose_registration(&self, token: &Secret, command: Command) -> Result<AppliedCommand, ClusterError> {
+        let again = self.acl_resolver.agent_tokens().is_replaced(token).then(|| command.clone());
+        match (self.proposer.propose_with_token(token.reveal(), command).await, again) {
+            (Err(ClusterError::Denied(_)), Some(command)) => {
+                self.proposer.propose_with_token(self.own_token().reveal(), command).await
+            }
+            (result, _) => result,
+        }
+    }
+
+    pub(crate) fn services_registered_with(&self, matches: impl Fn(&Secret) -> bool) -> (Vec<String>, Vec<Secret>) {
+        let registrations = self.registrations.load();
+        let all = registrations.service_tokens().map(|(name, token)| (name.to_owned(), Secret::from(token)));
+        let (names, tokens): (BTreeSet<_>, BTreeSet<_>) = all.filter(|(_, token)| matches(token)).unzip();
+        (Vec::from_iter(names), Vec::from_iter(tokens))
     }
 
     /// Token of the agent itself. Servers have one in common that may do everything.

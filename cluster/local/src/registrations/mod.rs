@@ -291,6 +291,14 @@ impl RegistrationTable {
         checks.filter(|check| check.service_id.is_empty()).cloned().collect()
     }
 
+    /// The name of each service with its token, and with those of its checks.
+    pub(crate) fn service_tokens(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.services.values().flat_map(|entry| {
+            let of_checks = entry.checks.iter().filter_map(|key| self.checks.get(key)).map(|check| &check.spec.token);
+            of_checks.chain([&entry.token]).map(|token| (entry.service.name.as_str(), token.as_str()))
+        })
+    }
+
     /// Token that a target was registered with, and whether a configuration file declares it; `None` if it is not
     /// registered.
     pub(crate) fn token_of(&self, target: &SyncTarget) -> Option<(String, bool)> {

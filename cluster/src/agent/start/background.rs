@@ -53,6 +53,7 @@ impl Inner {
         self.node.spawn(compare);
         self.node.tasks.spawn(local::run_repair(self.local.clone(), self.leaving.clone()));
         self.node.tasks.spawn(freshness::run(self.clone(), members.clone()));
+        self.start_secrets_tasks();
         self.retry_joins(members);
     }
 
@@ -94,6 +95,8 @@ impl Inner {
             proposer,
             local: self.local.clone(),
             gossip: self.lan.clone(),
+            wan: self.wan.clone(),
+            rotation_report: self.rotation_report.clone(),
             health_report: self.health_report.clone(),
             renewals: self.renewals.clone(),
             acl_replication: self.acl_replication.clone(),
@@ -101,7 +104,7 @@ impl Inner {
     }
 
     /// Agents to join in the datacenter.
-    fn join_targets(&self) -> JoinTargets {
+    pub(in crate::agent) fn join_targets(&self) -> JoinTargets {
         JoinTargets { options: self.node.options.lan.retry_join.clone(), own: self.node.options.advertise }
     }
 

@@ -30,16 +30,17 @@ use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
 use super::{
-    Agent, AgentStartError, Inner, Options, ServerPort, acl, auto_encrypt, identity, listen::AgentSockets,
+    Agent, AgentStartError, Inner, Options, ServerPort, acl, identity, listen::AgentSockets,
     server_approval::ServerApproval, snapshot_service::SnapshotService,
 };
 use crate::{
     archive,
     context::NodeContext,
     history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService},
+    leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
     role::AgentRole,
     rpc::SubscriberRegistry,
+    secure::{SecureFolder, own_secrets::OwnSecrets},
 };
 
 pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), AgentStartError> {
@@ -53,6 +54,12 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     // then.
     let (published_members, members) = watch::channel(Arc::default());
     let node = NodeContext::new(options, node_id, acl_resolver, members);
+    if let Some(own) = OwnSecrets::of(&node) {
+        let replaced = own.with_folder(SecureFolder::replaced_tokens).await?;
+        node.acl_resolver.update_agent_tokens(|tokens| tokens.replaced.clone_from(&replaced));
+        // Scripts read the join strings as soon as the agent answers.
+        own.write_gossip_key(keyrings.lan.primary_key().unwrap_or_default()).await?;
+    }
     let role = role::start(node.clone()).await?;
     let local = match load_local(&role).await {
         Ok(local) => local,
@@ -64,9 +71,6 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
             return Err(error);
         }
     };
-    if node.transport.uses_auto_encrypt() {
-        node.spawn(auto_encrypt::maintain_certificate(node.transport.clone(), node.servers.clone(), node.identity()));
-    }
     let approval = Arc::new(ServerApproval::new(&role));
     let (lan, wan, events) = pools::start(&node, &keyrings, (lan, wan), &role, &approval, published_members);
 
@@ -90,13 +94,14 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         events,
         health_report: HealthReport::default(),
         renewals: RenewalService::default(),
+        rotation_report: RotationReport::default(),
         acl_replication: AclReplicationReport::default(),
         coordinates: Arc::default(),
         subscribers: SubscriberRegistry::default(),
         history,
     });
     inner.clone().start_background_tasks();
-    Ok((Agent { inner: inner.clone() }, ServerPort { agent: inner, listener: server, keyring: keyrings.lan }))
+    Ok((Agent { inner: inner.clone() }, ServerPort { agent: inner, listener: server }))
 }
 
 /// Imports a data directory of Consul's, and uses the folder with the imported data instead.

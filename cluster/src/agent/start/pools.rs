@@ -18,14 +18,13 @@ use crate::{
         AgentStartError, Options,
         cluster_id::{CLUSTER_TAG, ClusterIdTracker},
         events::EventService,
-        gossip_key_recovery::GossipKeyRecovery,
-        identity, join_strings,
+        identity,
         listen::PoolSockets,
-        security,
         server_approval::ServerApproval,
     },
     context::NodeContext,
     role::AgentRole,
+    secure::member_security,
 };
 
 /// The gossip key rings of both pools.
@@ -65,18 +64,6 @@ pub(super) fn start(
     let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
     let lan = start_lan(node, keyrings, cluster_id.tags(), approval, lan);
     let events = EventService::start(role.node().clone(), approval.clone(), lan.clone());
-    if let Some(data_dir) = options.data_dir.as_deref().filter(|_| options.server) {
-        tasks.spawn_until(stop, join_strings::maintain_join_strings(data_dir.into(), keyrings.lan.clone()));
-    }
-    let recovery = GossipKeyRecovery {
-        gossip: lan.clone(),
-        keyring: keyrings.lan.clone(),
-        transport: node.transport.clone(),
-        identity: node.identity(),
-    };
-    if keyrings.lan.is_encrypting() {
-        tasks.spawn_until(stop, recovery.run());
-    }
     let wan = wan.map(|sockets| start_wan(node, keyrings, approval, sockets));
     if let Some(wan) = &wan {
         tasks.spawn_until(stop, node.router.clone().track_wan_pool(wan.clone()));
@@ -129,7 +116,7 @@ fn start_lan(
         names: member_names(options, &node.catalog),
         leave_guard: approval.leave_guard(),
         keyring_guard: approval.keyring_guard(),
-        security: security::reporter(options, &node.transport, keyrings.lan.clone()),
+        security: member_security::reporter(node, keyrings.lan.clone()),
     };
     Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
 }

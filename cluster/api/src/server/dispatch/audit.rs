@@ -1,7 +1,7 @@
 //! Records the requests of clients in the audit log: changes, logins, refusals, and if configured reads.
 //!
-//! The agent that a client sent the request to records it. If another agent answered, that one tells in a header whose
-//! token it was.
+//! The agent that a client sent the request to records it. If another agent answered, that one tells in headers whose
+//! token it was, and what it has changed.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,14 +11,14 @@ use http::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use usher_telemetry::{
-    audit::{AuditCaller, AuditEvent, AuditLog},
+    audit::{AuditCaller, AuditEvent, AuditLog, UnrecordedChange},
     logging::LogHub,
 };
 
-use super::{request_head::header, request_log::redact_token};
+use super::{request_head::header, request_log::redact};
 use crate::handler::{
     access::GrantedAccess,
-    forward::CALLER_HEADER,
+    forward::{AUDIT_HEADER, CALLER_HEADER},
     reply::{ApiError, ClientCertificate, Reply, ReplyBody, RequestSource},
     response,
 };
@@ -32,8 +32,16 @@ pub(super) type CallerSlot = OnceLock<Arc<GrantedAccess>>;
 /// A request that may have to be recorded.
 pub(super) struct AuditedRequest {
     log: Arc<AuditLog>,
-    is_read: bool,
+    /// `None` for a read.
+    change: Option<UnrecordedChange>,
     event: AuditEvent,
+}
+
+/// What the agent that answered has told about a request.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct RemoteReport {
+    caller: Option<AuditCaller>,
+    objects: Vec<String>,
 }
 
 impl AuditedRequest {
@@ -43,7 +51,7 @@ impl AuditedRequest {
         let text = |name| header(request.headers(), name).to_owned();
         let event = AuditEvent {
             operation: request.method().to_string(),
-            endpoint: redact_token(&request.uri().to_string()),
+            endpoint: request.uri().to_string(),
             remote_addr: peer.to_string(),
             user_agent: text(USER_AGENT.as_str()),
             host: text(HOST.as_str()),
@@ -51,16 +59,15 @@ impl AuditedRequest {
             ..AuditEvent::default()
         };
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-        Some(Self { log, is_read, event })
+        Some(Self { change: (!is_read).then(|| log.begin_change()), log, event })
+    }
+
+    pub(super) fn is_change(&self) -> bool {
+        self.change.is_some()
     }
 
     /// Records the request with its outcome.
-    pub(super) fn finish(
-        self,
-        caller: &CallerSlot,
-        remote_caller: Option<AuditCaller>,
-        outcome: &Result<Reply, ApiError>,
-    ) {
+    pub(super) fn finish(self, caller: &CallerSlot, remote: RemoteReport, outcome: &Result<Reply, ApiError>) {
         let (status, error) = match outcome {
             Ok(Reply { status, body: ReplyBody::Text(_, text), .. }) if status.as_u16() >= 400 => {
                 (*status, String::from_utf8_lossy(text).into_owned())
@@ -69,12 +76,15 @@ impl AuditedRequest {
             Err(failure) => (failure.status, failure.message.clone()),
         };
         let is_refused = matches!(status, StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED);
-        if self.is_read && !is_refused && !self.log.records_reads() {
+        if !self.is_change() && !is_refused && !self.log.records_reads() {
             return;
         }
         let access = caller.get();
+        let (endpoint, error) = redact(&self.event.endpoint, (!status.is_success()).then_some(&error));
         self.log.record(AuditEvent {
-            caller: remote_caller.or_else(|| access?.caller()),
+            caller: remote.caller.or_else(|| access?.caller()),
+            endpoint,
+            objects: access.map(|access| access.objects()).into_iter().flatten().chain(remote.objects).collect(),
             permissions: access.map(|access| access.permissions()).unwrap_or_default(),
             status: status.as_str().to_owned(),
             error: Some(error.chars().take(MAX_ERROR).collect()).filter(|error: &String| !error.is_empty()),
@@ -83,26 +93,40 @@ impl AuditedRequest {
     }
 }
 
-/// Adds the caller to a reply for the agent that forwarded the request.
-pub(super) fn add_caller(caller: &CallerSlot, outcome: Result<Reply, ApiError>) -> Result<Reply, ApiError> {
-    let Some(AuditCaller { accessor, description }) = caller.get().and_then(|access| access.caller()) else {
+/// Adds the caller and the objects to a reply for the agent that forwarded the request.
+pub(super) fn add_report(caller: &CallerSlot, mut outcome: Result<Reply, ApiError>) -> Result<Reply, ApiError> {
+    // Another agent may have answered in place of this one.
+    let (remote, access) = (take_report(&mut outcome), caller.get());
+    let caller = remote.caller.or_else(|| access?.caller());
+    let objects: Vec<_> = access.map(|access| access.objects()).into_iter().flatten().chain(remote.objects).collect();
+    if caller.is_none() && objects.is_empty() {
         return outcome;
-    };
-    let description = utf8_percent_encode(&description, NON_ALPHANUMERIC);
-    let reply = outcome.unwrap_or_else(response::error_reply);
-    // The agent that answered in place of this one may have added it.
-    let is_known = reply.headers.iter().any(|(name, _)| name == CALLER_HEADER);
-    Ok(if is_known { reply } else { reply.with_header(CALLER_HEADER, format!("{accessor} {description}")) })
+    }
+    let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let details = serde_json::json!([caller.as_ref().map_or(0, |caller| caller.created), objects]).to_string();
+    let reply = outcome.unwrap_or_else(response::error_reply).with_header(AUDIT_HEADER, encode(&details));
+    Ok(match caller {
+        Some(caller) => {
+            reply.with_header(CALLER_HEADER, format!("{} {}", caller.accessor, encode(&caller.description)))
+        }
+        None => reply,
+    })
 }
 
-/// Takes the caller out of a reply from another agent. Clients do not get that header.
-pub(super) fn take_caller(outcome: &mut Result<Reply, ApiError>) -> Option<AuditCaller> {
-    let headers = &mut outcome.as_mut().ok()?.headers;
-    let position = headers.iter().position(|(name, _)| name == CALLER_HEADER)?;
-    let (_, value) = headers.remove(position);
-    let (accessor, description) = value.split_once(' ')?;
-    let description = percent_decode_str(description).decode_utf8_lossy().into_owned();
-    Some(AuditCaller { accessor: accessor.parse().ok()?, description })
+/// Takes those out of a reply from another agent. Clients do not get these headers.
+pub(super) fn take_report(outcome: &mut Result<Reply, ApiError>) -> RemoteReport {
+    let mut take = |header: &str| {
+        let headers = &mut outcome.as_mut().ok()?.headers;
+        Some(headers.remove(headers.iter().position(|(name, _)| name == header)?).1)
+    };
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let details = take(AUDIT_HEADER).and_then(|text| serde_json::from_str(&decode(&text)).ok());
+    let (created, objects) = details.unwrap_or_default();
+    let caller = take(CALLER_HEADER).and_then(|text| {
+        let (accessor, description) = text.split_once(' ')?;
+        Some(AuditCaller { accessor: accessor.parse().ok()?, description: decode(description), created })
+    });
+    RemoteReport { caller, objects }
 }
 
 #[cfg(test)]
@@ -131,7 +155,10 @@ mod tests {
             let rotation =
                 LogRotation { path: path.display().to_string(), max_bytes: 0, max_age: Duration::MAX, max_files: 0 };
             let sinks = vec![AuditSink { name: "all".to_owned(), rotation, mode: 0o600 }];
-            server.api.log.set_audit_log(Some(AuditLog::open(&AuditOptions { sinks, reads }).unwrap()));
+            server
+                .api
+                .log
+                .set_audit_log(Some(AuditLog::open(&AuditOptions { sinks, reads }, &Arc::default()).unwrap()));
             server.ask("PUT", "/v1/kv/a?token=secret", "x").await;
             server.ask("GET", "/v1/kv/a", "").await;
             server.ask("GET", "/v1/agent/self", "").await;
@@ -154,8 +181,8 @@ mod tests {
     fn the_caller_is_told_to_agents_alone() {
         let value = format!("{} {}", Uuid::from_u128(7), utf8_percent_encode("ops: ü", NON_ALPHANUMERIC));
         let mut outcome = Ok(Reply::empty().with_header("x-consul-index", "1").with_header(CALLER_HEADER, value));
-        let expected = AuditCaller { accessor: Uuid::from_u128(7), description: "ops: ü".to_owned() };
-        assert_eq!(take_caller(&mut outcome), Some(expected));
+        let expected = AuditCaller { accessor: Uuid::from_u128(7), description: "ops: ü".to_owned(), created: 0 };
+        assert_eq!(take_report(&mut outcome).caller, Some(expected));
         let left = outcome.unwrap_or_else(|_| Reply::empty()).headers;
         assert_eq!(left.len(), 1, "clients get the other header alone");
     }

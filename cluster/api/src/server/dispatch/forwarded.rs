@@ -9,10 +9,12 @@ use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, header::CACHE_CONTROL};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::acl::AclToken;
 use usher_cluster::{
-    agent::ApiHandler,
+    agent::{ApiHandler, HostJoin},
     rpc::message::{ApiRequest, ApiResponse},
 };
+use usher_telemetry::audit::{AuditCaller, AuditEvent, AuditInterface};
 
 use super::answer_agent;
 use crate::handler::{
@@ -21,6 +23,9 @@ use crate::handler::{
     response,
     state::ApiState,
 };
+
+/// Characters of a host's name that the audit log has.
+const MAX_NAME_CHARS: usize = 512;
 
 /// Answers requests that other agents forward to this server.
 pub(crate) struct ForwardedRequestHandler {
@@ -49,6 +54,25 @@ impl ApiHandler for ForwardedRequestHandler {
             response::to_api_response(outcome)
         }
         .boxed()
+    }
+
+    fn record_join(&self, HostJoin { node, caller, proof, error }: HostJoin<'_>) {
+        let Some(audit) = self.api.upgrade().and_then(|api| api.log.audit_log()) else { return };
+        let shown = |it: Arc<AclToken>| AuditCaller {
+            accessor: it.accessor,
+            description: it.description.clone(),
+            created: it.created,
+        };
+        audit.record(AuditEvent {
+            interface: AuditInterface::Join,
+            caller: proof.map(shown),
+            operation: "JOIN".to_owned(),
+            endpoint: node.chars().take(MAX_NAME_CHARS).collect(),
+            remote_addr: caller.to_string(),
+            status: if error.is_some() { "refused" } else { "admitted" }.to_owned(),
+            error,
+            ..AuditEvent::default()
+        });
     }
 
     fn admit_write(&self, client: &str) -> bool {

@@ -29,11 +29,12 @@ use http::{
 };
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{acl::AclToken, authz::EntryPoint};
+use usher_catalog::{acl::AclToken, authz::EntryPoint, command::Command};
 use usher_model::permission::{Permission, Resource};
+use usher_platform::tasks;
 
 use self::{
-    audit::{AuditedRequest, CallerSlot, add_caller, take_caller},
+    audit::{AuditedRequest, CallerSlot, add_report, take_report},
     request_body::{IncomingBody, RequestBody},
     request_head::{client_ip, header, request_token, wants_pretty, wants_text},
     request_log::{RequestLog, warn_about_token_param},
@@ -79,15 +80,18 @@ pub(crate) async fn answer_client(
         pretty: options.pretty || wants_pretty(request.uri().query().unwrap_or_default()),
         gzip: response::accepts_gzip(request.headers()),
     };
-    let (audited, caller) = (AuditedRequest::of(&api.log, &request, peer), CallerSlot::new());
+    let audited = AuditedRequest::of(&api.log, &request, peer);
     let (head, body) = request.into_parts();
     let body = IncomingBody::new(body, &head.headers);
     let request = Request::from_parts(head, body);
-    let mut outcome = process_request(&api, &options, peer, &shutdown, request, &caller).await;
-    let remote_caller = take_caller(&mut outcome);
-    if let Some(audited) = audited {
-        audited.finish(&caller, remote_caller, &outcome);
-    }
+    let outcome = if audited.as_ref().is_some_and(AuditedRequest::is_change) {
+        // A change may take effect although its client is gone, so it runs to its end and is recorded then.
+        let (api, options) = (api.clone(), options.clone());
+        let change = async move { process_and_record(&api, &options, peer, &api.stopping, request, audited).await };
+        tasks::spawn(change).await.unwrap_or_else(|error| Err(ApiError::internal(error.to_string())))
+    } else {
+        process_and_record(&api, &options, peer, &shutdown, request, audited).await
+    };
     let outcome = outcome.map(|reply| cache_misses.report_first_miss(&log.url, reply));
     log.log(&outcome, started.elapsed());
     let outcome = ui::explain_refusal(&options, api.agent.own_datacenter(), log.path(), outcome);
@@ -98,6 +102,23 @@ pub(crate) async fn answer_client(
         response.headers_mut().insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
     }
     response
+}
+
+async fn process_and_record(
+    api: &Arc<ApiState>,
+    options: &Arc<Options>,
+    peer: RequestSource,
+    shutdown: &CancellationToken,
+    request: Request<IncomingBody>,
+    audited: Option<AuditedRequest>,
+) -> Result<Reply, ApiError> {
+    let caller = CallerSlot::new();
+    let mut outcome = process_request(api, options, peer, shutdown, request, &caller).await;
+    let remote = take_report(&mut outcome);
+    if let Some(audited) = audited {
+        audited.finish(&caller, remote, &outcome);
+    }
+    outcome
 }
 
 /// Handles a request that another agent forwarded.
@@ -112,7 +133,7 @@ pub(crate) async fn answer_agent(
     let caller = CallerSlot::new();
     let outcome = process_request(&api, &options, RequestSource::Agent, &shutdown, request, &caller).await;
     log.log(&outcome, started.elapsed());
-    add_caller(&caller, outcome)
+    add_report(&caller, outcome)
 }
 
 /// Runs a GET request of a handler with the caller's token.
@@ -189,6 +210,13 @@ async fn prepare<B>(
     let access = GrantedAccess::new(api.agent.clone(), authorizer.clone(), entry_point);
     // A request has one caller.
     let _first = caller.set(access.clone());
+    let mut datacenter = api.agent.datacenter(params.datacenter(), &authorizer);
+    // The agent that has forwarded a request may have an audit log.
+    if route.method != "GET" && (peer == RequestSource::Agent || api.log.audit_log().is_some()) {
+        let access = access.clone();
+        let name_objects = move |command: &Command| command.objects().iter().for_each(|it| access.name_object(it));
+        datacenter = datacenter.map(|datacenter| datacenter.observed_by(Arc::new(name_objects)));
+    }
     let cx = RequestContext {
         options: Arc::clone(options),
         source_node: match peer {
@@ -196,7 +224,7 @@ async fn prepare<B>(
             RequestSource::Tcp(_) | RequestSource::Unix => api.agent.options().node_name.clone(),
         },
         client_ip: client_ip(peer, &head.headers),
-        datacenter: api.agent.datacenter(params.datacenter(), &authorizer),
+        datacenter,
         dns: api.dns.clone(),
         access,
         authorizer,

@@ -4,6 +4,7 @@ use std::{sync::Once, time::Duration};
 
 use http::{Method, Request, uri::PathAndQuery};
 use usher_syntax::duration;
+use uuid::Uuid;
 
 use crate::handler::{
     params,
@@ -28,13 +29,16 @@ impl RequestLog {
     }
 
     pub(super) fn log(&self, outcome: &Result<Reply, ApiError>, latency: Duration) {
-        let (method, url) = (&self.method, || redact_token(&self.url));
-        match outcome {
-            Err(failure) if failure.status.is_server_error() => {
-                tracing::error!(method = %method, url = url(), from = %self.peer, error = failure.message, "Request error");
+        let failure = outcome.as_ref().err();
+        let is_refused = failure.is_some() || outcome.as_ref().is_ok_and(|reply| !reply.status.is_success());
+        let redacted = || redact(&self.url, is_refused.then(|| failure.map_or("", |failure| &failure.message)));
+        let (method, url, error) = (&self.method, || redacted().0, || redacted().1);
+        match failure {
+            Some(failure) if failure.status.is_server_error() => {
+                tracing::error!(method = %method, url = url(), from = %self.peer, error = error(), "Request error");
             }
-            Err(failure) if !failure.message.is_empty() => {
-                tracing::debug!(method = %method, url = url(), from = %self.peer, error = failure.message, "Request error");
+            Some(failure) if !failure.message.is_empty() => {
+                tracing::debug!(method = %method, url = url(), from = %self.peer, error = error(), "Request error");
             }
             _ => {}
         }
@@ -48,8 +52,26 @@ impl RequestLog {
     }
 }
 
-/// The path and query for the log, without the token.
-pub(super) fn redact_token(url: &str) -> String {
+/// The URL and the `error` of a failed request without secrets. What stands for the id of a token may be its secret unless
+/// the request has succeeded.
+pub(super) fn redact(url: &str, error: Option<&str>) -> (String, String) {
+    let url = redact_token(url);
+    let below_acl = url.split('?').next().and_then(|path| path.split_once("/v1/acl/")).filter(|_| error.is_some());
+    let id = below_acl.and_then(|(_, rest)| {
+        let mut segments = rest.split('/').filter(|segment| !segment.is_empty());
+        let (kind, id) = (segments.next()?, segments.next()?);
+        (matches!(kind, "token" | "explain") && id != "self" || Uuid::try_parse(id).is_ok()).then_some(id)
+    });
+    let hide = |text: &str| match id {
+        None => text.to_owned(),
+        // Errors have an id as it was parsed.
+        Some(id) => text.replace(id, "<hidden>").replace(&id.to_ascii_lowercase(), "<hidden>"),
+    };
+    let path = id.map_or_else(|| url.clone(), |id| url.replace(&format!("/{id}"), "/<hidden>"));
+    (path, hide(error.unwrap_or_default()))
+}
+
+fn redact_token(url: &str) -> String {
     let Some((path, query)) = url.split_once('?') else { return url.to_owned() };
     let is_token = |name: &str| params::decode_path(name).is_none_or(|name| name.trim() == "token");
     let hidden = |pair: &'_ str| match pair.split_once('=') {

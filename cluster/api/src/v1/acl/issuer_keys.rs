@@ -6,7 +6,7 @@
 //! | its token is signed with none of them | are fetched again, unless that was less than [`MIN_INTERVAL`] ago |
 //! | they are older than [`MAX_AGE`] | are fetched again, because the issuer may have withdrawn some |
 //!
-//! If the issuer cannot be reached, its last keys stay valid.
+//! If the issuer cannot be reached, its last keys stay valid. Those that it has withdrawn do not, even if none remains.
 
 use std::{
     sync::Arc,
@@ -65,7 +65,7 @@ struct Attempt {
 pub(super) async fn verify(config: &JwtConfig, bearer: &str) -> Result<Claims, JwtError> {
     let Some(server) = config.key_server() else { return config.verify(None, bearer, SystemTime::now()) };
     let issuer = Issuer::of(server);
-    let keys = issuer.current_keys().await?;
+    let keys = issuer.current_keys().await.map_err(JwtError::NoKeys)?;
     match config.verify(Some(&keys.set), bearer, SystemTime::now()) {
         Err(JwtError::UnknownKey) => {
             let newer = issuer.fetch_newer(Some(&keys), MIN_INTERVAL).await;
@@ -82,7 +82,10 @@ pub(super) async fn check_server(config: &JwtConfig) -> Result<(), String> {
     let issuer = Issuer::of(server);
     let known = issuer.keys.load_full();
     let fetched = issuer.fetch_newer(known.as_ref(), Duration::ZERO).await;
-    fetched.map(drop).map_err(|problem| format!("error checking {}: {problem}", server.setting()))
+    let no_key = || format!("{}: the key set has no public key that verifies signatures", server.url);
+    fetched
+        .and_then(|keys| if keys.set.is_empty() { Err(no_key()) } else { Ok(()) })
+        .map_err(|problem| format!("error checking {}: {problem}", server.setting()))
 }
 
 impl Issuer {
@@ -148,10 +151,13 @@ impl Issuer {
 
 /// The error names the URL and the reason.
 async fn fetch_document(url: &str, authorities: &str) -> Result<Vec<u8>, String> {
-    let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
+    // Kubernetes has its keys only in their own type.
+    let types = HeaderValue::from_static("application/json, application/jwk-set+json, */*;q=0.1");
+    let headers = HeaderMap::from_iter([(ACCEPT, types)]);
     let request = parse_url(url).and_then(|url| UrlRequest::new(url, Method::GET, headers, Bytes::new()));
     let request = request.map_err(|error| format!("{url}: {error}"))?;
     let client = HttpClient::new(TlsClient::new(ClientTlsOptions::default(), Alpn::Http1).trusting(authorities));
+    let client = HttpClient { may_leave_tls: false, ..client };
     let response = client.fetch(&request, MAX_BYTES + 1, TimeLimit::after(TIMEOUT)).await;
     match response.map_err(|error| error.to_string())? {
         response if !response.status().is_success() => Err(format!("{url}: {}", status_line(&response))),

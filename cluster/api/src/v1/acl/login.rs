@@ -1,6 +1,6 @@
 //! `POST /v1/acl/login` and `/v1/acl/logout`: exchanges a JSON web token of an identity provider for an ACL token.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Display};
 
 use http::StatusCode;
 use usher_catalog::{
@@ -21,7 +21,7 @@ use crate::{
         context::RequestContext,
         reply::{ApiError, Reply},
     },
-    jwt::{self, Claims, JwtConfig},
+    jwt::{self, Claims, JwtConfig, JwtError},
 };
 
 /// `POST /v1/acl/login`.
@@ -31,12 +31,17 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
     let datacenter = cx.datacenter()?;
     let state = datacenter.catalog().state();
     let method = state.auth_method(&name).value.ok_or_else(|| not_found("auth method", &name))?;
+    let failed = |status, problem: &dyn Display| ApiError::new(status, format!("the token is not accepted: {problem}"));
     if bearer.is_empty() {
-        return Err(ApiError::internal("missing jwt"));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "missing jwt"));
     }
-    let refused = |problem: String| ApiError::internal(format!("the token is not accepted: {problem}"));
-    let config = JwtConfig::read(&parse_config(&method.config)).map_err(refused)?;
-    let claims = Box::pin(issuer_keys::verify(&config, &bearer)).await.map_err(|error| refused(error.to_string()))?;
+    let config = JwtConfig::read(&parse_config(&method.config));
+    let config = config.map_err(|problem| failed(StatusCode::INTERNAL_SERVER_ERROR, &problem))?;
+    let claims = Box::pin(issuer_keys::verify(&config, &bearer)).await.map_err(|error| match error {
+        JwtError::NoKeys(_) => failed(StatusCode::INTERNAL_SERVER_ERROR, &error),
+        JwtError::UnknownKey | JwtError::Invalid(_) => failed(StatusCode::FORBIDDEN, &error),
+    })?;
+    cx.access.name_object(format_args!("subject {:?} of auth method {name:?}", claims.subject));
     let token = apply_binding_rules(&state, &method, &claims, datacenter.name())?;
     let created = now();
     let description = match meta.is_empty() {
@@ -57,7 +62,7 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
     datacenter.change_acl(AclChange::CreateToken(Box::new(token))).await?.outcome.map_err(ApiError::from)?;
     let state = datacenter.catalog().state();
     let token = state.token(&accessor).value.ok_or_else(|| not_found("token", &accessor.to_string()))?;
-    cx.access.log_in(AuditCaller { accessor, description: token.description.clone() });
+    cx.access.log_in(AuditCaller { accessor, description: token.description.clone(), created });
     Reply::json(&views::token(&token, &state, true))
 }
 
@@ -72,7 +77,8 @@ fn apply_binding_rules(
     let rules = state.binding_rules().value;
     for rule in rules.iter().filter(|rule| rule.method == method.name) {
         if jwt::selector_matches(&rule.selector, claims).unwrap_or(false) {
-            apply_binding_rule(state, rule, claims, datacenter, &mut token).map_err(ApiError::internal)?;
+            apply_binding_rule(state, rule, claims, datacenter, &mut token)
+                .map_err(|problem| ApiError::new(StatusCode::FORBIDDEN, problem))?;
         }
     }
     let AclToken { policies, roles, services, nodes, templates, .. } = &token;

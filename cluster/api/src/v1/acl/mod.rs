@@ -36,7 +36,7 @@ pub(crate) use self::{
     policies::{list as list_policies, put as put_policy},
     roles::{list as list_roles, put as put_role},
     templates::{list as list_templates, preview as preview_template, read as read_template},
-    tickets::create as create_ticket,
+    tickets::{create as create_ticket, list as list_tickets},
     tokens::{
         bootstrap, create as create_token, list as list_tokens, read as read_token, read_own as own_token,
         update as update_token,

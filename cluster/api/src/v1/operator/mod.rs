@@ -20,6 +20,7 @@ use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth}
 use usher_gossip::KeyringOperation;
 use usher_model::api::AutopilotConfiguration;
 use usher_model::api::{AutopilotServer, AutopilotState};
+use usher_model::permission::{Permission, Resource};
 use usher_syntax::{duration, values::go_bool};
 
 use crate::handler::{
@@ -160,6 +161,12 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
 /// `GET /v1/operator/keyring`: the keys, with the number of members that have each.
 pub(crate) async fn list_keys(cx: AgentContext) -> Result<Reply, ApiError> {
     let mut pools = run_key_operation(&cx, KeyringOperation::List, local_only(&cx)?).await?;
+    // Agents may read the key ring for the DNSSEC keys. The key between datacenters is for servers and operators alone.
+    let token = cx.authorizer.accessor().and_then(|accessor| cx.api.agent.catalog().load().token(&accessor).value);
+    let is_of_agents = token.is_some_and(|token| token.host().is_some() || token.is_shared_by_agents());
+    if is_of_agents && !cx.authorizer.may(&Permission::write(Resource::Keyring, "")) {
+        pools.retain(|pool| !pool.wan);
+    }
     // Consul lists the WAN pool first.
     pools.sort_by_key(|pool| !pool.wan);
     let datacenter = cx.api.agent.own_datacenter();

@@ -8,12 +8,13 @@ use std::{
 };
 
 use jiff::Timestamp;
-use usher_cluster::agent::security::MemberSecurity;
-use usher_model::api::{AgentSecurity, SecurityDifference, SecuritySettings};
+use usher_cluster::secure::MemberSecurity;
+use usher_model::api::{AgentSecurity, RotationStatus, SecurityDifference, SecuritySettings};
+use usher_platform::clock;
 
 use crate::handler::{
     context::AgentContext,
-    reply::{ApiError, Reply},
+    reply::{ApiError, Reply, ReplyBody},
 };
 
 /// Difference between clocks that is reported, in milliseconds.
@@ -25,8 +26,9 @@ const SERVERS_SETTING: &str = "verify_incoming";
 
 /// `GET /v1/operator/security`.
 pub(crate) async fn security(cx: AgentContext) -> Result<Reply, ApiError> {
-    let members = cx.api.agent.security_of_members().await;
-    let differences = differences(&members, SystemTime::now());
+    let (members, status) = tokio::join!(cx.api.agent.security_of_members(), rotation_status(&cx));
+    let mut differences = differences(&members, SystemTime::now());
+    add_membership(&members, &status, &cx.api.agent.options().node_name, &mut differences);
     let view = |(member, differences): (MemberSecurity, _)| AgentSecurity {
         node: member.name,
         server: member.is_server,
@@ -36,6 +38,36 @@ pub(crate) async fn security(cx: AgentContext) -> Result<Reply, ApiError> {
     };
     let views: Vec<_> = members.into_iter().zip(differences).map(view).collect();
     Reply::json(&views)
+}
+
+/// What the leader says, or else what this agent knows: nothing, unless it is a server.
+async fn rotation_status(cx: &AgentContext) -> RotationStatus {
+    let of_leader = match cx.ask_this_agent("/v1/operator/rotation").await {
+        Ok(Reply { body: ReplyBody::Json(json), .. }) => serde_json::from_slice(&json).ok(),
+        _ => None,
+    };
+    of_leader.unwrap_or_else(|| cx.api.agent.rotation_status())
+}
+
+/// Adds revocations, and a rotation that is under way, which counts for the agent that was `asked`.
+fn add_membership(
+    members: &[MemberSecurity],
+    status: &RotationStatus,
+    asked: &str,
+    differences: &mut [Vec<SecurityDifference>],
+) {
+    let difference =
+        |subject: &str, problem, advice| SecurityDifference { subject: subject.to_owned(), problem, advice };
+    for (MemberSecurity { name, .. }, found) in members.iter().zip(differences) {
+        if status.revoked.iter().any(|revoked| revoked.eq_ignore_ascii_case(name)) {
+            let advice = format!("keep it away from the network, and run usher force-leave {name}");
+            *found = vec![difference("membership", "it is revoked, and still a member".to_owned(), advice)];
+        }
+        if name == asked && !status.phase.is_empty() {
+            let problem = format!("the cluster's secrets are being replaced since {}", status.started);
+            found.push(difference("rotation", problem, "see usher secure rotate -status".to_owned()));
+        }
+    }
 }
 
 /// The value that most have; of several the first in their order.
@@ -139,6 +171,13 @@ impl<'a> ExpectedSettings<'a> {
             let date = Timestamp::try_from(ends).map(|date| date.to_string()).unwrap_or_default();
             add("TLS", format!("its certificate ends on {date}"), "replace it");
         }
+        if settings.signed_until.is_some_and(|ends| Duration::from_secs(ends) <= clock::since_1970(now)) {
+            let advice = "it gets a new one as soon as it reaches a server: see its log";
+            add("TLS", "its certificate has expired".to_owned(), advice);
+        }
+        if !settings.problem.is_empty() {
+            add("membership", settings.problem.clone(), "see its log");
+        }
         if settings.gossip_key != self.gossip_key {
             let problem = match (settings.gossip_key.is_empty(), self.gossip_key.is_empty()) {
                 (true, _) => "its gossip is not encrypted",
@@ -199,7 +238,9 @@ mod tests {
         let same = || vec![member("s1", true, |_| ()), member("s2", true, |_| ()), member("c1", false, |_| ())];
         assert!(found(&same()).is_empty());
         type Change = fn(&mut SecuritySettings);
-        let table: [(Change, &str); 7] = [
+        let table: [(Change, &str); 9] = [
+            (|it| it.signed_until = Some(0), "TLS: its certificate has expired"),
+            (|it| it.problem = "it is refused".into(), "membership: it is refused"),
             (|it| it.access_control = "off".into(), "access control: off, in the cluster deny"),
             (|it| it.tls.clear(), "TLS: off, in the cluster verify_outgoing"),
             (|it| it.authorities = "b".into(), "TLS: it trusts other authorities"),

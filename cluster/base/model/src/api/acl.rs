@@ -199,4 +199,16 @@ api_types! {
         accessor_id: String,
         expiration_time: String,
     }
+
+    /// An entry of `/v1/acl/tickets`.
+    pub struct TicketEntry {
+        #[serde(rename = "AccessorID")]
+        accessor_id: String,
+        /// `once`, `reusable`, or `return` for a host that is away.
+        kind: String,
+        /// Empty for any new host.
+        node: String,
+        services: Vec<String>,
+        expiration_time: String,
+    }
 }

@@ -94,6 +94,46 @@ api_types! {
         down: Vec<String>,
     }
 
+    /// `GET /v1/operator/rotation`. Times are in RFC 3339.
+    pub struct RotationStatus {
+        /// `servers`, `hosts`, `gossip` or `ready`; empty if no rotation is under way.
+        phase: String,
+        /// Whether it replaces the gossip key alone.
+        gossip_only: bool,
+        started: String,
+        /// The agents that the phase waits for, with the reason.
+        waiting: BTreeMap<String, String>,
+        /// The end of the last rotation of all secrets; empty if there was none.
+        last_ended: String,
+        /// Hosts that are away, with the time until which they return by themselves.
+        away: BTreeMap<String, String>,
+        revoked: Vec<String>,
+    }
+
+    /// `PUT /v1/operator/rotation`: what a rotation of all secrets leaves to the operator.
+    pub struct RotationPlan {
+        /// Hosts that are down, and may return by themselves.
+        returning: Vec<String>,
+        /// Hosts that need a ticket afterwards.
+        locked_out: Vec<String>,
+        /// Servers that have left, and need a new join string.
+        former_servers: Vec<String>,
+        /// Number of operators' tickets that end.
+        tickets: usize,
+        /// Tokens of users, which every server knows and which stay valid: descriptions by accessor id.
+        other_tokens: BTreeMap<String, String>,
+    }
+
+    /// `PUT /v1/operator/revoke/:name`.
+    pub struct RevokedHost {
+        /// Whether it had a token of its own. Otherwise it knows the one that agents share.
+        had_token: bool,
+        /// Accessor ids of the reusable tickets that it may know.
+        tickets: Vec<String>,
+        /// Why the gossip key is not being replaced; empty if it is.
+        gossip_error: String,
+    }
+
     /// The keys of one gossip pool (`/v1/operator/keyring`).
     pub struct KeyringResponse {
         #[serde(rename = "WAN")]
@@ -174,6 +214,12 @@ pub struct SecuritySettings {
     pub signer: String,
     /// Expiry of the certificate for other agents, in seconds since 1970.
     pub certificate_ends: Option<u64>,
+    /// Expiry of the certificate that a server has signed for a client agent, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signed_until: Option<u64>,
+    /// Why it cannot get or use the secrets that it needs; empty if it can.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub problem: String,
     /// Hash of the key that gossip is encrypted with; empty if it is not encrypted.
     pub gossip_key: String,
     /// Number of keys that gossip is decrypted with.

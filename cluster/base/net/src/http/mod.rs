@@ -57,6 +57,8 @@ pub enum HttpError {
     Location(String, UrlError),
     #[error("stopped after {MAX_REQUESTS} redirects")]
     Redirects,
+    #[error("it redirects to plain HTTP, where anybody on the way could answer")]
+    LeavesTls,
     #[error("{0}")]
     Proxy(String),
 }
@@ -92,12 +94,14 @@ pub struct HttpClient {
     pub tls: TlsClient,
     /// If not, a redirect is the response.
     pub follows_redirects: bool,
+    /// Whether it follows a redirect from HTTPS to plain HTTP.
+    pub may_leave_tls: bool,
     pub uses_proxies: bool,
 }
 
 impl HttpClient {
     pub fn new(tls: TlsClient) -> Self {
-        Self { tls, follows_redirects: true, uses_proxies: true }
+        Self { tls, follows_redirects: true, may_leave_tls: true, uses_proxies: true }
     }
 
     /// Returns the last response as soon as its head has arrived, whatever its status.
@@ -110,7 +114,11 @@ impl HttpClient {
                 return Ok(response);
             }
             let next = request.redirected(response.status(), response.headers_mut().remove(LOCATION));
-            redirected = Some(next.map_err(|error| failed(request, error))?);
+            let next = next.map_err(|error| failed(request, error))?;
+            if request.is_secure() && !next.is_secure() && !self.may_leave_tls {
+                return Err(failed(request, HttpError::LeavesTls));
+            }
+            redirected = Some(next);
         }
         Err(failed(redirected.as_ref().unwrap_or(first), HttpError::Redirects))
     }

@@ -23,7 +23,7 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     Arc::new(roots)
 });
 
-/// Certificate authorities in PEM files.
+/// Certificate authorities in PEM files. As in Consul, the folder counts only if there is no file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateAuthorities {
     pub file: Option<PathBuf>,
@@ -58,9 +58,13 @@ impl CertificateAuthorities {
         self.file.is_some() || self.folder.is_some()
     }
 
+    fn used_folder(&self) -> Option<&PathBuf> {
+        self.folder.as_ref().filter(|_| self.file.is_none())
+    }
+
     /// The files that [`Self::read`] reads.
     pub fn files(&self) -> Vec<PathBuf> {
-        let in_folder = self.folder.as_ref().and_then(|folder| pem::list_files(folder).ok());
+        let in_folder = self.used_folder().and_then(|folder| pem::list_files(folder).ok());
         self.file.iter().cloned().chain(in_folder.into_iter().flatten()).collect()
     }
 
@@ -71,7 +75,7 @@ impl CertificateAuthorities {
             TlsError::Authorities { setting, path: path.display().to_string(), reason: reason.to_string() }
         };
         let mut paths: Vec<(&str, PathBuf)> = self.file.iter().map(|path| (file_setting, path.clone())).collect();
-        if let Some(folder) = &self.folder {
+        if let Some(folder) = self.used_folder() {
             let files = pem::list_files(folder).map_err(|error| unreadable(folder_setting, folder, &error))?;
             paths.extend(files.into_iter().map(|path| (folder_setting, path)));
         }
@@ -85,7 +89,7 @@ impl CertificateAuthorities {
                 all.push(certificate);
             }
         }
-        match &self.folder {
+        match self.used_folder() {
             Some(folder) if roots.is_empty() => Err(unreadable(folder_setting, folder, &PemError::NoCertificate)),
             _ => Ok(TrustedRoots { roots, certificates: all }),
         }
@@ -94,5 +98,30 @@ impl CertificateAuthorities {
     /// Reads the configured authorities; without any, the system's are trusted. Blocks.
     pub fn read_or_system(&self) -> Result<Arc<RootCertStore>, TlsError> {
         if self.is_configured() { Ok(Arc::new(self.read()?.roots)) } else { Ok(SYSTEM_ROOTS.clone()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::issuing::create_authority;
+
+    #[test]
+    fn the_folder_counts_only_without_a_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [file, _] = ["one.pem", "other.pem"].map(|name| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, create_authority(1, &[]).unwrap().certificate).unwrap();
+            path
+        });
+        let count = |file, folder| {
+            CertificateAuthorities { file, folder, ..CertificateAuthorities::default() }
+                .read()
+                .unwrap()
+                .certificates
+                .len()
+        };
+        let (file, folder, none) = (Some(file), Some(folder.path().to_owned()), Some(PathBuf::from("no folder")));
+        assert_eq!([count(None, folder.clone()), count(file.clone(), folder), count(file, none)], [2, 1, 1]);
     }
 }

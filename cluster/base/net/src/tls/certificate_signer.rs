@@ -77,6 +77,9 @@ impl CertificateSigner {
     }
 }
 
+/// A key with the certificate that a server has signed.
+pub type SignedIdentity = Arc<CertifiedKey>;
+
 /// A new key whose certificate is not signed yet.
 pub struct UnsignedIdentity {
     key: KeyPair,
@@ -93,7 +96,7 @@ impl UnsignedIdentity {
     }
 
     /// The key with its signed certificate.
-    pub fn into_identity(self, certificate: Vec<u8>) -> Result<Arc<CertifiedKey>, rustls::Error> {
+    pub fn into_identity(self, certificate: Vec<u8>) -> Result<SignedIdentity, rustls::Error> {
         let key = PrivateKeyDer::from(self.key);
         let signing = provider().key_provider.load_private_key(key)?;
         let pair = CertifiedKey::new(vec![CertificateDer::from(certificate)], signing);

@@ -86,10 +86,19 @@ impl TlsConfig {
         Ok(Self { options: options.clone(), server, client, roots: Some(roots), authorities, signer, expires_at })
     }
 
-    /// The same with a certificate signed by a server.
-    fn with_identity(&self, identity: Arc<CertifiedKey>) -> Result<Self, TlsError> {
+    /// For connections to servers that these authorities, in PEM, have signed for.
+    pub fn trusting(authorities: &str, domain: &str) -> Result<Self, TlsError> {
+        let domain = domain.to_owned();
+        let options = Options { verify_outgoing: true, verify_server_hostname: true, domain, ..Options::default() };
+        let TrustedRoots { roots, certificates } = TrustedRoots::parse(authorities)?;
+        Self { options, roots: Some(Arc::new(roots)), authorities: certificates.into(), ..Self::default() }
+            .with_identity(None)
+    }
+
+    /// The same with a certificate signed by a server, or with none, for outgoing connections.
+    pub(crate) fn with_identity(&self, identity: Option<Arc<CertifiedKey>>) -> Result<Self, TlsError> {
         let roots = self.roots.clone().ok_or_else(|| TlsError::unusable("no authority was read"))?;
-        let client = between_agents(&self.options, Some(identity), roots)?;
+        let client = between_agents(&self.options, identity, roots)?;
         Ok(Self { client: Some(Arc::new(client)), ..self.clone() })
     }
 
@@ -158,18 +167,19 @@ impl TlsConfigurator {
     pub fn replace(&self, config: TlsConfig) {
         let signed_identity = self.0.signed_identity.load_full().filter(|_| config.options.auto_encrypt);
         // A signed certificate stays in use with the new configuration.
-        let with_identity = signed_identity.and_then(|signed_identity| config.with_identity(signed_identity).ok());
+        let with_identity =
+            signed_identity.and_then(|signed_identity| config.with_identity(Some(signed_identity)).ok());
         self.0.config.store(Arc::new(with_identity.unwrap_or(config)));
     }
 
-    /// Whether a server has signed this agent's certificate.
-    pub fn has_signed_identity(&self) -> bool {
-        self.0.signed_identity.load().is_some()
+    /// Expiry of the certificate that a server has signed; `None` without one.
+    pub fn signed_until(&self) -> Option<SystemTime> {
+        certificate::expires_at(&self.0.signed_identity.load().as_ref()?.cert)
     }
 
     /// Uses a certificate signed by a server for new connections.
     pub fn set_signed_identity(&self, identity: Arc<CertifiedKey>) -> Result<(), TlsError> {
-        let config = self.current().with_identity(identity.clone())?;
+        let config = self.current().with_identity(Some(identity.clone()))?;
         self.0.signed_identity.store(Some(identity));
         self.0.config.store(Arc::new(config));
         Ok(())

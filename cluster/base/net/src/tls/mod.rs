@@ -25,7 +25,7 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 
 pub use self::{
     authorities::{CertificateAuthorities, TrustedRoots},
-    certificate_signer::UnsignedIdentity,
+    certificate_signer::{SignedIdentity, UnsignedIdentity},
     client_verifier::ClientVerifier,
     config::{FIRST_BYTE, Options, TlsConfig, TlsConfigurator, client_config},
     error::{CertificateError, TlsError},

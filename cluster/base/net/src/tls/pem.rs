@@ -182,6 +182,13 @@ fn separate_blocks(contents: &[u8]) -> Vec<u8> {
     separated
 }
 
+/// A certificate in PEM (RFC 7468).
+pub fn to_text(certificate: &CertificateDer<'_>) -> String {
+    let text = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, certificate);
+    let lines = text.as_bytes().chunks(64).map(|line| format!("{}\n", String::from_utf8_lossy(line)));
+    format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", lines.collect::<String>())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -23,17 +23,17 @@ use rustls::{
     client::verify_server_name,
     pki_types::{CertificateDer, ServerName},
     server::ParsedCertificate,
-    sign::CertifiedKey,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf},
+    sync::Notify,
     time::Instant,
 };
 use tokio_rustls::{TlsConnector, TlsStream};
 use usher_platform::net::TcpStream;
 use uuid::Uuid;
 
-use crate::tls::{FIRST_BYTE, TlsConfig, TlsConfigurator, TlsError, certificate};
+use crate::tls::{FIRST_BYTE, SignedIdentity, TlsConfig, TlsConfigurator, TlsError, certificate};
 
 /// Label before the datacenter in the name that a certificate has for its agent's token.
 const TOKEN_LABEL: &str = "token";
@@ -49,6 +49,8 @@ pub struct AgentTransport {
     /// When it was last logged that a server cannot be reached, and that a caller was refused.
     last_warning: Arc<Mutex<Option<Instant>>>,
     last_refusal: Arc<Mutex<Option<Instant>>>,
+    /// Notified when a server refuses this agent.
+    refusals: Arc<Notify>,
 }
 
 /// An accepted connection.
@@ -86,7 +88,7 @@ pub enum CallerPrivilege {
 impl AgentTransport {
     /// The transport of an agent in this datacenter.
     pub fn new(tls: TlsConfigurator, datacenter: &str) -> Self {
-        Self { tls, datacenter: Arc::from(datacenter), last_warning: Arc::default(), last_refusal: Arc::default() }
+        Self { tls, datacenter: Arc::from(datacenter), ..Self::default() }
     }
 
     /// The same for servers of another datacenter.
@@ -106,13 +108,36 @@ impl AgentTransport {
 
     /// Whether that certificate is still missing.
     pub(crate) fn awaits_certificate(&self) -> bool {
-        self.uses_auto_encrypt() && !self.tls.has_signed_identity()
+        self.uses_auto_encrypt() && self.signed_until().is_none()
     }
 
-    /// Uses a certificate signed by a server. Returns its expiry.
-    pub fn set_signed_identity(&self, identity: Arc<CertifiedKey>) -> Result<Option<SystemTime>, TlsError> {
-        let expires_at = certificate::expires_at(&identity.cert);
-        self.tls.set_signed_identity(identity).map(|()| expires_at)
+    /// Expiry of the certificate that a server has signed; `None` without one.
+    pub fn signed_until(&self) -> Option<SystemTime> {
+        self.tls.signed_until()
+    }
+
+    /// Uses a certificate signed by a server.
+    pub fn set_signed_identity(&self, identity: SignedIdentity) -> Result<(), TlsError> {
+        self.tls.set_signed_identity(identity)
+    }
+
+    /// The same transport, which shows servers no certificate.
+    #[must_use]
+    pub fn without_certificate(&self) -> Self {
+        let config = self.tls.current();
+        let Some(config) = config.client().and_then(|_| config.with_identity(None).ok()) else { return self.clone() };
+        let tls = TlsConfigurator::default();
+        tls.replace(config);
+        Self { tls, ..self.clone() }
+    }
+
+    /// Waits until a server has refused this agent's certificate, since the last call returned.
+    pub async fn certificate_refused(&self) {
+        self.refusals.notified().await;
+    }
+
+    pub(crate) fn report_refusal(&self) {
+        self.refusals.notify_one();
     }
 
     /// Signs the certificate of the client agent at `caller`. It names the `holder` and the token, if they are known.

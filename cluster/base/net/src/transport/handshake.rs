@@ -120,6 +120,7 @@ pub async fn dial(
             // Raft logs unreachable servers itself.
             let is_news = handshake.rpc_type == RpcType::Calls && !transport.awaits_certificate();
             if (error.kind() == io::ErrorKind::PermissionDenied || refused_certificate.is_some()) && is_news {
+                transport.report_refusal();
                 transport.warn_unreachable(address, &refused_certificate.unwrap_or_else(|| error.to_string()));
             }
             return Err(error);

@@ -53,6 +53,8 @@ bugs! {
     SilentRelays,
     /// Tokens that a restored catalog brings back stay until the next change in the primary datacenter.
     RestoredTokensStay,
+    /// A restore replaces the tokens that say who belongs to the cluster.
+    RestoreReplacesMembers,
     /// A server whose disk hangs passes for current.
     HiddenLag,
     /// A client agent keeps the log indexes of a cluster that is gone.

@@ -1,15 +1,19 @@
 //! The audit log: who did what through this agent, and what was refused.
 //!
 //! ```text
-//!   HTTP API, logins, DNS updates ─► AuditLog::record ─► queue ─► writer thread ─► rotated files, a JSON object per line
+//!   HTTP API, logins, joins, DNS updates ─► AuditLog::record ─► queue ─► writer thread ─► rotated files, a JSON object per line
 //! ```
 //!
 //! The format is that of Consul Enterprise, with an event for each completed operation. Nobody waits for a disk: events
 //! beyond the queue's limit, and those that cannot be written, are counted, and the file names their number as soon as it
 //! can be written again.
 
+mod gaps;
+mod views;
+
 use std::{
-    io,
+    io::{self, Write as _},
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -19,9 +23,13 @@ use std::{
 };
 
 use jiff::Timestamp;
-use serde::Serialize;
 use uuid::Uuid;
 
+pub use self::gaps::AuditGaps;
+use self::{
+    gaps::AuditGap,
+    views::{EventView, GapView, render},
+};
 use crate::rotating_file::{LogRotation, RotatingFile};
 
 /// Limit of events waiting for the writer.
@@ -77,6 +85,8 @@ pub struct AuditEvent {
     pub certificate: Option<String>,
     /// The permissions that were checked, such as `'service:write' on "web"`.
     pub permissions: Vec<String>,
+    /// What it has changed or tried to, such as `key "a"`, and the subject of a login.
+    pub objects: Vec<String>,
     /// The HTTP status, or the DNS response code.
     pub status: String,
     /// The reason if it failed or was refused.
@@ -90,6 +100,8 @@ pub enum AuditInterface {
     #[default]
     Http,
     DnsUpdate,
+    /// A host asks a server for a token.
+    Join,
 }
 
 /// The token of a caller.
@@ -97,6 +109,8 @@ pub enum AuditInterface {
 pub struct AuditCaller {
     pub accessor: Uuid,
     pub description: String,
+    /// Its creation, in milliseconds since 1970; 0 if that is not known.
+    pub created: u64,
 }
 
 /// Writes events to the files of the audit log. Clones share it.
@@ -106,6 +120,17 @@ pub struct AuditLog {
     queue: mpsc::SyncSender<WriterCommand>,
     /// Events dropped because the queue was full.
     dropped: Arc<AtomicU64>,
+    sinks: Arc<[String]>,
+    gaps: Arc<AuditGaps>,
+}
+
+/// Stands for a change that is under way. If the agent ends before this is dropped, the next one tells of a gap.
+pub struct UnrecordedChange(Arc<AuditGaps>);
+
+impl Drop for UnrecordedChange {
+    fn drop(&mut self) {
+        self.0.unrecorded.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 enum WriterCommand {
@@ -116,15 +141,28 @@ enum WriterCommand {
 
 impl AuditLog {
     /// Opens the files, and starts the writer. It ends with the last clone.
-    pub fn open(options: &AuditOptions) -> Result<Self, AuditError> {
-        let files = options.sinks.iter().map(AuditFile::open).collect::<Result<Vec<_>, _>>()?;
+    pub fn open(options: &AuditOptions, gaps: &Arc<AuditGaps>) -> Result<Self, AuditError> {
+        let files = options.sinks.iter().map(|sink| AuditFile::open(sink, gaps)).collect::<Result<Vec<_>, _>>()?;
         let (queue, commands) = mpsc::sync_channel(QUEUE);
         let dropped = Arc::new(AtomicU64::new(0));
         let counter = dropped.clone();
         let writer = std::thread::Builder::new().name("audit".into());
         let failed = |source| AuditError { name: "writer".to_owned(), path: "a thread".to_owned(), source };
         writer.spawn(move || write_all(&commands, files, &counter)).map_err(failed)?;
-        Ok(Self { records_reads: options.reads, queue, dropped })
+        let sinks = options.sinks.iter().map(|sink| sink.name.clone()).collect();
+        Ok(Self { records_reads: options.reads, queue, dropped, sinks, gaps: gaps.clone() })
+    }
+
+    /// Tells the gaps that the process before has left, and keeps those of this one in the same file. Blocks.
+    pub fn keep_gaps_in(&self, file: &Path) -> io::Result<()> {
+        let resumed = self.gaps.resume(file, self.sinks.iter().map(String::as_str));
+        self.flush();
+        resumed
+    }
+
+    pub fn begin_change(&self) -> UnrecordedChange {
+        self.gaps.unrecorded.fetch_add(1, Ordering::Relaxed);
+        UnrecordedChange(self.gaps.clone())
     }
 
     /// Whether allowed reads are recorded.
@@ -162,7 +200,7 @@ fn write_all(commands: &mpsc::Receiver<WriterCommand>, mut files: Vec<AuditFile>
         }
         let dropped = dropped.swap(0, Ordering::Relaxed);
         for file in &mut files {
-            file.missing += dropped;
+            file.gaps.add(&file.name, AuditGap { count: dropped, at_least: false });
             file.write(&lines, SystemTime::now());
         }
         for done in flushes {
@@ -171,42 +209,53 @@ fn write_all(commands: &mpsc::Receiver<WriterCommand>, mut files: Vec<AuditFile>
     }
 }
 
-/// An open file, with the number of events that it lacks.
+/// An open sink.
 struct AuditFile {
     name: String,
-    file: RotatingFile,
-    missing: u64,
+    output: SinkOutput,
+    gaps: Arc<AuditGaps>,
     fails: bool,
 }
 
+/// The standard streams may be sockets, as under systemd, which cannot be opened by name.
+enum SinkOutput {
+    File(RotatingFile),
+    Stdout,
+    Stderr,
+}
+
 impl AuditFile {
-    fn open(sink: &AuditSink) -> Result<Self, AuditError> {
-        let AuditSink { name, rotation, mode } = sink;
+    fn open(AuditSink { name, rotation, mode }: &AuditSink, gaps: &Arc<AuditGaps>) -> Result<Self, AuditError> {
         let failed = |source| AuditError { name: name.clone(), path: rotation.path.clone(), source };
-        let file = RotatingFile::open_private(rotation.clone(), *mode, SystemTime::now()).map_err(failed)?;
-        Ok(Self { name: name.clone(), file, missing: 0, fails: false })
+        let output = match rotation.path.as_str() {
+            "/dev/stdout" => SinkOutput::Stdout,
+            "/dev/stderr" => SinkOutput::Stderr,
+            _ => SinkOutput::File(
+                RotatingFile::open_private(rotation.clone(), *mode, SystemTime::now()).map_err(failed)?,
+            ),
+        };
+        Ok(Self { name: name.clone(), output, gaps: gaps.clone(), fails: false })
     }
 
     /// Writes events, after a note about those that are missing before them.
     fn write(&mut self, lines: &[String], now: SystemTime) {
-        if lines.is_empty() {
-            return;
-        }
-        let written = match self.missing {
-            0 => Ok(()),
-            missing => self.file.write_line(&render(&GapView::new(Timestamp::now(), missing)), now),
+        let gap = self.gaps.take(&self.name);
+        let note = gap.map(|gap| render(&GapView::new(Timestamp::now(), gap)));
+        let text = note.iter().chain(lines).map(String::as_str).collect::<Vec<_>>().join("\n");
+        let written = match &mut self.output {
+            _ if text.is_empty() => return,
+            SinkOutput::File(file) => file.write_line(&text, now),
+            SinkOutput::Stdout => io::stdout().write_all((text + "\n").as_bytes()),
+            SinkOutput::Stderr => io::stderr().write_all((text + "\n").as_bytes()),
         };
-        let written = written.and_then(|()| {
-            self.missing = 0;
-            self.file.write_line(&lines.join("\n"), now)
-        });
-        let name = &self.name;
+        let (name, has_failed) = (&self.name, std::mem::replace(&mut self.fails, written.is_err()));
         match written {
-            Ok(()) if self.fails => tracing::info!(target: "agent", name, "Writing the audit log works again"),
+            Ok(()) if has_failed => tracing::info!(target: "agent", name, "Writing the audit log works again"),
             Ok(()) => {}
             Err(error) => {
-                self.missing += lines.len() as u64;
-                if !self.fails {
+                self.gaps.add(name, gap.unwrap_or_default());
+                self.gaps.add(name, AuditGap { count: lines.len() as u64, at_least: false });
+                if !has_failed {
                     tracing::error!(
                         target: "agent",
                         name,
@@ -214,111 +263,8 @@ impl AuditFile {
                         "Cannot write the audit log: events are dropped until it works again"
                     );
                 }
-                self.fails = true;
-                return;
             }
         }
-        self.fails = false;
-    }
-}
-
-fn render(view: &impl Serialize) -> String {
-    // Strings and numbers alone always serialise.
-    serde_json::to_string(view).unwrap_or_default()
-}
-
-#[derive(Serialize)]
-struct EventView<'a> {
-    created_at: String,
-    event_type: &'static str,
-    payload: PayloadView<'a>,
-}
-
-#[derive(Serialize)]
-struct PayloadView<'a> {
-    id: Uuid,
-    version: &'static str,
-    r#type: &'static str,
-    timestamp: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    auth: Option<AuthView<'a>>,
-    request: RequestView<'a>,
-    response: ResponseView<'a>,
-    stage: &'static str,
-}
-
-#[derive(Serialize)]
-struct AuthView<'a> {
-    accessor_id: Uuid,
-    description: &'a str,
-}
-
-#[derive(Serialize)]
-struct RequestView<'a> {
-    operation: &'a str,
-    endpoint: &'a str,
-    remote_addr: &'a str,
-    user_agent: &'a str,
-    host: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    certificate: Option<&'a str>,
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    permissions: &'a [String],
-}
-
-#[derive(Serialize)]
-struct ResponseView<'a> {
-    status: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'a str>,
-}
-
-impl<'a> EventView<'a> {
-    fn new(time: Timestamp, event: &'a AuditEvent) -> Self {
-        let auth = event
-            .caller
-            .as_ref()
-            .map(|caller| AuthView { accessor_id: caller.accessor, description: &caller.description });
-        let r#type = match event.interface {
-            AuditInterface::Http => "HTTPEvent",
-            AuditInterface::DnsUpdate => "DNSUpdateEvent",
-        };
-        let request = RequestView {
-            operation: &event.operation,
-            endpoint: &event.endpoint,
-            remote_addr: &event.remote_addr,
-            user_agent: &event.user_agent,
-            host: &event.host,
-            certificate: event.certificate.as_deref(),
-            permissions: &event.permissions,
-        };
-        let response = ResponseView { status: &event.status, error: event.error.as_deref() };
-        // The operating system's randomness, which `new_v4` takes, costs a call for each event.
-        let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
-        let (version, stage) = ("1", "OperationComplete");
-        let payload = PayloadView { id, version, r#type, timestamp: time.to_string(), auth, request, response, stage };
-        Self { created_at: time.to_string(), event_type: "audit", payload }
-    }
-}
-
-/// Stands where events are missing.
-#[derive(Serialize)]
-struct GapView {
-    created_at: String,
-    event_type: &'static str,
-    payload: MissingEventsView,
-}
-
-#[derive(Serialize)]
-struct MissingEventsView {
-    r#type: &'static str,
-    count: u64,
-}
-
-impl GapView {
-    fn new(time: Timestamp, count: u64) -> Self {
-        let payload = MissingEventsView { r#type: "MissingEvents", count };
-        Self { created_at: time.to_string(), event_type: "audit", payload }
     }
 }
 
@@ -348,9 +294,9 @@ mod tests {
         fs::create_dir(folder.path().join("audit")).unwrap();
         fs::write(&path, "").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        let log = AuditLog::open(&options(&path)).unwrap();
+        let log = AuditLog::open(&options(&path), &Arc::default()).unwrap();
         log.record(AuditEvent {
-            caller: Some(AuditCaller { accessor: Uuid::from_u128(7), description: "ops".to_owned() }),
+            caller: Some(AuditCaller { accessor: Uuid::from_u128(7), description: "ops".to_owned(), created: 1000 }),
             operation: "PUT".to_owned(),
             endpoint: "/v1/kv/a".to_owned(),
             remote_addr: "10.0.0.1:5".to_owned(),
@@ -368,7 +314,7 @@ mod tests {
             "event_type": "audit",
             "payload": {
                 "id": null, "version": "1", "type": "HTTPEvent", "timestamp": null,
-                "auth": {"accessor_id": Uuid::from_u128(7), "description": "ops"},
+                "auth": {"accessor_id": Uuid::from_u128(7), "description": "ops", "create_time": "1970-01-01T00:00:01Z"},
                 "request": {
                     "operation": "PUT", "endpoint": "/v1/kv/a", "remote_addr": "10.0.0.1:5", "user_agent": "", "host": "",
                 },
@@ -382,23 +328,39 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn events_that_could_not_be_written_are_counted() {
+    fn gaps_are_told_across_reloads_and_restarts() {
         let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("audit.json");
-        let mut file = AuditFile::open(&options(&path).sinks[0]).unwrap();
-        file.missing = 3;
-        file.write(&["{}".to_owned()], SystemTime::now());
-        assert_eq!((lines(&path)[0]["payload"]["count"].as_u64(), file.missing), (Some(3), 0));
+        let [path, stored] = ["audit.json", "gaps"].map(|name| folder.path().join(name));
         // The kernel says that this disk is full.
-        let mut full = AuditFile::open(&options(Path::new("/dev/full")).sinks[0]).unwrap();
-        full.write(&["{}".to_owned()], SystemTime::now());
-        full.write(&["{}".to_owned(), "{}".to_owned()], SystemTime::now());
-        assert_eq!((full.missing, full.fails), (3, true));
+        let full = Path::new("/dev/full");
+        let run = |sink: &Path, events, gaps: &Arc<AuditGaps>| {
+            let log = AuditLog::open(&options(sink), gaps).unwrap();
+            log.keep_gaps_in(&stored).unwrap();
+            (0..events).for_each(|_| log.record(AuditEvent::default()));
+            log.flush();
+            log
+        };
+        let [first, second, killed, busy, last] = [(); 5].map(|()| Arc::default());
+        run(full, 3, &first);
+        run(&path, 0, &first);
+        run(full, 2, &first);
+        first.close().unwrap();
+        run(&path, 0, &second);
+        second.close().unwrap();
+        run(&path, 0, &killed);
+        let _under_way = run(&path, 0, &busy).begin_change();
+        busy.close().unwrap();
+        run(&path, 0, &last);
+        let told = |line: Value| (line["payload"]["count"].as_u64().unwrap(), line["payload"]["at_least"] == true);
+        assert_eq!(
+            lines(&path).into_iter().map(told).collect::<Vec<_>>(),
+            [(3, false), (2, false), (0, true), (0, true)]
+        );
     }
 
     #[test]
     fn a_file_that_cannot_be_opened_is_named() {
-        let error = AuditLog::open(&options(Path::new("/dev/null/x"))).unwrap_err().to_string();
+        let error = AuditLog::open(&options(Path::new("/dev/null/x")), &Arc::default()).unwrap_err().to_string();
         assert!(error.starts_with("audit.sink \"a\": cannot write /dev/null/x: "), "{error}");
     }
 }

@@ -7,16 +7,18 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
+use futures_util::{StreamExt, stream};
 use sha2::{Digest as _, Sha256};
 use usher_catalog::authz::AclSettings;
-use usher_gossip::{Keyring, SecurityReporter, membership::MemberStatus};
+use usher_gossip::{
+    Gossip, Keyring, SecurityReporter,
+    membership::{Member, MemberStatus},
+};
 use usher_model::api::SecuritySettings;
-use usher_net::transport::AgentTransport;
+use usher_net::{tls::pem, transport::AgentTransport};
 use usher_platform::clock;
 
-use super::{Agent, Options};
-use crate::server_member::ServerMember;
+use crate::{context::NodeContext, server_member::ServerMember};
 
 /// Members asked at a time.
 const MAX_REQUESTS: usize = 16;
@@ -36,13 +38,19 @@ pub struct MemberSecurity {
 }
 
 /// Tells other members how this agent is secured.
-pub(super) fn reporter(options: &Options, transport: &AgentTransport, keyring: Arc<Keyring>) -> SecurityReporter {
-    let (acl, transport) = (options.acl.settings.clone(), transport.clone());
+pub(crate) fn reporter(node: &NodeContext, keyring: Arc<Keyring>) -> SecurityReporter {
+    let (acl, transport) = (node.options.acl.settings.clone(), node.transport.clone());
+    let problem = node.secrets_problem.clone();
     SecurityReporter::new(move || {
-        let settings = settings(&acl, &transport, &keyring);
+        let settings = SecuritySettings { problem: problem.lock().clone(), ..settings(&acl, &transport, &keyring) };
         // Plain values can always be encoded.
         serde_json::to_vec(&settings).unwrap_or_default()
     })
+}
+
+/// The hash by which members name this authority, in PEM, as their signer or as the only one that they trust.
+pub(crate) fn authority_hash(authority: &str) -> String {
+    hash(pem::certificates_in(authority).unwrap_or_default().iter().take(1).map(AsRef::as_ref))
 }
 
 fn settings(acl: &AclSettings, transport: &AgentTransport, keyring: &Keyring) -> SecuritySettings {
@@ -61,6 +69,8 @@ fn settings(acl: &AclSettings, transport: &AgentTransport, keyring: &Keyring) ->
         authorities: if authorities.is_empty() { String::new() } else { hash(authorities) },
         signer: tls.signing_authority().map(|authority| hash([authority.as_ref()])).unwrap_or_default(),
         certificate_ends: tls.ends().map(|ends| since_1970(ends).as_secs()),
+        signed_until: transport.signed_until().map(|ends| since_1970(ends).as_secs()),
+        problem: String::new(),
         gossip_key: keyring.primary_key().map(|key| hash([key.as_bytes()])).unwrap_or_default(),
         gossip_keys: keyring.key_count(),
         clock: milliseconds(since_1970(clock::now())),
@@ -96,34 +106,27 @@ fn clock_difference(clock: u64, before: u64, after: u64) -> i64 {
     i64::try_from(difference).unwrap_or(if difference > 0 { i64::MAX } else { i64::MIN })
 }
 
-impl Agent {
-    /// Asks every member of this datacenter that has not left how it is secured. Ordered by name.
-    pub fn security_of_members(&self) -> BoxFuture<'_, Vec<MemberSecurity>> {
-        async move {
-            let members = self.members_lan().into_iter().filter(|member| member.status != MemberStatus::Left);
-            let asked = stream::iter(members).map(|member| async move {
-                let (begin, started) = (clock::now(), Instant::now());
-                let answer = match member.status {
-                    MemberStatus::Failed => Err("it is down".to_owned()),
-                    _ => self.inner.lan.describe_security(&member).await,
-                };
-                let before = milliseconds(clock::since_1970(begin));
-                let after = before.saturating_add(milliseconds(started.elapsed()));
-                let settings = answer.and_then(|json| {
-                    serde_json::from_slice::<SecuritySettings>(&json).map_err(|error| error.to_string())
-                });
-                MemberSecurity {
-                    name: member.name.to_string(),
-                    is_server: ServerMember::of(&member).is_some(),
-                    status: member.status,
-                    clock_ahead: settings.as_ref().map_or(0, |it| clock_difference(it.clock, before, after)),
-                    settings,
-                }
-            });
-            asked.buffered(MAX_REQUESTS).collect().await
+/// Asks each of these members how it is secured.
+pub(crate) async fn ask_members(gossip: &Gossip, members: Vec<Member>) -> Vec<MemberSecurity> {
+    let asked = stream::iter(members).map(|member| async move {
+        let (begin, started) = (clock::now(), Instant::now());
+        let answer = match member.status {
+            MemberStatus::Failed => Err("it is down".to_owned()),
+            _ => gossip.describe_security(&member).await,
+        };
+        let before = milliseconds(clock::since_1970(begin));
+        let after = before.saturating_add(milliseconds(started.elapsed()));
+        let settings = answer
+            .and_then(|json| serde_json::from_slice::<SecuritySettings>(&json).map_err(|error| error.to_string()));
+        MemberSecurity {
+            name: member.name.to_string(),
+            is_server: ServerMember::of(&member).is_some(),
+            status: member.status,
+            clock_ahead: settings.as_ref().map_or(0, |it| clock_difference(it.clock, before, after)),
+            settings,
         }
-        .boxed()
-    }
+    });
+    asked.buffered(MAX_REQUESTS).collect().await
 }
 
 #[cfg(test)]

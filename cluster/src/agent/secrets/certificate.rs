@@ -1,0 +1,111 @@
+//! A client agent has a server sign its certificate (auto-encrypt), and renews it: before it expires, when a server refuses
+//! it, and with its token when a rotation asks for that.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::broadcast::{self, error::RecvError},
+    time::{sleep, timeout},
+};
+use usher_gossip::event::{RENEWAL_EVENT, UserEvent};
+use usher_platform::{backoff::Backoff, clock};
+
+use crate::{
+    rpc::certificate_rpc,
+    secure::{SecureError, host_secrets::HostSecrets},
+    subscription::server_selector::ServerSelector as _,
+};
+
+/// Pause while no server is known, and the first one after a failed request.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// Longest pause after a failed request, and shortest time until a certificate is renewed for its age.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Interval at which the wall clock is read. Timers stand still while a machine is suspended.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
+/// Hosts do not renew their secrets all at once, but within this time for each agent that there is.
+const SPREAD_PER_AGENT: Duration = Duration::from_millis(10);
+/// Attempts after one event. The leader repeats it.
+const MAX_RENEWALS: usize = 6;
+
+/// Obtains a certificate for the agent's connections, and keeps renewing it.
+pub(super) async fn maintain(secrets: Arc<HostSecrets>) {
+    let node = secrets.node();
+    let mut pauses = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+    loop {
+        let Some(server) = node.servers.pick() else {
+            sleep(FIRST_PAUSE).await;
+            continue;
+        };
+        if let Err(reason) = obtain(&secrets, server).await {
+            node.transport.warn_unreachable(server, &format!("it does not sign the certificate: {reason}"));
+            *node.secrets_problem.lock() = format!("it gets no certificate: {reason}");
+            node.servers.notify_failed(server);
+            pauses.wait().await;
+            continue;
+        }
+        node.secrets_problem.lock().clear();
+        let (signed, ends) = (clock::now(), node.transport.signed_until());
+        let validity = ends.and_then(|ends| ends.duration_since(signed).ok()).unwrap_or_default();
+        let renewal = signed + (validity / 2).max(LONGEST_PAUSE);
+        // Servers that sign certificates and then refuse them are not asked without a pause.
+        pauses.wait().await;
+        while (signed..renewal).contains(&(clock::now() + CLOCK_INTERVAL))
+            && timeout(CLOCK_INTERVAL, node.transport.certificate_refused()).await.is_err()
+        {
+            pauses.reset();
+        }
+    }
+}
+
+/// Requests a certificate and puts it into use. If its token is refused, the agent tries to get another one.
+async fn obtain(secrets: &HostSecrets, server: SocketAddr) -> Result<(), String> {
+    let node = secrets.node();
+    let identity = node.identity();
+    match certificate_rpc::obtain_certificate(&node.transport, server, identity.clone()).await {
+        // A renewal in between has brought a newer one.
+        Ok(_) if node.identity() != identity => Ok(()),
+        Ok(signed) => {
+            tracing::info!(target: "agent.client", "a server has signed this agent's certificate");
+            node.transport.set_signed_identity(signed).map_err(|error| error.to_string())
+        }
+        Err(error) if secrets.is_renewable() => match secrets.refresh(server).await {
+            Ok(_) if node.identity() != identity => Ok(()),
+            Err(SecureError::Refused(reason)) => Err(reason),
+            _ => Err(error.to_string()),
+        },
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Has a server check this agent's secrets whenever the leader says so, and after a renewal that was interrupted.
+pub(super) async fn renew_when_told(secrets: Arc<HostSecrets>, mut events: broadcast::Receiver<Arc<UserEvent>>) {
+    let mut is_due = secrets.is_unfinished().await;
+    loop {
+        if is_due {
+            renew(&secrets).await;
+        }
+        is_due = match events.recv().await {
+            Ok(event) => event.event.name == RENEWAL_EVENT,
+            Err(RecvError::Lagged(_)) => false,
+            Err(RecvError::Closed) => return,
+        };
+    }
+}
+
+async fn renew(secrets: &HostSecrets) {
+    let node = secrets.node();
+    sleep(SPREAD_PER_AGENT.mul_f64(node.servers.agent_count() as f64 * rand::random::<f64>())).await;
+    let (mut pauses, mut error) = (Backoff::new(4 * FIRST_PAUSE, LONGEST_PAUSE), "no server is known".to_owned());
+    for _ in 0..MAX_RENEWALS {
+        if let Some(server) = node.servers.pick() {
+            match secrets.refresh(server).await {
+                Ok(_) => return,
+                Err(failure) => error = failure.to_string(),
+            }
+            node.servers.notify_failed(server);
+        }
+        pauses.wait().await;
+    }
+    tracing::error!(target: "agent.client", error, "The secrets of this agent cannot be renewed");
+    *node.secrets_problem.lock() = format!("it cannot renew its secrets: {error}");
+}

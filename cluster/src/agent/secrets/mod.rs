@@ -1,0 +1,46 @@
+//! An agent's work with the secrets of its cluster.
+//!
+//! | module | |
+//! |---|---|
+//! | `first_start` | creates `secure/`, for a new cluster or from a join string |
+//! | `certificate`, `gossip_key` | keep an agent connected |
+//! | `server_secrets`, `host_admission` | a server follows rotations, and admits hosts |
+//! | `operator` | tickets, revocations and rotations, as operators ask for them |
+
+mod certificate;
+mod first_start;
+mod gossip_key;
+pub(super) mod host_admission;
+mod operator;
+mod server_secrets;
+
+use std::sync::Arc;
+
+pub use self::{first_start::FirstStart, operator::RotationError};
+use super::Inner;
+use crate::{
+    role::AgentRole,
+    secure::{host_secrets::HostSecrets, own_secrets::OwnSecrets},
+};
+
+impl Inner {
+    /// Starts the tasks that keep this agent's secrets current.
+    pub(super) fn start_secrets_tasks(&self) {
+        let node = &self.node;
+        let secrets = Arc::new(HostSecrets::new(node, self.local.clone()));
+        if node.transport.uses_auto_encrypt() {
+            node.spawn(certificate::maintain(secrets.clone()));
+        }
+        if secrets.is_renewable() {
+            node.spawn(certificate::renew_when_told(secrets.clone(), self.events.subscribe()));
+        }
+        if self.lan.keyring().is_encrypting() {
+            node.spawn(gossip_key::recover(secrets, self.lan.clone(), self.join_targets()));
+        }
+        let Some(own) = OwnSecrets::of(node) else { return };
+        node.spawn(gossip_key::keep_in_files(own.clone(), self.lan.keyring().clone()));
+        if let AgentRole::Server(server) = &self.role {
+            node.spawn(server_secrets::follow_rotations(server.clone(), own, self.wan.clone()));
+        }
+    }
+}

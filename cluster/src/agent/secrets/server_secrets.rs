@@ -1,0 +1,56 @@
+//! A secured server's files follow the rotations in the catalog.
+
+use std::{sync::Arc, time::Duration};
+
+use usher_catalog::Topic;
+use usher_gossip::Gossip;
+use usher_platform::backoff::Backoff;
+
+use crate::{
+    role::ServerRole,
+    secure::{SecureError, SecureFolder, own_secrets::OwnSecrets},
+};
+
+/// Pauses after a failure.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
+
+/// Runs until it is dropped.
+pub(super) async fn follow_rotations(server: Arc<ServerRole>, own: OwnSecrets, wan: Option<Gossip>) {
+    let (mut changes, mut pauses) = (own.node.catalog.watch(Topic::Rotation), PAUSES);
+    loop {
+        let table = own.node.catalog.state().rotations().clone();
+        if table.replaced.is_empty() {
+            changes.changed().await;
+        // A server that replays the log passes rotations whose secrets are older than its own.
+        } else if server.linearize().await.is_err() {
+            pauses.wait().await;
+        } else if let Err(error) = follow(&own, wan.as_ref()).await {
+            let problem = format!("it cannot take new secrets: {error}");
+            if std::mem::replace(&mut *own.node.secrets_problem.lock(), problem.clone()) != problem {
+                tracing::error!(target: "agent.server", %error, "This server cannot take new secrets, retrying");
+            }
+            pauses.wait().await;
+        } else {
+            own.node.secrets_problem.lock().clear();
+            pauses.reset();
+            changes.changed().await;
+        }
+    }
+}
+
+async fn follow(own: &OwnSecrets, wan: Option<&Gossip>) -> Result<(), SecureError> {
+    let table = own.node.catalog.state().rotations().clone();
+    let has_former = own.with_folder(SecureFolder::trusts_former_authorities).await?;
+    if let Some(secrets) = table.current.as_ref().and_then(|rotation| rotation.secrets.clone()) {
+        return own.change(move |folder| folder.use_secrets(&secrets)).await;
+    }
+    if let Some(last) = table.last.as_ref().filter(|_| has_former) {
+        // A server that was down gets the key of its datacenter's pool from another server, and this one from here.
+        if let Some((wan, keys)) = wan.zip(last.gossip_keys.as_ref()) {
+            wan.keyring().offer(keys.wan.reveal());
+        }
+        own.change(SecureFolder::finish_rotation).await?;
+        tracing::info!(target: "agent.server", "The secrets are replaced: this server trusts the new authority alone");
+    }
+    Ok(())
+}

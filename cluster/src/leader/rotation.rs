@@ -1,0 +1,175 @@
+//! Takes a rotation of secrets through its phases. Every step can be repeated, so a new leader goes on where the catalog is.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use usher_catalog::{
+    Topic,
+    command::Command,
+    rotation::{GossipKeys, Rotation, RotationChange, RotationPhase},
+};
+use usher_gossip::{
+    Gossip, KeyringOperation, ServerSigner,
+    event::{NewEvent, RENEWAL_EVENT},
+    membership::{Member, MemberStatus},
+};
+use usher_platform::{backoff::Backoff, clock};
+
+use super::{LeaderContext, RETRY_PAUSES, duty_error::DutyError};
+use crate::secure::{
+    member_security::{ask_members, authority_hash},
+    rotation_steps::{self, WaitingFor},
+};
+
+/// Pauses between two looks at the agents that a phase waits for.
+const LOOK_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+/// Interval at which hosts are told to renew their secrets.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(15);
+/// Time in which the operator's command ends a rotation that is ready. That command's own token ends with it, so it could
+/// not learn of an end that the leader makes.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(60);
+
+/// The agents that the current phase waits for, while this server leads. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct RotationReport(Arc<Mutex<WaitingFor>>);
+
+impl RotationReport {
+    pub(crate) fn get(&self) -> WaitingFor {
+        self.0.lock().clone()
+    }
+
+    /// Returns whether nobody is waited for.
+    fn set(&self, waiting: WaitingFor) -> bool {
+        let is_done = waiting.is_empty();
+        *self.0.lock() = waiting;
+        is_done
+    }
+}
+
+/// Runs until it is dropped.
+pub(super) async fn drive_rotations(context: &LeaderContext) {
+    let mut changes = context.node.catalog.watch(Topic::Rotation);
+    let mut pauses = RETRY_PAUSES;
+    loop {
+        context.rotation_report.set(WaitingFor::new());
+        let Some(rotation) = context.node.catalog.state().rotations().current.clone() else {
+            changes.changed().await;
+            continue;
+        };
+        tokio::select! {
+            () = changes.changed() => pauses.reset(),
+            done = complete_phase(context, &rotation) => {
+                if let Err(error) = done {
+                    tracing::warn!(target: "agent.server", %error, "cannot go on with the rotation yet, retrying");
+                }
+                let _unchanged = timeout(pauses.next_pause(), changes.changed()).await;
+            }
+        }
+    }
+}
+
+async fn complete_phase(context: &LeaderContext, rotation: &Rotation) -> Result<(), DutyError> {
+    let advance = |phase| RotationChange::Advance { id: rotation.id, phase };
+    let finish = || rotation_steps::finish(rotation, &context.gossip.members(), clock::unix_millis());
+    let change = match rotation.phase {
+        RotationPhase::Servers => {
+            await_agents(context, rotation).await;
+            advance(RotationPhase::Hosts)
+        }
+        RotationPhase::Hosts => {
+            await_agents(context, rotation).await;
+            advance(RotationPhase::Gossip)
+        }
+        RotationPhase::Gossip => {
+            let mut pauses = RETRY_PAUSES;
+            while let Some(keys) = &rotation.gossip_keys
+                && !context.rotation_report.set(replace_gossip_keys(context, keys).await)
+            {
+                pauses.wait().await;
+            }
+            if rotation.secrets.is_some() { advance(RotationPhase::Ready) } else { finish() }
+        }
+        RotationPhase::Ready => {
+            sleep(CONFIRMATION_TIME).await;
+            finish()
+        }
+    };
+    tracing::info!(target: "agent.server", phase = ?rotation.phase, "A phase of the rotation is complete");
+    Ok(context.proposer.propose(Command::Rotation(change)).await?.outcome.map(drop)?)
+}
+
+/// Waits until the servers, or the hosts, have the new secrets.
+async fn await_agents(context: &LeaderContext, rotation: &Rotation) {
+    let authority = rotation.secrets.as_ref().map(|secrets| authority_hash(&secrets.ca)).unwrap_or_default();
+    let (mut ready, mut pauses, mut reminded) = (BTreeSet::new(), LOOK_PAUSES, None::<Instant>);
+    loop {
+        if rotation.phase == RotationPhase::Hosts && reminded.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
+            let event = NewEvent { name: RENEWAL_EVENT.to_owned(), ..NewEvent::default() };
+            reminded = context.gossip.fire(event, signer(context)).await.ok().map(|_| Instant::now());
+        }
+        let (state, members) = (context.node.catalog.state(), context.gossip.members());
+        let is_open =
+            |it: &&Member| !ready.contains(&it.name) && rotation_steps::is_awaited(it, rotation.phase, &state);
+        let mut waiting = WaitingFor::new();
+        for member in ask_members(&context.gossip, members.iter().filter(is_open).cloned().collect()).await {
+            match rotation_steps::lack_of(&member, &authority) {
+                Some(reason) => _ = waiting.insert(member.name, reason),
+                None => _ = ready.insert(member.name),
+            }
+        }
+        // Raft may be ahead of gossip on a server that has just started.
+        let peers = context.consensus.status().peers.into_iter().filter(|_| rotation.phase == RotationPhase::Servers);
+        let unknown = peers.filter(|peer| members.named(&peer.node_name).is_none());
+        waiting.extend(unknown.map(|peer| (peer.node_name, "it is no member".to_owned())));
+        if context.rotation_report.set(waiting) {
+            return;
+        }
+        pauses.wait().await;
+    }
+}
+
+fn signer(context: &LeaderContext) -> Option<ServerSigner> {
+    let signer = ServerSigner::from_secret(context.node.catalog.load().server_secret().reveal());
+    signer.filter(|_| context.node.acl_resolver.settings().enabled)
+}
+
+/// Returns the members that do not have the new keys alone yet. Revoked hosts do not get them.
+async fn replace_gossip_keys(context: &LeaderContext, keys: &GossipKeys) -> WaitingFor {
+    let (state, members) = (context.node.catalog.state(), context.gossip.members());
+    let is_admitted = |member: &Member| member.is_server() || state.revocation(&member.name).is_none();
+    let mut waiting = replace_key(context, &context.gossip, keys.lan.reveal(), &is_admitted).await;
+    // A server that was made to leave may seem alive in this pool for a while.
+    let suffix = format!(".{}", context.local_server.datacenter);
+    let left = members.servers().iter().filter(|server| server.status == MemberStatus::Left);
+    let left: BTreeSet<String> = left.map(|server| format!("{}{suffix}", server.name)).collect();
+    if let Some(wan) = context.wan.as_ref().filter(|_| !keys.wan.is_empty()) {
+        waiting.extend(replace_key(context, wan, keys.wan.reveal(), &|member| !left.contains(&member.name)).await);
+    }
+    waiting
+}
+
+/// Makes `key` the only one in a pool. Returns the members at which a step has failed.
+async fn replace_key(
+    context: &LeaderContext,
+    pool: &Gossip,
+    key: &str,
+    includes: &(dyn Fn(&Member) -> bool + Sync),
+) -> WaitingFor {
+    let signer = signer(context);
+    let mut steps = vec![KeyringOperation::Use(key.to_owned()), KeyringOperation::Install(key.to_owned())];
+    while let Some(step) = steps.pop() {
+        let is_use = matches!(step, KeyringOperation::Use(_));
+        let report = pool.apply_keyring_operation_to(includes, step, signer.as_ref()).await;
+        if report.errors > 0 {
+            let is_alive = |name: &str| pool.members().named(name).is_some_and(|it| it.status == MemberStatus::Alive);
+            let mut waiting: WaitingFor = report.messages.into_iter().filter(|(name, _)| is_alive(name)).collect();
+            if waiting.is_empty() {
+                waiting.insert(context.local_server.name.clone(), "a member has just failed".to_owned());
+            }
+            return waiting;
+        }
+        steps.extend(report.keys.into_keys().filter(|former| is_use && former != key).map(KeyringOperation::Remove));
+    }
+    WaitingFor::new()
+}

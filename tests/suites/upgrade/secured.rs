@@ -1,0 +1,54 @@
+//! A cluster that the release before has secured: its tickets, its hosts and its commands go on working.
+
+use std::process::Command;
+
+use serde_json::json;
+use usher_tests::{binary::other_build, command, poll::eventually};
+
+use crate::security::closed_cluster::ClosedCluster;
+
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn tickets_and_hosts_outlast_the_update_and_follow_rotations() {
+    let before = other_build("USHER_BEFORE");
+    let mut cluster = ClosedCluster::start_with(before.clone(), json!({}));
+    let mut old = cluster.host("old", &cluster.ticket(&[])).binary(before.clone()).spawn();
+    cluster.wait_until_it_works("old", &old);
+    let new = cluster.join("new", &cluster.ticket(&[]));
+    let rotate_as_before = |cluster: &ClosedCluster| {
+        let (former, mut rotate) = (cluster.token(), Command::new(&before));
+        let address = format!("-http-addr=127.0.0.1:{}", cluster.server.ports.http);
+        rotate.args(["secure", "rotate", &address, &format!("-token={former}")]);
+        // A host of that release refuses key changes for seconds after a rotation. The command continues then.
+        eventually("the command succeeds", || {
+            let ended = command::run(&mut rotate, &command::RunOptions::default()).unwrap();
+            if ended.code == 0 { Ok(()) } else { Err(ended.err()) }
+        });
+        assert!(!cluster.is_valid(&former));
+    };
+    rotate_as_before(&cluster);
+    let ticket = cluster.ticket(&[]);
+
+    cluster.server.kill();
+    cluster.server = cluster.builder.spawn();
+    cluster.wait_for_leader();
+    let late = cluster.join("late", &ticket);
+    // Its token ends while it is away.
+    cluster.wait_until_it_works("old", &old);
+    old.put_ok(&format!("/v1/agent/leave?token={}", cluster.token()), &json!({}));
+    old.wait();
+    cluster.run(&["force-leave", "-prune", "old"]);
+    cluster.server.wait_for_output("The token of a host that is gone has ended");
+    let old = cluster.host("old", "").binary(before.clone()).spawn();
+    let all_work = || {
+        [("old", &old), ("new", &new), ("late", &late)]
+            .iter()
+            .for_each(|(node, host)| cluster.wait_until_it_works(node, host));
+        cluster.wait_until_all_agree(4);
+    };
+    all_work();
+    cluster.run(&["secure", "rotate"]);
+    all_work();
+    rotate_as_before(&cluster);
+    all_work();
+}
