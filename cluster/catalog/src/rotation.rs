@@ -38,7 +38,7 @@ pub struct GossipKeys {
     pub wan: Secret,
 }
 
-/// What a rotation waits for.
+/// The phases of a rotation, in their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RotationPhase {
     /// Every server takes the new authority and tokens.

@@ -20,7 +20,7 @@ pub(crate) const UNKNOWN_TICKET: &str =
 
 /// Result of a valid request to join.
 #[derive(Debug)]
-pub(crate) enum Admission {
+pub(crate) enum AdmissionDecision {
     /// The host has its token already.
     Known,
     /// Its token has ended, and it may ask for another one.
@@ -57,7 +57,7 @@ pub(crate) fn admit(
     member: Option<MemberStatus>,
     datacenter: &str,
     now: u64,
-) -> Result<Admission, String> {
+) -> Result<AdmissionDecision, String> {
     if node.is_empty() || node.len() > MAX_NAME_BYTES || node.chars().any(char::is_control) {
         return Err("the host has no valid name (node_name)".to_owned());
     }
@@ -69,7 +69,7 @@ pub(crate) fn admit(
     let revoked = || Err(format!("{node} was revoked. To let it return, {}", needs_ticket(node)));
     // It repeats the request, or asks for the gossip key alone.
     if state.token_by_secret(token).is_some_and(|it| it.is_for_host(node) || it.is_shared_by_agents()) {
-        return if revocation.is_some() { revoked() } else { Ok(Admission::Known) };
+        return if revocation.is_some() { revoked() } else { Ok(AdmissionDecision::Known) };
     }
     let proof = state.token_by_secret(ticket).or_else(|| state.token_by_secret(&AclToken::return_secret(node, ticket)));
     let proof = proof.filter(|proof| proof.until.is_none_or(|until| until > now));
@@ -84,7 +84,7 @@ pub(crate) fn admit(
         let RotationTable { current, last, .. } = &**state.rotations();
         let is_replaced = current.is_some() || last.as_ref().is_some_and(|last| pass.created <= last.ended);
         if *can_return || is_replaced {
-            return Ok(Admission::MustRenew);
+            return Ok(AdmissionDecision::MustRenew);
         }
     }
     let proof = proof.ok_or(UNKNOWN_TICKET)?;
@@ -125,7 +125,7 @@ pub(crate) fn admit(
     let is_outdone = |it: &&Arc<AclToken>| it.accessor != proof.accessor && !is_named_ticket(it);
     let spent = given.filter(|given| !given.is_reusable).map(|_| proof.accessor);
     let ended = spent.into_iter().chain(known.iter().filter(is_outdone).map(|it| it.accessor)).collect();
-    Ok(Admission::New(TokenExchange { node: node.clone(), proof, ended, created: Box::new(created) }))
+    Ok(AdmissionDecision::New(TokenExchange { node: node.clone(), proof, ended, created: Box::new(created) }))
 }
 
 /// Whether an operator has made it for one name.
@@ -194,7 +194,7 @@ mod tests {
 
     fn exchange(state: &CatalogState, request: &JoinRequest, member: Option<MemberStatus>) -> TokenExchange {
         match admit(state, request, member, "dc1", 100) {
-            Ok(Admission::New(exchange)) => exchange,
+            Ok(AdmissionDecision::New(exchange)) => exchange,
             other => panic!("{request:?}: {other:?}"),
         }
     }
@@ -244,14 +244,14 @@ mod tests {
     #[test]
     fn a_replaced_secret_is_never_that_of_the_next_token() {
         let same = JoinRequest { token: FORMER.into(), ..request("away", FORMER) };
-        assert!(matches!(admit(&state(), &same, None, "dc1", 100), Ok(Admission::MustRenew)));
+        assert!(matches!(admit(&state(), &same, None, "dc1", 100), Ok(AdmissionDecision::MustRenew)));
         assert!(admit(&state(), &same, None, "dc1", 1000).is_err(), "its time is over");
         let of_released = JoinRequest { can_return: false, ..same };
         assert_eq!(exchange(&state(), &of_released, None).created.secret, FORMER.into(), "no rotation has replaced it");
         let mut rotating = state();
         let begin = Command::Rotation(usher_catalog::rotation::RotationChange::Begin(Box::default()));
         rotating.apply(99, begin, &mut ChangeSet::default()).unwrap();
-        assert!(matches!(admit(&rotating, &of_released, None, "dc1", 100), Ok(Admission::MustRenew)));
+        assert!(matches!(admit(&rotating, &of_released, None, "dc1", 100), Ok(AdmissionDecision::MustRenew)));
     }
 
     #[test]
@@ -270,7 +270,7 @@ mod tests {
         let second = JoinRequest { token: FORMER.into(), ..request("other", "10") };
         let [won, lost] = [&first, &second].map(|request| exchange(&state, request, None).into_change());
         assert_eq!((apply(&mut state, won), apply(&mut state, lost)), (Ok(()), Err(CommandRefusal::Stale)));
-        assert!(matches!(admit(&state, &first, None, "dc1", 100), Ok(Admission::Known)));
+        assert!(matches!(admit(&state, &first, None, "dc1", 100), Ok(AdmissionDecision::Known)));
     }
 
     #[test]

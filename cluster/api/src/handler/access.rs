@@ -32,7 +32,7 @@ pub(crate) struct GrantedAccess {
     permissions: Mutex<Vec<GrantedPermission>>,
     /// The token that a login of this request is for.
     login: OnceLock<AuditCaller>,
-    /// What the request changes, and how many more objects there are.
+    /// The objects that the request changes, and the number of further ones.
     objects: Mutex<(Vec<String>, usize)>,
 }
 

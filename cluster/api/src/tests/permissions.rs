@@ -338,7 +338,7 @@ async fn each_route_requires_exactly_its_permissions() {
             // `acl:write` gives access to all prepared queries.
             let also: &[&str] = match without {
                 "query" => &["acl"],
-                // Who may begin a rotation may follow it.
+                // The permission to begin a rotation includes reading its status.
                 _ if path == "/v1/operator/rotation" && without == "operator" => &["acl", "keyring"],
                 _ => &[],
             };

@@ -68,7 +68,7 @@ impl AclToken {
     fn token_rules(&self, policy_set: &PolicySet) -> TokenRules {
         let mut rules = Vec::new();
         let no_owner = String::new();
-        // What a ticket has is for the token that it is exchanged for.
+        // The links of a ticket are for the token that it is exchanged for.
         let token = if self.as_ticket().is_some() { &Self::default() } else { self };
         add_rules(policy_set, &mut rules, &no_owner, RuleSources::of_token(token));
         for role in token.roles.iter().filter_map(|id| policy_set.roles.get(id)) {

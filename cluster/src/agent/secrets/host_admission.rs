@@ -30,7 +30,7 @@ use crate::{
     agent::{ApiHandler, HostJoin},
     role::{CommandCaller, ServerRole},
     rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
-    secure::admission_rules::{self, Admission, TokenExchange, UNKNOWN_TICKET},
+    secure::admission_rules::{self, AdmissionDecision, TokenExchange, UNKNOWN_TICKET},
     server_member::{ServerMember, check_servers_know},
 };
 
@@ -94,9 +94,9 @@ impl HostAdmission for ServerAdmission {
             let admission = admission_rules::admit(&state, &request, member, &node.options.datacenter, now);
             let admission = admission.inspect_err(|reason| record(None, Some(reason.clone())));
             let must_renew = match admission.map_err(ClusterError::Refused)? {
-                Admission::Known => false,
-                Admission::MustRenew => true,
-                Admission::New(exchange) => {
+                AdmissionDecision::Known => false,
+                AdmissionDecision::MustRenew => true,
+                AdmissionDecision::New(exchange) => {
                     let proof = exchange.proof.clone();
                     let exchanged = self.exchange(exchange).await;
                     record(Some(proof), exchanged.as_ref().err().map(ToString::to_string));

@@ -37,7 +37,7 @@ pub(super) struct AuditedRequest {
     event: AuditEvent,
 }
 
-/// What the agent that answered has told about a request.
+/// A request's caller and objects, from the agent that has answered it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RemoteReport {
     caller: Option<AuditCaller>,

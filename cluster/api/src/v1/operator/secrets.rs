@@ -37,7 +37,7 @@ impl From<RotationError> for ApiError {
     }
 }
 
-/// `GET /v1/operator/rotation`. Who may begin a rotation may follow it.
+/// `GET /v1/operator/rotation`. The permission to begin a rotation includes this.
 pub(crate) async fn status(cx: AgentContext) -> Result<Reply, ApiError> {
     let may_begin = |resource| cx.authorizer.may(&Permission::write(resource, ""));
     if !may_begin(Resource::Acl) && !may_begin(Resource::Keyring) {
@@ -109,7 +109,7 @@ pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError>
     Reply::json(&WaitingAgents { waiting, down: plan.locked_out })
 }
 
-/// What a server of 98b75a7 tells the others during a rotation that it drives.
+/// A step of a rotation that a server of 98b75a7 drives.
 #[derive(Deserialize)]
 enum ReleasedStep {
     Use(Box<ClusterSecrets>),

@@ -40,7 +40,7 @@ pub(crate) async fn security(cx: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&views)
 }
 
-/// What the leader says, or else what this agent knows: nothing, unless it is a server.
+/// The leader's status, or else this agent's, which is empty on a client agent.
 async fn rotation_status(cx: &AgentContext) -> RotationStatus {
     let of_leader = match cx.ask_this_agent("/v1/operator/rotation").await {
         Ok(Reply { body: ReplyBody::Json(json), .. }) => serde_json::from_slice(&json).ok(),

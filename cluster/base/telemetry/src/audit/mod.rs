@@ -85,7 +85,7 @@ pub struct AuditEvent {
     pub certificate: Option<String>,
     /// The permissions that were checked, such as `'service:write' on "web"`.
     pub permissions: Vec<String>,
-    /// What it has changed or tried to, such as `key "a"`, and the subject of a login.
+    /// The objects of a change, such as `key "a"`, and the subject of a login.
     pub objects: Vec<String>,
     /// The HTTP status, or the DNS response code.
     pub status: String,
