@@ -6,6 +6,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a measurement, not a product")]
 
+use std::sync::Arc;
+
 use aws_lc_rs::{rand::SystemRandom, signature::Ed25519KeyPair};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use divan::{AllocProfiler, Bencher};
@@ -24,7 +26,7 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::Responder,
 };
-use usher_model::{Service, coordinate::Coordinate};
+use usher_model::{Check, HealthStatus, Service, coordinate::Coordinate};
 use uuid::Uuid;
 
 #[global_allocator]
@@ -121,6 +123,20 @@ fn bench_transport(transport: DnsTransport, bencher: Bencher<'_, '_>, packets: &
     bench_responder(transport, DnsPolicy::consul_defaults(), None, bencher, packets);
 }
 
+fn context<'a>(catalog: &'a CatalogState, config: &'a AnswerConfig, names: &'a ExternalNames) -> AnswerContext<'a> {
+    AnswerContext {
+        catalog,
+        config,
+        read_scope: ReadScope::All,
+        acl_resolver: None,
+        external_names: names,
+        now: 1,
+        stale_seconds: None,
+        signer: None,
+        remote: RemoteContext::default(),
+    }
+}
+
 fn bench_responder(
     transport: DnsTransport,
     policy: DnsPolicy,
@@ -128,26 +144,18 @@ fn bench_responder(
     bencher: Bencher<'_, '_>,
     packets: &[Vec<u8>],
 ) {
-    let (state, config, external_names) = (catalog(), AnswerConfig::new(policy).unwrap(), ExternalNames::default());
-    let context = AnswerContext {
-        catalog: &state,
-        config: &config,
-        read_scope: ReadScope::All,
-        acl_resolver: None,
-        external_names: &external_names,
-        now: 1,
-        stale_seconds: None,
-        signer,
-        remote: RemoteContext::default(),
-    };
+    let (state, config, external_names) =
+        (Arc::new(catalog()), AnswerConfig::new(policy).unwrap(), ExternalNames::default());
+    let context = AnswerContext { signer, ..context(&state, &config, &external_names) };
     let mut responder = Responder::new(1);
+    responder.follow(&state, context.now);
     let mut reply = Vec::with_capacity(4096);
     let mut at = 0;
     let mut next = || {
         at = (at + 7919) % packets.len();
         &packets[at]
     };
-    (0..packets.len() * 2).for_each(|_| {
+    (0..packets.len() * 100).for_each(|_| {
         responder.respond(next(), &DnsClient::by(transport), &context, &mut reply);
     });
     bencher.bench_local(|| responder.respond(next(), &DnsClient::by(transport), &context, &mut reply));
@@ -224,4 +232,30 @@ fn a_by_prepared_query_of_three(bencher: Bencher<'_, '_>) {
 #[divan::bench]
 fn a_by_prepared_query_for_the_nearest_three_of_a_hundred(bencher: Bencher<'_, '_>) {
     bench_udp(bencher, &[query("big.query.consul", A, None)]);
+}
+
+/// All that an agent does for a new status of one instance: the change of its catalog, which readers share, the answer to the
+/// next query, and freeing the former state.
+#[divan::bench(args = [500, 5000])]
+fn a_change_and_the_next_query(bencher: Bencher<'_, '_>, instances: u32) {
+    let (mut state, mut index) = (CatalogState::default(), 0);
+    let mut register = |state: &mut CatalogState, number: u32, status| {
+        let (node, address) = (format!("host{number}"), std::net::Ipv4Addr::from(0x0a00_0000 + number).to_string());
+        let service = Some(Service { id: "web".into(), name: "web".into(), port: 80, ..Service::default() });
+        let checks = vec![Check { id: "web".into(), service_id: "web".into(), status, ..Check::default() }];
+        let command = Command::Register(Registration { node, address, service, checks, ..Registration::default() });
+        index += 1;
+        state.apply(index, command, &mut ChangeSet::default()).expect("nothing to refuse");
+    };
+    (0..instances).for_each(|number| register(&mut state, number, HealthStatus::Passing));
+    let (config, external_names) = (AnswerConfig::new(DnsPolicy::default()).unwrap(), ExternalNames::default());
+    let (packet, client) = (query("web.service.consul", A, None), DnsClient::by(DnsTransport::Udp));
+    let (mut responder, mut reply, mut published, mut step) = (Responder::new(1), Vec::new(), state.clone(), 0);
+    bencher.bench_local(|| {
+        let status = if step % 2 == 0 { HealthStatus::Critical } else { HealthStatus::Passing };
+        register(&mut state, step / 2 * 7919 % instances, status);
+        step += 1;
+        published = state.clone();
+        responder.respond(&packet, &client, &context(&published, &config, &external_names), &mut reply)
+    });
 }

@@ -2,7 +2,10 @@
 //!
 //! Built from a [`DnsPolicy`] at the start and at each reload. Every answer borrows from it.
 
-use std::collections::HashMap;
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicU64, Ordering},
+};
 
 use crate::{
     policy::DnsPolicy,
@@ -77,6 +80,7 @@ pub struct DomainMatch<'z> {
 /// The compiled configuration.
 #[derive(Clone, Debug)]
 pub struct AnswerConfig {
+    id: u64,
     /// The settings it was compiled from.
     pub policy: DnsPolicy,
     domain: Domain,
@@ -179,6 +183,7 @@ pub enum AnswerConfigError {
 impl AnswerConfig {
     /// Compiles the settings.
     pub fn new(policy: DnsPolicy) -> Result<Self, AnswerConfigError> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let domain = Domain::new(&policy.domain, &policy.datacenter)?;
         let alt = policy.alt_domain.trim_end_matches('.');
         let alt_domain = if alt.is_empty() { None } else { Some(Domain::new(alt, &policy.datacenter)?) };
@@ -214,6 +219,7 @@ impl AnswerConfig {
         let zones = TransferableZones::default();
         let recursor_domains = RecursorDomains::new(&policy)?;
         let mut config = Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             policy,
             domain,
             alt_domain,
@@ -265,6 +271,11 @@ impl AnswerConfig {
         let Some(alt) = &self.alt_domain else { return main };
         let other = within(alt);
         if alt.own.text.len() > self.domain.own.text.len() { other.or(main) } else { main.or(other) }
+    }
+
+    /// A number that no other configuration of this process has.
+    pub(crate) fn id(&self) -> u64 {
+        self.id
     }
 
     /// The main domain.

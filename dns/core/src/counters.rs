@@ -146,7 +146,7 @@ fn add(numbers: &mut [u64], slot: Option<usize>, count: u64) {
 /// Queries by service.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceCounters {
-    by_name: HashMap<Box<str>, ServiceCounts>,
+    by_name: hashbrown::HashMap<Box<str>, ServiceCounts>,
     /// Services beyond [`SERVICES_MAX`].
     others: ServiceCounts,
 }

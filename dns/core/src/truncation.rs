@@ -115,6 +115,11 @@ impl MessageLimit {
         Self { opt, max_without_opt: self.max_without_opt.min(self.max.saturating_sub(opt)), ..self }
     }
 
+    /// Whether a message of `length` bytes before its OPT record is sent as it is.
+    pub(crate) fn has_room_for(&self, length: usize) -> bool {
+        length <= self.max_without_opt
+    }
+
     /// Whether the message goes over a stream.
     pub(crate) fn is_stream(&self) -> bool {
         self.is_stream

@@ -30,7 +30,7 @@ use usher_dns_core::{
     dnssec::ZoneSigner,
     policy::DnsPolicy,
     query_stats::QueryStatsTable,
-    responder::{AsyncLookup, LookupFailure},
+    responder::{AsyncLookup, LookupFailure, Responder},
     transferable_zones::TransferableZones,
     wire::name::display_name,
     zone_transfer::ZoneVersion,
@@ -168,6 +168,11 @@ impl AnswerSnapshot {
         let failure =
             if self.catalog.is_too_old() { LookupFailure::CATALOG_STALE } else { LookupFailure::NO_SERVER_REACHABLE };
         self.catalog.is_cut_off().then_some(failure)
+    }
+
+    /// Tells a responder that many queries are answered from this snapshot.
+    pub(crate) fn announce_to(&self, responder: &mut Responder) {
+        responder.follow(&self.catalog, self.now);
     }
 
     /// Configuration and permissions of this snapshot.

@@ -12,6 +12,7 @@
 mod aliases;
 mod answers;
 mod browsing;
+mod cached_answers;
 #[path = "../common/mod.rs"]
 mod common;
 mod dnssec;

@@ -30,8 +30,10 @@ pub(super) fn answer<'a>(
 ) {
     let (found, missing) = find(service, filter, qname, context);
     missing.into_iter().for_each(|subscription_key| out.need_subscription(subscription_key));
-    let (found, found_filter) = found.unwrap_or((service, filter));
-    service::answer(found, found_filter, query, context, picker, out);
+    let (name, found_filter) = found.unwrap_or((service, filter));
+    service::answer(name, found_filter, query, context, picker, out);
+    // Other services decide whether the name stands for this one.
+    out.shuffled = out.shuffled.filter(|_| found.is_none());
     if out.rcode == rcode::NXDOMAIN && context.config.policy.is_rfc_mode() {
         keep_ancestor_name(service, filter, qname, context, out);
     }

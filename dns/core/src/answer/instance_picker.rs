@@ -83,6 +83,17 @@ impl InstancePicker {
         self.order.extend(self.distances.iter().map(|(.., instance)| *instance));
     }
 
+    /// Chooses `count` of the numbers below `all`, in a random order.
+    pub(crate) fn choose(&mut self, count: usize, all: usize) -> &[u32] {
+        let all = u32::try_from(all).unwrap_or(0);
+        self.order.clear();
+        self.order.extend(0..all);
+        for at in (0..all.saturating_sub(1)).take(count) {
+            self.order.swap(at as usize, self.rng.random_range(at..all) as usize);
+        }
+        self.order.get(..count).unwrap_or_default()
+    }
+
     /// Swaps a random element of `order[from..]` to `from`, and returns it.
     pub(super) fn pick(&mut self, from: usize) -> Option<u32> {
         let to = self.order.len();

@@ -28,6 +28,9 @@ const CHASED_MAX: usize = 32;
 /// Maximum number of other instances whose host names are tried if the first one leads to an error.
 const ALIASES_MAX: usize = 3;
 
+/// A number of additional records that no message has room for: each takes at least 13 bytes.
+const ADDITIONAL_MAX: usize = 65_535 / 13;
+
 /// A query for one service. The selected instances are in `InstancePicker::order`.
 pub(super) struct ServiceLookup<'a, 'v> {
     pub(super) entry: &'a ServiceEntry,
@@ -50,6 +53,18 @@ impl<'a> ServiceLookup<'a, '_> {
         self.may_be_critical
             || self.fails_open
             || self.rendered_service.may_have_duplicates.get(kind).copied().unwrap_or(true)
+    }
+
+    /// Whether the `selected` instances, if they are in a uniform random order, make an answer of
+    /// [`ShuffledInstances`](super::ShuffledInstances).
+    pub(super) fn has_independent_records(&self, selected: usize) -> bool {
+        let limit = self.context.config.policy.a_record_limit;
+        let kind = match self.query.qtype {
+            rtype::A | rtype::AAAA if limit == 0 || selected <= limit => AddressFamily::of(self.query.qtype) as usize,
+            rtype::SRV => SRV_KEY,
+            _ => return false,
+        };
+        self.rendered_service.has_only_ips && !self.may_repeat(kind)
     }
 
     /// Whether the limit on answers is reached.
@@ -238,6 +253,7 @@ impl<'a> ServiceLookup<'a, '_> {
                 break;
             }
             self.add_srv_with_metadata(rendered, picker, out);
+            out.additional_ends.resize(out.answers.len(), out.additional.len());
         }
     }
 
@@ -325,7 +341,7 @@ impl<'a> ServiceLookup<'a, '_> {
             .node_name()
             .and_then(|head| RecordName::joined(head, self.query.domain.datacenter_domain()));
         let Some(owner) = owner else { return };
-        for data in rendered.rendering.node_txt() {
+        for data in rendered.rendering.node_txt().take(ADDITIONAL_MAX.saturating_sub(out.additional.len())) {
             out.additional.push(ResourceRecord {
                 owner,
                 ttl: self.ttl,

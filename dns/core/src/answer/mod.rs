@@ -87,7 +87,7 @@ pub(crate) use self::{
     instance_order::has_all_priorities,
     metadata_records::{matches_prefix, missing_metadata},
     rendered::instance_address,
-    response::buffered,
+    response::{ShuffledInstances, buffered},
 };
 use crate::{
     answer_config::AnswerConfig,

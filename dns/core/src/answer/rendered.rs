@@ -97,8 +97,8 @@ pub(super) struct InstanceRendering {
     rfc_target: Option<ByteRange>,
     /// `<node>.node`, if that is a valid name.
     node_name: Option<ByteRange>,
-    /// The TXT records of its node's metadata.
-    node_txt: ByteRange,
+    /// The TXT records of its node's metadata, which neighbours on one node share.
+    node_txt: Option<Arc<[u8]>>,
     /// Its own metadata as the strings of one TXT record.
     txt: ByteRange,
     /// The part of it that is meant for MongoDB's drivers.
@@ -156,8 +156,8 @@ impl InstanceRendering {
         if fails_open { self.open_weight } else { self.weight }
     }
 
-    /// `translated` selects WAN addresses.
-    pub(super) fn new(instance: &Arc<ServiceInstance>, translated: bool) -> Self {
+    /// `translated` selects WAN addresses. `neighbour` is the instance before it in the service.
+    pub(super) fn new(instance: &Arc<ServiceInstance>, translated: bool, neighbour: Option<&Self>) -> Self {
         let at_wan = translated.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
         let (service, bytes) = (at_wan.as_ref().unwrap_or(&instance.service), &mut Vec::new());
         let addresses = AddressFamily::ALL.map(|family| render_address(&instance.node, Some(service), family, bytes));
@@ -190,6 +190,14 @@ impl InstanceRendering {
             service_address(&instance.service, AddressFamily::Any),
             instance.service.port,
         ));
+        let node_txt = match neighbour.filter(|it| Arc::ptr_eq(&it.instance.node, &instance.node)) {
+            Some(neighbour) => neighbour.node_txt.clone(),
+            None => {
+                let mut records = Vec::new();
+                txt::encode_records(&instance.node.meta, &mut records);
+                (!records.is_empty()).then(|| records.into())
+            }
+        };
         Self {
             instance: instance.clone(),
             record_keys: [v4_key, v6_key, any_key, srv_key],
@@ -197,7 +205,7 @@ impl InstanceRendering {
             srv_target,
             rfc_target,
             node_name,
-            node_txt: render_txt_records(&instance.node.meta, bytes),
+            node_txt,
             txt,
             mongodb_txt: render_txt_strings(&txt::mongodb_options(&service.meta), bytes),
             has_usable_address: is_usable_address(instance_address(&instance.node, service)),
@@ -246,12 +254,17 @@ impl InstanceRendering {
 
     /// The TXT data of its node.
     pub(super) fn node_txt(&self) -> impl Iterator<Item = &[u8]> {
-        txt::split_records(self.bytes(self.node_txt))
+        txt::split_records(self.node_txt.as_deref().unwrap_or_default())
     }
 
     /// The address for queries of this family.
     pub(super) fn address(&self, family: AddressFamily) -> RenderedAddress {
         family.select(self.addresses)
+    }
+
+    /// Whether its address is an IP address for queries of every family.
+    pub(super) fn has_only_ips(&self) -> bool {
+        self.addresses.iter().all(|address| matches!(address, RenderedAddress::Node(_) | RenderedAddress::Other(_)))
     }
 
     /// Its addresses, at most one of each family.

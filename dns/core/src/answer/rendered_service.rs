@@ -2,7 +2,6 @@
 //! changed are rendered again, and only their chunks are put together again.
 
 use std::{
-    collections::HashMap,
     ops::Deref,
     sync::{Arc, OnceLock},
 };
@@ -45,6 +44,7 @@ struct RenderedChunk {
     /// The lowest and the highest pair of priority and weight among the answerable ones.
     ranks: Option<[(u16, u16); 2]>,
     draining: bool,
+    has_only_ips: bool,
 }
 
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
@@ -57,13 +57,20 @@ impl RenderedChunk {
 
     fn new(chunk: &InstanceChunk, translated: bool) -> Self {
         let former = chunk.former_cache.as_deref().and_then(|it| it.downcast_ref::<RenderCache<Arc<Self>>>());
-        let former = former.and_then(|cache| cache.cell(translated).get()).into_iter().flat_map(|it| &it.instances);
-        let known: HashMap<_, _> = former.map(|rendering| (Arc::as_ptr(&rendering.instance), rendering)).collect();
-        let render = |instance| match known.get(&Arc::as_ptr(instance)) {
-            Some(&rendering) => rendering.clone(),
-            None => InstanceRendering::new(instance, translated),
-        };
-        let instances: Box<[InstanceRendering]> = chunk.instances.iter().map(render).collect();
+        let mut former = former.and_then(|cache| cache.cell(translated).get()).map_or(&[][..], |it| &it.instances);
+        let mut instances = Vec::with_capacity(chunk.instances.len());
+        for instance in &chunk.instances {
+            // Both lists have the same order.
+            let known = former.iter().position(|it| Arc::ptr_eq(&it.instance, instance));
+            match known.and_then(|at| former.get(at..)?.split_first()) {
+                Some((rendering, rest)) => {
+                    instances.push(rendering.clone());
+                    former = rest;
+                }
+                None => instances.push(InstanceRendering::new(instance, translated, instances.last())),
+            }
+        }
+        let instances = instances.into_boxed_slice();
         let set_of =
             |has: fn(&InstanceRendering) -> bool| instances.iter().rfold(0, |set, it| set << 1 | u64::from(has(it)));
         let answerable = || instances.iter().filter(|it| !it.is_critical);
@@ -73,6 +80,7 @@ impl RenderedChunk {
             usable: set_of(|it| it.has_usable_address),
             ranks: extremes(answerable().map(|it| (it.priority, it.srv_weight(false)))),
             draining: answerable().any(|it| it.instance.service.draining),
+            has_only_ips: answerable().all(InstanceRendering::has_only_ips),
             instances,
         }
     }
@@ -98,12 +106,13 @@ pub(super) struct RenderedService {
     /// Each with the index of its first instance.
     chunks: Box<[(u32, Arc<RenderedChunk>)]>,
     pub(super) len: usize,
-    /// Whether a record may occur more than once, for each of the `record_keys`. This and the next two fields describe only
+    /// Whether a record may occur more than once, for each of the `record_keys`. This and the next three fields describe only
     /// the instances that are not critical.
     pub(super) may_have_duplicates: [bool; 4],
     /// Whether all have the same priority and weight.
     pub(super) is_uniform: bool,
     pub(super) draining: bool,
+    pub(super) has_only_ips: bool,
     is_mongodb: bool,
     /// The instances visible by the most recent rules. The rules of DNS rarely change.
     last_visible: ArcSwapOption<VisibleInstances>,
@@ -146,6 +155,7 @@ impl RenderedService {
             may_have_duplicates: if let [(_, only)] = chunks.as_slice() { only.has_duplicates() } else { [true; 4] },
             is_uniform: ranks.is_none_or(|[low, high]| low == high),
             draining: chunks.iter().any(|(_, chunk)| chunk.draining),
+            has_only_ips: chunks.iter().all(|(_, chunk)| chunk.has_only_ips),
             is_mongodb: entry.tags().any(txt::is_mongodb_tag),
             chunks: chunks.into(),
             last_visible: ArcSwapOption::empty(),
@@ -180,8 +190,10 @@ impl RenderedService {
             let healthy = if policy.only_passing { chunk.passing } else { chunk.answerable };
             let mut left = if policy.is_rfc_mode() { healthy & chunk.usable } else { healthy };
             while left != 0 {
-                indexes.push(first + left.trailing_zeros());
-                left &= left - 1;
+                let start = left.trailing_zeros();
+                let end = start + (left >> start).trailing_ones();
+                indexes.extend(first + start..first + end);
+                left &= u64::MAX.unbounded_shl(end);
             }
         }
     }

@@ -1,6 +1,8 @@
 //! The content of a response, and the buffers that it is made in.
 
-use usher_catalog::{SubscriptionKey, prepared_query::QueryFailover};
+use std::sync::Arc;
+
+use usher_catalog::{ServiceEntry, SubscriptionKey, prepared_query::QueryFailover};
 
 use crate::wire::{name::RecordBytes, record::ResourceRecord};
 
@@ -28,6 +30,15 @@ pub enum TruncationStyle {
     Generic,
 }
 
+/// An answer that is one record for each of some instances, in an order where each has the same chance. It depends on no
+/// other entry of the catalog.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShuffledInstances<'a> {
+    pub(crate) entry: &'a Arc<ServiceEntry>,
+    /// Whether the service has further instances, which a rule to fail open could add.
+    pub(crate) may_fail_open: bool,
+}
+
 /// The records of a response, and how to send them.
 #[derive(Debug, Default)]
 pub struct Answer<'a> {
@@ -40,6 +51,9 @@ pub struct Answer<'a> {
     pub authority: Vec<ResourceRecord<'a>>,
     /// Additional section, without OPT.
     pub additional: Vec<ResourceRecord<'a>>,
+    /// For each SRV record of a service, the end of its records in `additional`.
+    pub(super) additional_ends: Vec<usize>,
+    pub(crate) shuffled: Option<ShuffledInstances<'a>>,
     /// Bytes that names and texts of the records refer to.
     pub buffer: Vec<u8>,
     pub truncation_style: TruncationStyle,
@@ -80,7 +94,16 @@ pub struct Answer<'a> {
     pub other_datacenter: Option<DatacenterChoice>,
 }
 
-impl Answer<'_> {
+impl<'a> Answer<'a> {
+    /// The answers for [`ShuffledInstances`], each with its additional records.
+    pub(crate) fn answers_with_additional(&self) -> impl Iterator<Item = (&ResourceRecord<'a>, &[ResourceRecord<'a>])> {
+        let mut start = 0;
+        self.answers.iter().enumerate().map(move |(index, record)| {
+            let end = self.additional_ends.get(index).copied().unwrap_or(start);
+            (record, self.additional.get(std::mem::replace(&mut start, end)..end).unwrap_or_default())
+        })
+    }
+
     /// Adds a part of the catalog that is not held here.
     pub(super) fn need_subscription(&mut self, subscription_key: SubscriptionKey) {
         if !self.needed_subscriptions.contains(&subscription_key) {
@@ -101,12 +124,14 @@ impl AnswerBuffer {
 
     /// Takes the buffers back.
     pub fn put_back(&mut self, answer: Answer<'_>) {
-        let Answer { answers, authority, additional, mut buffer, .. } = answer;
+        let Answer { answers, authority, additional, mut additional_ends, mut buffer, .. } = answer;
+        additional_ends.clear();
         buffer.clear();
         self.0 = Answer {
             answers: emptied(answers),
             authority: emptied(authority),
             additional: emptied(additional),
+            additional_ends,
             buffer,
             ..Answer::default()
         };

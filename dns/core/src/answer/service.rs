@@ -18,7 +18,7 @@ use super::{
     record_query::RecordQuery,
     rendered::instance_address,
     rendered_service::{RenderedInstance, RenderedService, VisibleInstances},
-    response::{Answer, DatacenterChoice, TruncationStyle},
+    response::{Answer, DatacenterChoice, ShuffledInstances, TruncationStyle},
     service_type,
 };
 use crate::{
@@ -114,7 +114,13 @@ pub(super) fn answer<'a>(
         }
         _ => NamingStyle::Addresses,
     };
+    let selected = picker.order.len();
+    let is_shuffled =
+        naming == NamingStyle::Addresses && !picker.is_ordered && lookup.has_independent_records(selected);
     answer_selected(lookup, naming, picker, out);
+    if is_shuffled && !out.answers.is_empty() {
+        out.shuffled = Some(ShuffledInstances { entry, may_fail_open: selected < rendered_service.len });
+    }
 }
 
 /// Answers with the instances in `picker.order`, which must not be empty.

@@ -2,19 +2,25 @@
 //!
 //! ```text
 //!   packet ─► DnsRequest ─► answer ─► truncation ─► response    no allocation once the buffers have grown
-//!                             └─► NeedsLookup: `serve::async_lookup` fetches what is missing and calls again
+//!                 │           └─► NeedsLookup: `serve::async_lookup` fetches what is missing and calls again
+//!                 └─► answer_cache ─► response                  frequent answers, in wire format
 //! ```
 //!
 //! All transports use it. Each thread has its own responder.
 
+mod answer_cache;
 mod lookup;
 mod reply;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use usher_catalog::CatalogState;
 use usher_model::api::QueryOutcome;
 
-use self::reply::{EmptyReply, WriteBuffers, has_bad_cookie, has_good_cookie, header_rcode, write_reply};
+use self::{
+    answer_cache::{AnswerCache, CacheKey, CachedAnswer},
+    reply::{EmptyReply, WriteBuffers, has_bad_cookie, has_good_cookie, header_rcode, write_reply},
+};
 pub use self::{
     lookup::{AsyncLookup, LookupFailure},
     reply::reply_opt,
@@ -81,6 +87,7 @@ pub struct Responder {
     request: DnsRequest,
     picker: InstancePicker,
     answer_buffer: AnswerBuffer,
+    cache: AnswerCache,
     write_buffers: WriteBuffers,
 }
 
@@ -99,6 +106,7 @@ impl Responder {
             request: DnsRequest::default(),
             picker: InstancePicker::new(seed),
             answer_buffer: AnswerBuffer::default(),
+            cache: AnswerCache::default(),
             write_buffers: WriteBuffers::default(),
         }
     }
@@ -117,6 +125,12 @@ impl Responder {
     /// The counters since the start.
     pub fn counters(&self) -> QueryCounters {
         self.counters
+    }
+
+    /// Announces the catalog and the time of the next queries. Cached answers are then checked against it once, and not for
+    /// each query.
+    pub fn follow(&mut self, catalog: &Arc<CatalogState>, now: u32) {
+        self.cache.follow(catalog, now);
     }
 
     /// Writes the response to `packet` into `out`, which is cleared first.
@@ -222,10 +236,33 @@ impl Responder {
         context: &AnswerContext<'_>,
         out: &mut Vec<u8>,
     ) -> ResponderOutcome {
-        let Self { counters, service_counters, request, picker, answer_buffer, write_buffers, .. } = self;
+        let Self { counters, service_counters, request, picker, cache, write_buffers, .. } = self;
         let top_level = request.qname.label(request.qname.label_count().saturating_sub(1));
         counters.count_query(request.qtype, top_level == b"arpa");
         let limit = MessageLimit::new(client, request.edns.as_ref(), request.qtype, context.config);
+        let key = cache.key(request, limit, context);
+        match key.as_ref().and_then(|key| cache.get(key, request, context)) {
+            Some(cached) if cached.write(request, client, picker, write_buffers, context, out) => {
+                service_counters.count_query(cached.service(), false);
+                (self.name_existence, self.query_outcome) = (NameExistence::HasInstances, Some(QueryOutcome::Answered));
+                ResponderOutcome::Replied
+            }
+            Some(_) => self.answer_from_catalog(limit, None, client, context, out),
+            None => self.answer_from_catalog(limit, key, client, context, out),
+        }
+    }
+
+    /// Makes the answer to a question. With a `key` it may be cached.
+    #[inline(never)]
+    fn answer_from_catalog(
+        &mut self,
+        limit: MessageLimit,
+        key: Option<CacheKey>,
+        client: &DnsClient,
+        context: &AnswerContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> ResponderOutcome {
+        let Self { counters, service_counters, request, picker, answer_buffer, cache, write_buffers, .. } = self;
         let mut response = answer_buffer.take();
         answer(request, client.address, limit.answers_max, context, picker, &mut response);
         self.name_existence = NameExistence::of(&response);
@@ -258,8 +295,24 @@ impl Responder {
                 ResponderOutcome::Replied
             }
         };
+        let key = key.filter(|_| outcome == ResponderOutcome::Replied && cache.admits(&response, out, context));
         answer_buffer.put_back(response);
+        if let Some(key) = key {
+            self.cache_answer(key, client, context, out);
+        }
         outcome
+    }
+
+    /// Caches the answer to the last question, with all instances. `reply` may have only some of them.
+    fn cache_answer(&mut self, key: CacheKey, client: &DnsClient, context: &AnswerContext<'_>, reply: &[u8]) {
+        let Self { request, picker, answer_buffer, cache, write_buffers, .. } = self;
+        let mut all = answer_buffer.take();
+        answer(request, client.address, usize::MAX, context, picker, &mut all);
+        let opt_len = reply_opt(request.edns, rcode::NOERROR, None, client, context).map_or(0, |opt| opt.encoded_len());
+        if let Some(cached) = CachedAnswer::new(key, request, &all, reply, opt_len, write_buffers) {
+            cache.insert(cached, request);
+        }
+        answer_buffer.put_back(all);
     }
 
     /// Applies response rate limiting to the response in `out`.

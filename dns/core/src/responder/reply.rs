@@ -24,7 +24,7 @@ const PADDING_BLOCK: usize = 468;
 /// Buffers for writing messages.
 #[derive(Default)]
 pub(super) struct WriteBuffers {
-    compression: CompressionState,
+    pub(super) compression: CompressionState,
     truncation: TruncationScratch,
 }
 
@@ -180,7 +180,7 @@ pub(super) fn write_reply(
 }
 
 /// How the settings want names written.
-fn name_style(context: &AnswerContext<'_>) -> NameStyle {
+pub(super) fn name_style(context: &AnswerContext<'_>) -> NameStyle {
     NameStyle { compress: !context.config.policy.disable_compression, share_targets: true }
 }
 

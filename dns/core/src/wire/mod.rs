@@ -20,6 +20,7 @@ pub mod edns;
 pub mod name;
 pub mod qname;
 pub mod record;
+pub(crate) mod record_groups;
 pub mod request;
 pub(crate) mod suffix_table;
 pub mod tsig;

@@ -80,6 +80,11 @@ impl QName {
         self.wire.get(..usize::from(self.len)).unwrap_or_default()
     }
 
+    /// The labels in lower case, each after a dot.
+    pub(crate) fn text(&self) -> &[u8] {
+        self.text.get(..usize::from(self.len)).unwrap_or_default()
+    }
+
     /// The number of labels.
     pub fn label_count(&self) -> usize {
         usize::from(self.label_count)
@@ -124,6 +129,7 @@ impl QName {
         self.starts.get(..self.label_count()).unwrap_or_default()
     }
 
+    #[inline]
     fn push(&mut self, label: &[u8]) -> Option<()> {
         let start = usize::from(self.len);
         let end = start + 1 + label.len();
@@ -132,13 +138,15 @@ impl QName {
         }
         let (length, wire) = self.wire.get_mut(start..end)?.split_first_mut()?;
         *length = u8::try_from(label.len()).ok()?;
-        wire.copy_from_slice(label);
         let (dot, text) = self.text.get_mut(start..end)?.split_first_mut()?;
         *dot = b'.';
-        for (lower, byte) in text.iter_mut().zip(label) {
-            *lower = byte.to_ascii_lowercase();
-            self.has_escapes |= escaped(*byte);
+        let mut forms = 0;
+        for ((copy, lower), byte) in wire.iter_mut().zip(text).zip(label) {
+            let form = *BYTE_FORMS.get(usize::from(*byte))?;
+            (*copy, [*lower, _]) = (*byte, form.to_le_bytes());
+            forms |= form;
         }
+        self.has_escapes |= forms > 0xff;
         *self.starts.get_mut(usize::from(self.label_count))? = self.len;
         self.label_count += 1;
         self.len = u8::try_from(end).ok()?;
@@ -152,9 +160,20 @@ pub(crate) fn has_no_escapes(label: &[u8]) -> bool {
 }
 
 /// Whether the byte is escaped in presentation format.
-fn escaped(byte: u8) -> bool {
-    !(b'!'..=b'~').contains(&byte) || matches!(byte, b'.' | b'\'' | b'@' | b';' | b'(' | b')' | b'"' | b'\\')
+const fn escaped(byte: u8) -> bool {
+    matches!(byte, 0..=b' ' | 0x7f.. | b'.' | b'\'' | b'@' | b';' | b'(' | b')' | b'"' | b'\\')
 }
+
+/// Each byte in lower case. The high byte is 1 if it is escaped.
+#[expect(clippy::indexing_slicing, reason = "the compiler evaluates it")]
+static BYTE_FORMS: [u16; 256] = {
+    let (mut forms, mut byte) = ([0x100; 256], 0_u8);
+    while byte < u8::MAX {
+        byte += 1;
+        forms[byte as usize] = u16::from_le_bytes([byte.to_ascii_lowercase(), escaped(byte) as u8]);
+    }
+    forms
+};
 
 #[cfg(test)]
 mod tests {

@@ -102,18 +102,15 @@ impl<'w> MessageWriter<'w> {
         compression.suffixes.clear();
         compression.message += 1;
         let question = request.qname.wire();
-        out.extend_from_slice(&request.id.to_be_bytes());
-        out.extend_from_slice(&flags.to_be_bytes());
-        out.extend_from_slice(&[0; 8]);
+        out.extend_from_slice([request.id, flags, 0, 0, 0, 0].map(u16::to_be_bytes).as_flattened());
         Self { out, compression, question, has_question_suffixes: false, buffer, style, counts: [0; 4] }
     }
 
     /// Writes the question.
     pub fn question(&mut self, request: &DnsRequest) {
         self.out.extend_from_slice(self.question);
-        self.out.push(0);
-        self.write_u16(request.qtype);
-        self.write_u16(request.qclass);
+        let [[type_high, type_low], [class_high, class_low]] = [request.qtype, request.qclass].map(u16::to_be_bytes);
+        self.out.extend_from_slice(&[0, type_high, type_low, class_high, class_low]);
         self.counts[0] = 1;
     }
 
@@ -127,25 +124,38 @@ impl<'w> MessageWriter<'w> {
         self.write_u16(0);
         self.data(&record.data);
         self.set_length(at);
-        self.count(section);
+        self.count(section, 1);
+    }
+
+    /// Writes records that are in wire format. `adjust` may change the copy, and returns their number.
+    pub(super) fn encoded(&mut self, section: MessageSection, records: &[u8], adjust: impl FnOnce(&mut [u8]) -> u16) {
+        let start = self.out.len();
+        self.out.extend_from_slice(records);
+        let added = adjust(self.out.get_mut(start..).unwrap_or_default());
+        self.count(section, added);
+    }
+
+    /// The bytes written so far.
+    pub(super) fn len(&self) -> usize {
+        self.out.len()
     }
 
     /// Writes the OPT record, after all other records. The message may have `max` bytes in all.
     pub fn opt(&mut self, opt: &ReplyOpt<'_>, max: usize) {
         opt.write(&[], max, self.out);
-        self.count(MessageSection::Additional);
+        self.count(MessageSection::Additional, 1);
     }
 
     /// Writes the TSIG record for an unknown key, after all other records.
     pub fn unknown_key(&mut self, tsig: &TsigRecord) {
         tsig.write(&[], tsig::error::BADKEY, &[], self.out);
-        self.count(MessageSection::Additional);
+        self.count(MessageSection::Additional, 1);
     }
 
     /// Writes the record counts, and returns the message's length.
     pub fn finish(self) -> usize {
-        for (slot, count) in self.out.iter_mut().skip(4).zip(self.counts.iter().flat_map(|count| count.to_be_bytes())) {
-            *slot = count;
+        if let Some(counts) = self.out.get_mut(4..HEADER) {
+            counts.copy_from_slice(self.counts.map(u16::to_be_bytes).as_flattened());
         }
         self.out.len()
     }
@@ -268,9 +278,9 @@ impl<'w> MessageWriter<'w> {
         }
     }
 
-    fn count(&mut self, section: MessageSection) {
+    fn count(&mut self, section: MessageSection, added: u16) {
         if let Some(count) = self.counts.get_mut(section as usize) {
-            *count = count.saturating_add(1);
+            *count = count.saturating_add(added);
         }
     }
 

@@ -271,6 +271,7 @@ impl<S: MessageStream> StreamConnection<S> {
         let (state, client) = (&self.state, &self.client);
         let snapshot = state.snapshot(Some(client));
         let context = state.context(&snapshot, None);
+        snapshot.announce_to(responder);
         let (previous, started) = (responder.counters(), Instant::now());
         let is_recorded = state.query_log.is_active();
         let push_reply = |batch: &mut Vec<u8>, reply: &[u8]| {

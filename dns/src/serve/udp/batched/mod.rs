@@ -118,6 +118,7 @@ impl UdpWorker {
     fn answer(&self, batch: &MmsgBatch, count: usize, responder: &mut Responder, replies: &mut [Vec<u8>]) {
         let snapshot = self.state.snapshot(None);
         let context = self.state.context(&snapshot, None);
+        snapshot.announce_to(responder);
         for (at, reply) in replies.iter_mut().enumerate().take(count) {
             if reply.capacity() > REPLY_KEPT {
                 *reply = Vec::new();
