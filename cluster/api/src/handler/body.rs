@@ -91,7 +91,7 @@ fn utf16_escape(text: &str) -> Option<u32> {
     digits.bytes().all(|it| it.is_ascii_hexdigit()).then(|| u32::from_str_radix(digits, 16).ok())?
 }
 
-/// Fields of Consul Enterprise, as [`fold_name`] writes them.
+/// Fields of Consul Enterprise.
 const ENTERPRISE_FIELDS: [&str; 2] = ["namespace", "partition"];
 
 /// The fields of an object that are not taken yet. The default has none.
@@ -114,10 +114,9 @@ impl BodyFields {
 
     /// Takes a field. Of duplicates the last one counts; `null` counts as absent.
     pub(crate) fn take(&mut self, name: &str) -> Option<Value> {
-        let wanted = fold_name(name);
         let mut found = None;
         self.remaining.retain_mut(|(key, value)| {
-            let is_it = fold_name(key) == wanted;
+            let is_it = is_same_name(key, name);
             if is_it {
                 found = Some(value.take());
             }
@@ -250,6 +249,9 @@ impl BodyFields {
     /// Takes a value of a type of the tables of keys; `null` if absent. Durations become nanoseconds.
     pub(crate) fn typed(&mut self, name: &str, value_type: ValueType) -> Result<Value, BodyError> {
         let Some(value) = self.take(name) else { return Ok(Value::Null) };
+        if matches!((value_type, &value), (ValueType::String, Value::String(_)) | (ValueType::Bool, Value::Bool(_))) {
+            return Ok(value);
+        }
         let mut only = Self { path: self.path.clone(), remaining: vec![(name.to_owned(), value)] };
         let object = |value, table: &KeyTable| {
             let (mut fields, mut object) = (Self::of(value, &format!("{}.{name}", self.path))?, Map::new());
@@ -292,7 +294,7 @@ impl BodyFields {
     pub(crate) fn finish(self) -> Result<(), BodyError> {
         for (field, value) in self.remaining.into_iter().filter(|(_, value)| !is_zero_value(value)) {
             match value {
-                Value::String(part) if ENTERPRISE_FIELDS.contains(&fold_name(&field).as_str()) => {
+                Value::String(part) if ENTERPRISE_FIELDS.iter().any(|name| is_same_name(&field, name)) => {
                     if part != "default" {
                         return Err(BodyError::EnterpriseOnly { field, part });
                     }
@@ -340,9 +342,10 @@ fn mismatch(field: &str, found: &Value, expected: &'static str) -> BodyError {
     BodyError::Type { field: field.to_owned(), found, expected }
 }
 
-/// A field name in lower case and without underscores.
-fn fold_name(name: &str) -> String {
-    name.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase()).collect()
+/// Whether the names of two fields differ only in case and underscores.
+fn is_same_name(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|name| name.bytes().filter(|byte| *byte != b'_'));
+    one.map(|byte| byte.to_ascii_lowercase()).eq(other.map(|byte| byte.to_ascii_lowercase()))
 }
 
 #[cfg(test)]

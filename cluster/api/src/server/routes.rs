@@ -294,8 +294,9 @@ pub(crate) enum RouteMatch<'a> {
 
 /// Looks up an encoded path for a request with this method.
 pub(crate) fn find<'a>(path: &'a str, method: &str) -> RouteMatch<'a> {
-    let cleaned = clean(path);
-    if cleaned != path {
+    let may_be_unclean =
+        !path.starts_with('/') || path.as_bytes().array_windows().any(|pair| matches!(pair, b"//" | b"/."));
+    if let Some(cleaned) = may_be_unclean.then(|| clean(path)).filter(|cleaned| cleaned != path) {
         return RouteMatch::Redirect(cleaned);
     }
     if let Some((route, tail)) = longest_match(path, method) {

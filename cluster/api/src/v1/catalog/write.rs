@@ -4,7 +4,7 @@
 //! texts are Consul's, since clients match them. Errors that depend on the catalog, such as a check of an unknown
 //! instance, arise when the command is applied.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 use usher_catalog::command::{Command, Deregistration, Registration};
 use usher_cluster::agent::Datacenter;
 use usher_model::{
@@ -165,11 +165,9 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
 }
 
 pub(crate) fn decode_service(mut fields: BodyFields) -> Result<Service, BodyError> {
-    let mut values = Map::new();
-    for field in SERVICE_FIELDS {
-        values.insert(field.api_name.to_owned(), fields.typed(field.api_name, field.key.value_type)?);
-    }
-    let definition = ServiceDefinition::from_fields(|field| values.remove(field.api_name).unwrap_or_default());
+    let values = SERVICE_FIELDS.iter().map(|field| fields.typed(field.api_name, field.key.value_type));
+    let mut values = values.collect::<Result<Vec<_>, _>>()?.into_iter();
+    let definition = ServiceDefinition::from_fields(|_| values.next().unwrap_or_default());
     let service = Service { modify_index: fields.unsigned("ModifyIndex")?, ..(&definition).into() };
     if service.priority.is_none() && definition.priority.is_some() {
         return Err(fields.mismatch("Priority", &definition.priority.into(), "uint16"));

@@ -84,7 +84,7 @@ fn socket_path(locality: &Option<Box<Locality>>) -> Option<Value> {
 
 impl ServiceDefinition {
     /// Builds a definition from the JSON values of its fields, `null` for those that are not set. A value of the wrong type
-    /// counts as not set.
+    /// counts as not set. The fields are asked for in the order of [`SERVICE_FIELDS`].
     pub fn from_fields(mut value: impl FnMut(&'static ServiceField) -> Value) -> Self {
         let mut definition = Self::default();
         SERVICE_FIELDS.iter().for_each(|field| (field.set)(&mut definition, &value(field)));
