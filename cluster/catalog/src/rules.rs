@@ -217,6 +217,14 @@ impl CompiledRules {
         self.may_read_all_services
     }
 
+    /// Whether a rule names some of the keys with this prefix, and not all. Otherwise the same rule decides about all.
+    pub(crate) fn has_key_rules_below(&self, prefix: &str) -> bool {
+        self.by_resource.get(&Resource::Key).is_some_and(|rules| {
+            let longer = rules.prefixes.iter().take_while(|(length, _)| *length > prefix.len());
+            rules.exact.keys().chain(longer.flat_map(|(_, rules)| rules.keys())).any(|name| name.starts_with(prefix))
+        })
+    }
+
     /// Whether the rules give a permission.
     pub fn allows(&self, permission: &Permission<'_>) -> bool {
         self.deciding_rule(permission).map_or_else(|| self.default_access(permission.resource), |rule| rule.access)

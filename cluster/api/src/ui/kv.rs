@@ -48,7 +48,9 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
     // A search goes through the folders below, too.
     let separator = if query.filter.is_empty() { "/" } else { "" };
     let is_listed = |key: &str| query.matches(&std::iter::once(key.strip_prefix(path).unwrap_or(key))) && may(key);
-    let mut names = if permitted.is_ok() { state.key_names(path, separator, is_listed).value } else { Vec::new() };
+    let varies_in = |folder: &str| cx.authorizer.has_key_rules_below(folder);
+    let mut names =
+        if permitted.is_ok() { state.key_names(path, separator, is_listed, varies_in).value } else { Vec::new() };
     names.sort_by_key(|name| !name.ends_with('/'));
     let content = html! {
         @if !path.is_empty() { (breadcrumbs(site, path)) }

@@ -509,6 +509,11 @@ impl Authorizer {
         }
     }
 
+    /// Whether the permissions may differ between the keys with this prefix.
+    pub fn has_key_rules_below(&self, prefix: &str) -> bool {
+        self.compiled_rules().is_some_and(|rules| rules.has_key_rules_below(prefix))
+    }
+
     /// Whether listing keys needs a permission of its own.
     pub fn has_key_list_policy(&self) -> bool {
         let settings = &self.0.resolver.settings;

@@ -99,6 +99,20 @@ fn writing_a_prefix_needs_every_rule_below_it() {
 }
 
 #[test]
+fn keys_of_a_folder_differ_only_by_rules_within_it() {
+    for (rule, differ) in [
+        ("key_prefix a read", false),
+        ("key_prefix a/ read", false),
+        ("key_prefix b/c read", false),
+        ("service a/b read", false),
+        ("key_prefix a/b read", true),
+        ("key a/ read", true),
+    ] {
+        assert_eq!(compile_rules(&[rule], AccessLevel::Deny).has_key_rules_below("a/"), differ, "{rule}");
+    }
+}
+
+#[test]
 fn access_control_itself_is_denied_by_default() {
     let open = compile_rules(&[], AccessLevel::Write);
     assert!(open.allows(&Permission::write(Resource::Operator, "")) && open.may_read_all_nodes());

@@ -12,6 +12,7 @@
 mod operation;
 mod pair;
 mod table;
+mod tree;
 
 pub(crate) use self::table::KvTable;
 pub use self::{

@@ -1,46 +1,59 @@
-//! The table of keys: a persistent B-tree that is searched by keys, each of which is stored once.
+//! The table of keys: the pairs, and the keys that were removed.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::sync::Arc;
 
-use equivalent::{Comparable, Equivalent};
-use imbl::OrdSet;
-
-use super::KvPair;
+use super::{KvPair, tree::KvTree};
 use crate::tombstones::Tombstones;
 
 /// All keys, and the removal indexes of deleted ones. A clone shares everything.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KvTable {
-    pairs: OrdSet<KvEntry>,
+    pairs: KvTree,
+    len: usize,
     pub(crate) tombstones: Tombstones,
 }
 
 impl KvTable {
     /// Number of keys.
     pub(crate) fn len(&self) -> usize {
-        self.pairs.len()
+        self.len
     }
 
     /// The pair with that key.
     pub(crate) fn get(&self, key: &str) -> Option<&Arc<KvPair>> {
-        self.pairs.get(&KeyRef(key)).map(|entry| &entry.0)
+        self.pairs.get(key)
     }
 
     /// The pairs whose key begins with `prefix`, in order.
     pub(crate) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<KvPair>> {
-        let from = self.pairs.range::<_, KeyRef<'_>>(KeyRef(prefix)..);
-        from.map(|entry| &entry.0).take_while(move |pair| pair.key.starts_with(prefix))
+        self.with_prefix_after(prefix, None)
+    }
+
+    /// The same, from behind the keys of a `folder` that has the prefix.
+    pub(crate) fn with_prefix_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        folder: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Arc<KvPair>> {
+        let skipped = move |key: &str| folder.map_or(key < prefix, |folder| key < folder || key.starts_with(folder));
+        self.pairs.iter_after(skipped).take_while(move |pair| pair.key.starts_with(prefix))
+    }
+
+    /// Index of the last change or removal of a key with `prefix`.
+    pub(crate) fn index_for_prefix(&self, prefix: &str) -> u64 {
+        self.pairs.highest_index(prefix).max(self.tombstones.index_for_prefix(prefix))
     }
 
     /// Adds a key or replaces it.
     pub(crate) fn put(&mut self, pair: Arc<KvPair>) {
         self.tombstones.remove(&pair.key);
-        self.pairs.insert(KvEntry(pair));
+        self.len += usize::from(self.pairs.put(pair).is_none());
     }
 
     /// Removes a key at `index`. Returns the removed pair.
     pub(crate) fn remove(&mut self, key: &str, index: u64) -> Option<Arc<KvPair>> {
-        let KvEntry(pair) = self.pairs.remove(&KeyRef(key))?;
+        let pair = self.pairs.remove(key)?;
+        self.len -= 1;
         self.tombstones.insert(Arc::from(key), index);
         Some(pair)
     }
@@ -50,44 +63,5 @@ impl PartialEq for KvTable {
     fn eq(&self, other: &Self) -> bool {
         self.tombstones == other.tombstones
             && (self.pairs.ptr_eq(&other.pairs) || self.with_prefix("").eq(other.with_prefix("")))
-    }
-}
-
-/// A pair that is compared by its key.
-#[derive(Clone, Debug)]
-struct KvEntry(Arc<KvPair>);
-
-/// A borrowed key, to search the table with.
-struct KeyRef<'a>(&'a str);
-
-impl Ord for KvEntry {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.0.key.cmp(&other.0.key)
-    }
-}
-
-impl PartialOrd for KvEntry {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for KvEntry {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.key == other.0.key
-    }
-}
-
-impl Eq for KvEntry {}
-
-impl Equivalent<KvEntry> for KeyRef<'_> {
-    fn equivalent(&self, entry: &KvEntry) -> bool {
-        *self.0 == *entry.0.key
-    }
-}
-
-impl Comparable<KvEntry> for KeyRef<'_> {
-    fn compare(&self, entry: &KvEntry) -> Ordering {
-        self.0.cmp(&entry.0.key)
     }
 }

@@ -1,6 +1,6 @@
 //! Reads of keys. Each returns the index that a blocking query continues from, which moves only with the keys it reads.
 
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
 use super::Indexed;
 use crate::{kv::KvPair, state::CatalogState};
@@ -16,25 +16,40 @@ impl CatalogState {
 
     /// All keys with `prefix`, in order (`Topic::KeyPrefix`).
     pub fn keys_with_prefix(&self, prefix: &str) -> Indexed<Vec<Arc<KvPair>>> {
-        let pairs: Vec<_> = self.kv.with_prefix(prefix).cloned().collect();
-        let index = pairs.iter().map(|pair| pair.modify_index).max().unwrap_or_default();
-        Indexed::new(index.max(self.kv.tombstones.index_for_prefix(prefix)), pairs)
+        Indexed::new(self.kv.index_for_prefix(prefix), self.kv.with_prefix(prefix).cloned().collect())
     }
 
     /// Names of the keys with `prefix`, in order (`Topic::KeyPrefix`). Keys with a `separator` behind the prefix are
-    /// cut after it, and equal results are merged; an empty separator cuts nothing. Keys for which `include` returns false
-    /// are left out.
-    pub fn key_names(&self, prefix: &str, separator: &str, include: impl Fn(&str) -> bool) -> Indexed<Vec<String>> {
-        let mut index = self.kv.tombstones.index_for_prefix(prefix);
-        let mut names: Vec<String> = Vec::new();
-        for pair in self.kv.with_prefix(prefix) {
-            index = index.max(pair.modify_index);
-            let name = cut_at_separator(&pair.key, prefix.len(), separator);
-            if names.last().is_none_or(|last| last != name) && include(&pair.key) {
-                names.push(name.to_owned());
+    /// cut after it, and listed once as a folder; an empty separator cuts nothing.
+    ///
+    /// Keys for which `include` returns false are left out. `varies_in` tells whether its result may differ between the keys
+    /// of a folder. Only then is more of the folder read than its first keys, until one is included.
+    pub fn key_names(
+        &self,
+        prefix: &str,
+        separator: &str,
+        include: impl Fn(&str) -> bool,
+        varies_in: impl Fn(&str) -> bool,
+    ) -> Indexed<Vec<String>> {
+        let mut names = Vec::new();
+        let mut pairs = self.kv.with_prefix_after(prefix, None).peekable();
+        while let Some(first) = pairs.next() {
+            let folder = folder_of(&first.key, prefix.len(), separator);
+            let mut is_included = include(&first.key);
+            if let Some(folder) = folder {
+                let is_inside = |pair: &&Arc<KvPair>| pair.key.starts_with(folder);
+                if !is_included && varies_in(folder) {
+                    is_included = iter::from_fn(|| pairs.next_if(is_inside)).any(|pair| include(&pair.key));
+                }
+                if pairs.peek().is_some_and(is_inside) {
+                    pairs = self.kv.with_prefix_after(prefix, Some(folder)).peekable();
+                }
+            }
+            if is_included {
+                names.push(folder.unwrap_or(&first.key).to_owned());
             }
         }
-        Indexed::new(index, names)
+        Indexed::new(self.kv.index_for_prefix(prefix), names)
     }
 
     /// Number of keys.
@@ -44,10 +59,7 @@ impl CatalogState {
 }
 
 /// The part of `key` up to and including the first `separator` behind its first `from` bytes.
-fn cut_at_separator<'a>(key: &'a str, from: usize, separator: &str) -> &'a str {
-    if separator.is_empty() {
-        return key;
-    }
-    let rest = key.get(from..).unwrap_or_default();
-    rest.find(separator).and_then(|at| key.get(..from + at + separator.len())).unwrap_or(key)
+fn folder_of<'a>(key: &'a str, from: usize, separator: &str) -> Option<&'a str> {
+    let at = key.get(from..)?.find(separator).filter(|_| !separator.is_empty())?;
+    key.get(..from + at + separator.len())
 }

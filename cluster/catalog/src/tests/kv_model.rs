@@ -230,7 +230,7 @@ fn run(commands: Vec<Command>) {
                 indexes.insert(prefix, log.index);
             }
             assert_eq!(log.state.keys_with_prefix(prefix).index, indexes[prefix], "{prefix:?} after {command:?}");
-            assert_eq!(log.state.key_names(prefix, "/", |_| true).index, indexes[prefix]);
+            assert_eq!(log.state.key_names(prefix, "/", |_| true, |_| false).index, indexes[prefix]);
         }
         for key in KEYS {
             let (was, is) = (model_before.keys.get(key), model.keys.get(key));
@@ -284,8 +284,30 @@ fn names_up_to_a_separator() {
         ("dir/", "o", vec!["dir/o", "dir/sub/three", "dir/two"]),
         ("none", "/", vec![]),
     ] {
-        assert_eq!(log.state.key_names(prefix, separator, |_| true).value, expected, "{prefix:?} {separator:?}");
+        assert_eq!(
+            log.state.key_names(prefix, separator, |_| true, |_| false).value,
+            expected,
+            "{prefix:?} {separator:?}"
+        );
     }
+}
+
+#[test]
+fn a_folder_is_read_only_until_it_is_decided() {
+    let mut log = TestLog::default();
+    for folder in ["all", "hidden", "one"] {
+        let set = |number| TxnOp::Key(key(KvVerb::Set, &format!("{folder}/{number:03}"), "v"));
+        assert!(log.apply(Command::Transaction((0..300).map(set).collect())).0.is_ok());
+    }
+    let read = std::cell::RefCell::new(Vec::new());
+    let include = |key: &str| {
+        read.borrow_mut().push(key.to_owned());
+        key.starts_with("all/") || key == "one/002"
+    };
+    let found = log.state.key_names("", "/", include, |folder| folder == "one/");
+    assert_eq!((found.index, found.value), (3, vec!["all/".to_owned(), "one/".to_owned()]));
+    assert_eq!(read.take(), ["all/000", "hidden/000", "one/000", "one/001", "one/002"]);
+    assert_eq!(log.state.key_names("h", "/", |_| true, |_| false).index, 2);
 }
 
 #[test]
