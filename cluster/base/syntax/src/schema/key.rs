@@ -215,10 +215,9 @@ impl KeyTable {
         if !self.any_style {
             return false;
         }
-        let fold = |text: &str| -> Vec<u8> {
-            text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()).collect()
-        };
-        fold(known) == fold(given)
+        let [known, given] =
+            [known, given].map(|text| text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()));
+        known.eq(given)
     }
 }
 

@@ -10,10 +10,15 @@
 
 pub mod key;
 
+use std::fmt;
+
 use serde_json::{Map, Number, Value};
 
 use self::key::{KeyEffect, KeyTable, SettingKey, ValueType};
 use crate::{duration, values::did_you_mean};
+
+/// Maximum number of unknown keys that an error names.
+const MAX_UNKNOWN_KEYS: usize = 32;
 
 /// The source of a value, where files and HTTP bodies follow different rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,11 +73,11 @@ pub struct NormalisedObject {
     pub ineffective: Vec<IneffectiveKey>,
 }
 
-/// Validates `value` by `table` and returns its canonical form. Reports all unknown keys at once, but only the first
+/// Validates `value` by `table` and returns its canonical form. Reports several unknown keys at once, but only the first
 /// wrong type.
 pub fn normalise(value: &Value, table: &KeyTable, source: InputSource) -> Result<NormalisedObject, SchemaError> {
     let mut normaliser = Normaliser { source, unknown: Vec::new(), ineffective: Vec::new() };
-    let value = match normaliser.table(value, table, "")? {
+    let value = match normaliser.table(value, table, KeyPath::Top)? {
         Value::Object(map) => map,
         _ => Map::new(),
     };
@@ -82,6 +87,26 @@ pub fn normalise(value: &Value, table: &KeyTable, source: InputSource) -> Result
     Ok(NormalisedObject { value, ineffective: normaliser.ineffective })
 }
 
+/// The place of a value. It becomes text only for a message, since a long key may have many values below it.
+#[derive(Clone, Copy)]
+enum KeyPath<'a> {
+    Top,
+    Field(&'a Self, &'a str),
+    /// A key or a position, in brackets.
+    Item(&'a Self, &'a dyn fmt::Display),
+}
+
+impl fmt::Display for KeyPath<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Top => formatter.write_str("the top level"),
+            Self::Field(Self::Top, name) => formatter.write_str(name),
+            Self::Field(parent, name) => write!(formatter, "{parent}.{name}"),
+            Self::Item(parent, key) => write!(formatter, "{parent}[{key}]"),
+        }
+    }
+}
+
 struct Normaliser {
     source: InputSource,
     unknown: Vec<UnknownKey>,
@@ -89,38 +114,40 @@ struct Normaliser {
 }
 
 impl Normaliser {
-    fn table(&mut self, value: &Value, table: &KeyTable, path: &str) -> Result<Value, SchemaError> {
+    fn table(&mut self, value: &Value, table: &KeyTable, path: KeyPath<'_>) -> Result<Value, SchemaError> {
         let object = match self.unwrap_one(value) {
             Value::Object(object) => object,
             other => return Err(wrong_type(path, "a map", other)),
         };
         let mut result = Map::new();
         for (name, value) in object {
-            let path = join(path, name);
+            let path = KeyPath::Field(&path, name);
             let Some(key) = table.find(name) else {
-                let suggestion = did_you_mean(name, table.keys().map(|key| key.name));
-                self.unknown.push(UnknownKey { path, suggestion });
+                if self.unknown.len() < MAX_UNKNOWN_KEYS {
+                    let suggestion = did_you_mean(name, table.keys().map(|key| key.name));
+                    self.unknown.push(UnknownKey { path: path.to_string(), suggestion });
+                }
                 continue;
             };
             if !matches!(key.effect, KeyEffect::Used | KeyEffect::Ignored) && !value.is_null() {
-                self.ineffective.push(IneffectiveKey { path: path.clone(), effect: key.effect });
+                self.ineffective.push(IneffectiveKey { path: path.to_string(), effect: key.effect });
             }
             if let (InputSource::Api, KeyEffect::Enterprise, Some(part)) = (self.source, key.effect, value.as_str())
                 && !matches!(part, "" | "default")
             {
-                return Err(SchemaError::EnterpriseOnly { path, part: part.to_owned() });
+                return Err(SchemaError::EnterpriseOnly { path: path.to_string(), part: part.to_owned() });
             }
             // `null` counts as absent, and a value of any type has no effect.
             if value.is_null() || matches!(key.value_type, ValueType::Any) {
                 continue;
             }
-            let value = self.value(value, key.value_type, &path)?;
+            let value = self.value(value, key.value_type, path)?;
             result.insert(key.name.to_owned(), value);
         }
         Ok(Value::Object(result))
     }
 
-    fn value(&mut self, value: &Value, kind: ValueType, path: &str) -> Result<Value, SchemaError> {
+    fn value(&mut self, value: &Value, kind: ValueType, path: KeyPath<'_>) -> Result<Value, SchemaError> {
         match kind {
             ValueType::Any => Ok(Value::Null),
             ValueType::Object(table) => self.table(value, table, path),
@@ -146,7 +173,7 @@ impl Normaliser {
         }
     }
 
-    fn texts(&mut self, value: &Value, path: &str) -> Result<Value, SchemaError> {
+    fn texts(&mut self, value: &Value, path: KeyPath<'_>) -> Result<Value, SchemaError> {
         self.list(value, "a list of strings", path, |normaliser, item, path| {
             normaliser.scalar(item, ValueType::String, path)
         })
@@ -156,8 +183,8 @@ impl Normaliser {
         &mut self,
         value: &Value,
         expected: &'static str,
-        path: &str,
-        mut item: impl FnMut(&mut Self, &Value, &str) -> Result<Value, SchemaError>,
+        path: KeyPath<'_>,
+        mut item: impl FnMut(&mut Self, &Value, KeyPath<'_>) -> Result<Value, SchemaError>,
     ) -> Result<Value, SchemaError> {
         let items = match value {
             Value::Array(items) => items.as_slice(),
@@ -170,7 +197,7 @@ impl Normaliser {
             if value.is_null() {
                 continue;
             }
-            result.push(item(self, value, &format!("{path}[{number}]"))?);
+            result.push(item(self, value, KeyPath::Item(&path, &number))?);
         }
         Ok(Value::Array(result))
     }
@@ -178,8 +205,8 @@ impl Normaliser {
     fn map(
         &mut self,
         value: &Value,
-        path: &str,
-        mut item: impl FnMut(&mut Self, &Value, &str) -> Result<Value, SchemaError>,
+        path: KeyPath<'_>,
+        mut item: impl FnMut(&mut Self, &Value, KeyPath<'_>) -> Result<Value, SchemaError>,
     ) -> Result<Value, SchemaError> {
         let object = match self.unwrap_one(value) {
             Value::Object(object) => object,
@@ -188,13 +215,13 @@ impl Normaliser {
         let mut result = Map::new();
         for (name, value) in object {
             if !value.is_null() {
-                result.insert(name.clone(), item(self, value, &format!("{path}[{name}]"))?);
+                result.insert(name.clone(), item(self, value, KeyPath::Item(&path, name))?);
             }
         }
         Ok(Value::Object(result))
     }
 
-    fn scalar(&mut self, value: &Value, kind: ValueType, path: &str) -> Result<Value, SchemaError> {
+    fn scalar(&mut self, value: &Value, kind: ValueType, path: KeyPath<'_>) -> Result<Value, SchemaError> {
         let value = self.unwrap_one(value);
         let fits = match kind {
             ValueType::Bool => value.as_bool().map(Value::from),
@@ -207,10 +234,10 @@ impl Normaliser {
         fits.ok_or_else(|| wrong_type(path, kind.expected(), value))
     }
 
-    fn duration(&self, value: &Value, path: &str) -> Result<Value, SchemaError> {
+    fn duration(&self, value: &Value, path: KeyPath<'_>) -> Result<Value, SchemaError> {
         if let Value::String(text) = value {
             let nanoseconds = duration::parse(text)
-                .map_err(|error| SchemaError::Duration { path: path.to_owned(), problem: error.to_string() })?;
+                .map_err(|error| SchemaError::Duration { path: path.to_string(), problem: error.to_string() })?;
             return Ok(Value::from(nanoseconds));
         }
         if self.source == InputSource::Api
@@ -268,7 +295,7 @@ impl ValueType {
     }
 }
 
-fn wrong_type(path: &str, expected: &'static str, found: &Value) -> SchemaError {
+fn wrong_type(path: KeyPath<'_>, expected: &'static str, found: &Value) -> SchemaError {
     let found = match found {
         Value::Null => "null",
         Value::Bool(_) => "a boolean",
@@ -277,12 +304,7 @@ fn wrong_type(path: &str, expected: &'static str, found: &Value) -> SchemaError 
         Value::Array(_) => "a list",
         Value::Object(_) => "a map",
     };
-    let path = if path.is_empty() { "the top level" } else { path };
-    SchemaError::WrongType { path: path.to_owned(), expected, found }
-}
-
-fn join(path: &str, name: &str) -> String {
-    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
+    SchemaError::WrongType { path: path.to_string(), expected, found }
 }
 
 impl KeyTable {
@@ -310,15 +332,15 @@ impl KeyTable {
 
     /// Checks that the numbers in `value`, which is normalised by this table, are in range. The error names the key.
     pub fn check_ranges(&self, value: &Map<String, Value>) -> Result<(), String> {
-        self.check_ranges_at("", value)
+        self.check_ranges_at(KeyPath::Top, value)
     }
 
-    fn check_ranges_at(&self, path: &str, value: &Map<String, Value>) -> Result<(), String> {
+    fn check_ranges_at(&self, path: KeyPath<'_>, value: &Map<String, Value>) -> Result<(), String> {
         for (name, value) in value {
             let Some(key) = self.find(name) else { continue };
-            let path = join(path, name);
+            let path = KeyPath::Field(&path, name);
             match (key.value_type, value) {
-                (ValueType::Object(table), Value::Object(value)) => table.check_ranges_at(&path, value)?,
+                (ValueType::Object(table), Value::Object(value)) => table.check_ranges_at(path, value)?,
                 (ValueType::Int, value) => {
                     let wrong = value.as_i64().and_then(|number| Some((number, key.violated_bound(number)?)));
                     if let Some((number, bound)) = wrong {
