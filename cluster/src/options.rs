@@ -71,7 +71,7 @@ pub struct Options {
     pub raft: RaftTuning,
     /// How long a request waits for a leader.
     pub rpc_hold: Duration,
-    pub services: Vec<ServiceDefinition>,
+    pub services: Arc<[ServiceDefinition]>,
     pub checks: Vec<CheckSpec>,
     pub health: usher_local::health::Options,
     /// Whether checks from configuration files may run commands.
@@ -142,7 +142,7 @@ impl Default for Options {
             tagged_addresses: BTreeMap::new(),
             raft: RaftTuning::default(),
             rpc_hold: Duration::from_secs(7),
-            services: Vec::new(),
+            services: Arc::default(),
             checks: Vec::new(),
             health: usher_local::health::Options::default(),
             enable_local_script_checks: false,

@@ -338,7 +338,7 @@ impl RunningAgent {
         let forward_sockets = self.forwards.open(&next, Vec::new())?;
         let audit = reopen_audit_log(self.log.clone(), next.audit.clone(), self.audit_gaps.clone()).await?;
         let declared = ReloadableConfig {
-            services: next.agent.services.clone(),
+            services: next.agent.services.to_vec(),
             checks: next.agent.checks.clone(),
             node_meta: next.agent.node_meta.clone(),
             discard_check_output: next.agent.health.discard_output,

@@ -6,7 +6,6 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use serde_json::{Map, Value};
 use usher_cluster::agent::Options;
-use usher_model::check::CheckSpec;
 use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
 use super::{
@@ -25,7 +24,7 @@ const COORDINATE_PERIOD_DEV: Duration = Duration::from_millis(100);
 
 /// Builds the configuration from the merged settings.
 pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> Result<Config, ConfigError> {
-    let MergedConfig { mut value, mut warnings, refused_definitions, contents, .. } = merged;
+    let MergedConfig { mut value, services, checks, mut warnings, refused_definitions, contents, .. } = merged;
     let mut settings = parse_settings(&mut value, host)?;
     system::check_settings(&settings)?;
     let https = tls::https_options(&settings, &mut warnings)?;
@@ -42,12 +41,13 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> 
     let addresses = ListenAddresses::build(&settings, host, &mut warnings)?;
     warn_unused_ports(&settings.ports, dev, &mut warnings);
     dns::warn_of_conflicts(&settings, &mut warnings);
+    let parsed = Options { services: services.into(), checks, ..part_options(&value, Options::default())? };
     let mut agent = Options {
         data_dir,
         bootstrap_expect,
         tagged_addresses: listen::tagged_addresses(&settings, host, &mut warnings)?,
         coordinate_period: if dev { COORDINATE_PERIOD_DEV } else { COORDINATE_PERIOD },
-        ..agent_options(part_options(&value, Options::default())?, &settings, &addresses, &mut warnings)?
+        ..agent_options(parsed, &settings, &addresses, &mut warnings)?
     };
     agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
     warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
@@ -119,10 +119,8 @@ fn agent_options(
 ) -> Result<Options, ConfigError> {
     let allow_remote_scripts = settings.enable_script_checks;
     let allow_local_scripts = allow_remote_scripts || settings.enable_local_script_checks;
-    let services = definitions::services(settings)?;
-    let checks: Vec<CheckSpec> = settings.checks.iter().cloned().map(CheckSpec::from).collect();
     // Scripts that are not allowed stop the start: they are more than a slip in one definition.
-    let disallowed = definitions::disallowed_scripts(&services, &checks, allow_local_scripts);
+    let disallowed = definitions::disallowed_scripts(&parsed.services, &parsed.checks, allow_local_scripts);
     if !disallowed.is_empty() {
         return Err(ConfigError::Refused(disallowed));
     }
@@ -140,8 +138,6 @@ fn agent_options(
         serf_lan_port: settings.ports.serf_lan,
         serf_wan_port: enabled_port(settings.ports.serf_wan),
         node_meta: settings.node_meta.clone(),
-        services,
-        checks,
         health: health::complete(parsed.health.clone(), settings)?,
         enable_local_script_checks: allow_local_scripts,
         enable_remote_script_checks: allow_remote_scripts,

@@ -1,18 +1,13 @@
 //! Services and checks in configuration files. Pure.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use usher_local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
 use usher_model::{
-    HealthStatus, INVALID_DEFINITIONS, ServiceDefinition,
-    check::CheckSpec,
-    definition::service_from_normalised,
-    discoverability::DottedNames,
-    service::meta::{MetaOwner, validate_meta},
+    HealthStatus, INVALID_DEFINITIONS, ServiceDefinition, check::CheckSpec, discoverability::DottedNames,
 };
-use usher_syntax::schema::InputSource;
 
-use super::{ConfigError, SourceContent, Warning, invalid, keys::Settings};
+use super::{SourceContent, Warning};
 
 /// Maximum number of invalid definitions that are reported to the catalog, and of characters of each. The log has all.
 const MAX_REPORTED: usize = 20;
@@ -20,40 +15,18 @@ const MAX_REPORTED_CHARS: usize = 400;
 /// TTL of the check that reports them: longer than an agent runs.
 const REPORT_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// Definitions of services, which are validated except for their checks.
-pub(crate) fn services(settings: &Settings) -> Result<Vec<ServiceDefinition>, ConfigError> {
-    let mut services = Vec::with_capacity(settings.services.len());
-    for service in &settings.services {
-        let service = service_from_normalised(service.0.clone(), InputSource::File);
-        if service.weights.is_some_and(|weights| weights.passing < 1) {
-            let text =
-                format!("Invalid weight definition for service {}: Passing must be greater than 0", service.name);
-            return Err(invalid(text));
-        }
-        if service.weights.is_some_and(|weights| weights.warning < 0) {
-            let text = format!(
-                "Invalid weight definition for service {}: Warning must be greater or equal than 0",
-                service.name
-            );
-            return Err(invalid(text));
-        }
-        validate_meta(&service.meta, MetaOwner::Instance)
-            .map_err(|problem| invalid(format!("invalid meta for service {}: {problem}", service.name)))?;
-        services.push(service);
-    }
-    Ok(services)
-}
-
 /// Warnings of services that DNS cannot answer as they are meant, each with its source.
 pub(crate) fn warnings(
     services: &[ServiceDefinition],
     contents: &[SourceContent],
     dotted_names: DottedNames,
 ) -> Vec<Warning> {
+    let sources: HashMap<&String, &String> =
+        contents.iter().flat_map(|content| content.services.iter().map(|id| (id, &content.source))).collect();
     let of_service = |service: &ServiceDefinition| {
         let id = if service.id.is_empty() { &service.name } else { &service.id };
-        let with_source = |warning: String| match contents.iter().rfind(|content| content.services.contains(id)) {
-            Some(content) => Warning(format!("{}: {warning}", content.source)),
+        let with_source = |warning: String| match sources.get(id) {
+            Some(source) => Warning(format!("{source}: {warning}")),
             None => Warning(warning),
         };
         service_warnings(service, dotted_names).into_iter().map(with_source).collect::<Vec<_>>()

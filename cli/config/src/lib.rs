@@ -167,7 +167,7 @@ pub struct Config {
     pub refused_definitions: Vec<String>,
     /// Definitions by source. Empty after a reload.
     pub contents: Vec<SourceContent>,
-    /// The merged settings, by canonical name.
+    /// The merged settings by canonical name, without services and checks.
     values: Map<String, Value>,
     /// The host's interfaces, from which addresses were resolved.
     interfaces: Vec<address::HostInterface>,

@@ -7,6 +7,7 @@
 //! ```
 
 use serde_json::{Map, Value};
+use usher_model::INVALID_DEFINITIONS;
 
 use super::{
     AgentFlags, Config, ConfigError, build, dns,
@@ -15,6 +16,9 @@ use super::{
     load_strict,
     sources::MergedConfig,
 };
+
+/// The value that is shown for a setting that was removed.
+const DEFAULT: &str = "its default";
 
 /// A setting that a reload found changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,16 +31,31 @@ pub struct SettingChange {
     pub in_force: bool,
 }
 
+impl SettingChange {
+    fn of_list(setting: &str, len: usize) -> Self {
+        let value = if len == 0 { DEFAULT.to_owned() } else { format!("{len} in all") };
+        Self { setting: setting.to_owned(), value, in_force: true }
+    }
+}
+
 impl Config {
     /// Reads everything that `flags` name again. Returns the configuration that is in force from then on, and the changes.
     pub fn reload(&self, flags: &AgentFlags) -> Result<(Self, Vec<SettingChange>), ConfigError> {
         let wanted = load_strict(flags)?;
         let value = merge_reloadable(AGENT_TABLE, &self.values, &wanted.values);
-        let merged = MergedConfig { value, ..MergedConfig::default() };
+        let (services, checks) = (wanted.agent.services.to_vec(), wanted.agent.checks);
+        let merged = MergedConfig { value, services, checks, ..MergedConfig::default() };
         let next = Self { warnings: wanted.warnings, ..build::build(merged, self.dev, &self.interfaces)? };
         dns::check_emptied_zones(&self.dns.policy.zones, &next.dns.policy.zones)?;
         let mut changes = Vec::new();
         collect_changes(AGENT_TABLE, "", [&self.values, &next.values, &wanted.values], &mut changes);
+        let (before, after) = (&self.agent, &next.agent);
+        if before.services != after.services {
+            changes.push(SettingChange::of_list("services", after.services.len()));
+        }
+        if before.checks.iter().filter(|check| check.id != INVALID_DEFINITIONS).ne(&after.checks) {
+            changes.push(SettingChange::of_list("checks", after.checks.len()));
+        }
         Ok((next, changes))
     }
 }
@@ -80,7 +99,7 @@ fn collect_changes(
             collect_changes(table, &format!("{setting}."), [&old, &now, &new], changes);
         } else if before != wanted {
             let value = match wanted {
-                None => "its default".to_owned(),
+                None => DEFAULT.to_owned(),
                 Some(_) if key.secret => "hidden".to_owned(),
                 Some(value) => key.value_type.format_value(value),
             };

@@ -4,8 +4,8 @@
 //!   defaults ◄ dev defaults ◄ lists from flags ◄ files, folders ◄ variables ◄ values from flags ◄ -hcl
 //! ```
 //!
-//! Each source is parsed and validated alone, so that an error names its file, and then merged. A single `service` or
-//! `check` is appended to the list of all services or checks.
+//! Each source is parsed and validated alone, so that an error names its file, and then merged. Services and checks
+//! become definitions at once, which take a fraction of the memory of their JSON values.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -33,13 +33,16 @@ use super::{
 /// The merged settings, with canonical names and valid types.
 #[derive(Debug, Default)]
 pub struct MergedConfig {
+    /// All but services and checks.
     pub(crate) value: Map<String, Value>,
+    pub(crate) services: Vec<ServiceDefinition>,
+    pub(crate) checks: Vec<CheckSpec>,
     pub(crate) warnings: Vec<Warning>,
     /// Services and checks that cannot be registered, with source and reason.
     pub(crate) refused_definitions: Vec<String>,
     /// Definitions by file, and by text from flags.
     pub(crate) contents: Vec<SourceContent>,
-    /// Whether refused definitions stay in `value`. Otherwise they are left out.
+    /// Whether refused definitions stay in `services`. Otherwise they are left out.
     pub(crate) keep_refused: bool,
     /// Sources of services and checks by their kind and ID.
     pub(crate) declared: BTreeMap<(&'static str, String), String>,
@@ -99,12 +102,7 @@ pub fn load_services(
     if to_register && !merged.refused_definitions.is_empty() {
         return Err(ConfigError::Refused(merged.refused_definitions));
     }
-    let Some(Value::Array(items)) = merged.value.remove("services") else { return Ok((Vec::new(), merged.warnings)) };
-    let services = items.into_iter().filter_map(|item| match item {
-        Value::Object(object) => Some(service_from_normalised(object, InputSource::File)),
-        _ => None,
-    });
-    Ok((services.collect(), merged.warnings))
+    Ok((merged.services, merged.warnings))
 }
 
 /// Default values of the settings in `table`.
@@ -180,7 +178,7 @@ impl MergedConfig {
                 items.push(one);
             }
         }
-        let content = self.check_definitions(name, &mut normalised.value);
+        let content = self.take_definitions(name, &mut normalised.value);
         AGENT_TABLE.merge(&mut self.value, normalised.value);
         self.warnings.extend(normalised.ineffective.iter().map(|unused| Warning::unused(name, unused)));
         Ok(content)
@@ -188,56 +186,42 @@ impl MergedConfig {
 }
 
 impl MergedConfig {
-    /// Collects definitions that cannot be registered, and warns of checks that can never pass. Scripts are allowed at
-    /// this point, because whether they may run is known only after the merge.
-    fn check_definitions(&mut self, source: &str, value: &mut Map<String, Value>) -> SourceContent {
-        let is_definition = |key: &String| matches!(key.as_str(), "services" | "checks");
-        let settings = value.keys().filter(|key| !is_definition(key)).cloned().collect();
+    /// Moves the services and checks out of a source's value. Records those that cannot be registered, and warns of checks
+    /// that can never pass. Scripts are allowed at this point, because whether they may run is known only after the merge.
+    fn take_definitions(&mut self, source: &str, value: &mut Map<String, Value>) -> SourceContent {
+        let [services, checks] = ["services", "checks"].map(|list| objects(value.shift_remove(list)));
+        let settings = value.keys().cloned().collect();
         let mut content = SourceContent { source: source.to_owned(), settings, ..SourceContent::default() };
-        self.retain_valid(value, "services", |merged, item, number| {
-            let service = service_from_normalised(item.clone(), InputSource::File);
+        for (number, item) in services.enumerate() {
+            let service = service_from_normalised(item, InputSource::File);
             let location = location(source, "service", &service.name, number);
-            service.checks.iter().for_each(|check| merged.warn_if_hopeless(&location, check));
-            validate_declared_service(&service, true)
-                .map_err(|error| format!("{location}: {error}{}", interval_hint(&service.checks)))?;
+            if let Err(error) = validate_declared_service(&service, true) {
+                self.refused_definitions.push(format!("{location}: {error}{}", interval_hint(&service.checks)));
+                self.services.extend(self.keep_refused.then_some(service));
+                continue;
+            }
+            service.checks.iter().for_each(|check| self.warn_if_hopeless(&location, check));
             content.service_checks += service.checks.len();
-            let id = if service.id.is_empty() { service.name } else { service.id };
-            merged.warn_if_declared("service", &id, source);
-            content.services.push(id);
-            Ok(())
-        });
-        self.retain_valid(value, "checks", |merged, item, number| {
-            let check = check_from_normalised(item);
+            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            self.warn_if_declared("service", id, source);
+            content.services.push(id.clone());
+            self.services.push(service);
+        }
+        for (number, item) in checks.enumerate() {
+            let check = check_from_normalised(&item);
             let location =
                 location(source, "check", if check.name.is_empty() { &check.id } else { &check.name }, number);
-            merged.warn_if_hopeless(&location, &check);
-            validate_declared_check(&check, true)
-                .map_err(|error| format!("{location}: {error}{}", interval_hint([&check])))?;
-            let id = if check.id.is_empty() { check.name } else { check.id };
-            merged.warn_if_declared("check", &id, source);
-            content.checks.push(id);
-            Ok(())
-        });
+            if let Err(error) = validate_declared_check(&check, true) {
+                self.refused_definitions.push(format!("{location}: {error}{}", interval_hint([&check])));
+                continue;
+            }
+            self.warn_if_hopeless(&location, &check);
+            let id = if check.id.is_empty() { &check.name } else { &check.id };
+            self.warn_if_declared("check", id, source);
+            content.checks.push(id.clone());
+            self.checks.push(check);
+        }
         content
-    }
-
-    /// Checks each definition in a list. Those that are refused are recorded, and leave the list unless they are kept.
-    fn retain_valid(
-        &mut self,
-        value: &mut Map<String, Value>,
-        list: &str,
-        mut check: impl FnMut(&mut Self, &Map<String, Value>, usize) -> Result<(), String>,
-    ) {
-        let Some(Value::Array(items)) = value.get_mut(list) else { return };
-        let mut number = 0;
-        items.retain(|item| {
-            let Some(definition) = item.as_object() else { return true };
-            let refused = check(self, definition, number).err();
-            number += 1;
-            let is_valid = refused.is_none();
-            self.refused_definitions.extend(refused);
-            is_valid || self.keep_refused
-        });
     }
 
     /// Warns of a definition that replaces an earlier one.
@@ -254,6 +238,12 @@ impl MergedConfig {
         let warning = |problem| Warning(format!("{location}: a check can never pass: {problem}"));
         self.warnings.extend(usher_probe::validate(check).err().map(warning));
     }
+}
+
+/// The objects in a list.
+fn objects(list: Option<Value>) -> impl Iterator<Item = Map<String, Value>> {
+    let items = if let Some(Value::Array(items)) = list { items } else { Vec::new() };
+    items.into_iter().filter_map(|item| if let Value::Object(object) = item { Some(object) } else { None })
 }
 
 /// Advice for a check that lacks its interval. Flags and labels have a default, files have none in Consul.
@@ -323,7 +313,9 @@ mod tests {
 
     #[test]
     fn json_and_hcl_mean_the_same() {
-        let [json, hcl] = ["full.json", "full.hcl"].map(|name| merged(testdata(name)).unwrap().value);
+        let [json, hcl] = ["full.json", "full.hcl"].map(|name| merged(testdata(name)).unwrap());
+        assert_eq!((&json.services, &json.checks), (&hcl.services, &hcl.checks));
+        let (json, hcl) = (json.value, hcl.value);
         for (name, value) in &json {
             assert_eq!(Some(value), hcl.get(name), "{name}");
         }

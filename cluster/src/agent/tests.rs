@@ -28,7 +28,7 @@ pub(crate) fn options(name: &str) -> Options {
         tagged_addresses: BTreeMap::new(),
         raft: usher_raft::RaftTuning { multiplier: 1, ..Default::default() },
         rpc_hold: Duration::from_secs(7),
-        services: Vec::new(),
+        services: Default::default(),
         checks: Vec::new(),
         enable_local_script_checks: false,
         enable_remote_script_checks: false,
@@ -88,7 +88,7 @@ fn with_data_dir(directory: &tempfile::TempDir) -> Options {
 
 #[tokio::test]
 async fn an_agent_puts_itself_and_its_configuration_into_the_catalog() {
-    let agent = start(Options { services: vec![service("web", 80)], ..options("n1") }).await;
+    let agent = start(Options { services: [service("web", 80)].into(), ..options("n1") }).await;
     wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
     let state = agent.catalog().state();
     let node = &state.node_entry("n1").unwrap().node;
@@ -160,7 +160,7 @@ async fn a_failed_start_leaves_the_directory_free() {
     let port = taken.local_addr().unwrap().port();
     let text = refusal(Options { server_port: port, ..with_data_dir(&directory) }).await;
     assert!(text.starts_with("cannot listen on tcp"), "{text}");
-    let text = refusal(Options { services: vec![ServiceDefinition::default()], ..with_data_dir(&directory) }).await;
+    let text = refusal(Options { services: [ServiceDefinition::default()].into(), ..with_data_dir(&directory) }).await;
     assert_eq!(text, "Failed to register service \"\": Missing service name");
     start(with_data_dir(&directory)).await.shutdown().await;
 }
@@ -175,7 +175,7 @@ async fn a_reload_in_memory_forgets_the_api_and_on_disk_keeps_it() {
             &["api:3", "consul:server", "new:2", "+serfHealth", "+service:api", "+service:new"],
         ),
     ] {
-        let agent = start(Options { services: vec![service("old", 1)], ..options }).await;
+        let agent = start(Options { services: [service("old", 1)].into(), ..options }).await;
         agent.register_service(service("api", 3), false).await.unwrap();
         agent
             .reload(ReloadableConfig { services: vec![service("new", 2)], ..ReloadableConfig::default() })

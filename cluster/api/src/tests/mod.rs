@@ -92,7 +92,7 @@ pub(crate) fn agent_options() -> usher_cluster::agent::Options {
         tagged_addresses: std::collections::BTreeMap::new(),
         raft: usher_cluster::agent::RaftTuning { multiplier: 1, ..Default::default() },
         rpc_hold: Duration::from_secs(7),
-        services: Vec::new(),
+        services: Default::default(),
         checks: Vec::new(),
         enable_local_script_checks: false,
         enable_remote_script_checks: false,

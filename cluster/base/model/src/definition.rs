@@ -10,7 +10,7 @@
 
 use std::slice;
 
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 pub use usher_syntax::schema::InputSource;
 use usher_syntax::{
@@ -48,9 +48,9 @@ impl From<SchemaError> for DefinitionError {
     }
 }
 
-/// A check in a file or a request.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct RawCheck(CheckSpec);
+/// The keys of a check in a file or a request. [`check_from_normalised`] reads their values.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct RawCheck {}
 
 impl SettingGroup for RawCheck {
     const TABLE: &'static KeyTable = &KeyTable {
@@ -84,9 +84,9 @@ const fn check_key(setting: &'static CheckSetting) -> SettingKey {
     }
 }
 
-/// A service in a file or a request: an object that was normalised by the table.
+/// The keys of a service in a file or a request. [`service_from_normalised`] reads their values.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct RawService(pub Map<String, Value>);
+pub struct RawService {}
 
 impl SettingGroup for RawService {
     const TABLE: &'static KeyTable = &KeyTable {
@@ -161,6 +161,7 @@ pub fn service_from_normalised(mut object: Map<String, Value>, source: InputSour
     if let Some(single) = check(&take("check")).filter(|check| *check != CheckSpec::default()) {
         definition.checks.insert(if source == InputSource::File { definition.checks.len() } else { 0 }, single);
     }
+    definition.checks.shrink_to_fit();
     definition.token = take("token").as_str().unwrap_or_default().to_owned();
     [definition.lease, definition.lease_deregister_after] =
         ["lease", "lease_deregister_after"].map(|name| DurationNs(take(name).as_i64()?).non_zero());
@@ -184,19 +185,6 @@ pub fn service_to_json(definition: &ServiceDefinition) -> Value {
 /// Converts an object that was normalised by the table of [`RawCheck`].
 pub fn check_from_normalised(object: &Map<String, Value>) -> CheckSpec {
     CheckSpec::from_settings(|setting| object.get(setting.name).cloned().unwrap_or_default())
-}
-
-/// An object that was normalised by the table.
-impl<'de> Deserialize<'de> for RawCheck {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Map::deserialize(deserializer).map(|object| Self(check_from_normalised(&object)))
-    }
-}
-
-impl From<RawCheck> for CheckSpec {
-    fn from(raw: RawCheck) -> Self {
-        raw.0
-    }
 }
 
 /// Converts a check to a request: the settings that are set, by their names in the API. So the agent applies its own

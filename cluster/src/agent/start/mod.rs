@@ -158,6 +158,6 @@ async fn load_local(role: &AgentRole) -> Result<Arc<LocalRegistry>, AgentStartEr
     };
     let local =
         LocalRegistry::start(local_options, node.catalog.clone(), proposer, &node.tasks, node.stop.clone()).await?;
-    local.reload(options.services.clone(), options.checks.clone()).await?;
+    local.reload(options.services.to_vec(), options.checks.clone()).await?;
     Ok(local)
 }

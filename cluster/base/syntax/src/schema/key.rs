@@ -9,7 +9,7 @@
 
 use std::{any::Any, collections::BTreeMap, time::Duration};
 
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
 use crate::duration;
@@ -208,6 +208,17 @@ impl KeyTable {
         })
     }
 
+    /// Parses values into the fields of a type that [`settings!`] declared, which are in the order of the keys. A derived
+    /// reader would have code for each field.
+    pub fn read_fields(
+        &self,
+        mut values: Map<String, Value>,
+        fields: &mut [&mut dyn ParsedField],
+    ) -> Result<(), serde_json::Error> {
+        let mut keys = self.effective.iter().zip(fields);
+        keys.try_for_each(|(key, field)| values.remove(key.name).map_or(Ok(()), |value| field.parse(value)))
+    }
+
     fn same(&self, known: &str, given: &str) -> bool {
         if known.eq_ignore_ascii_case(given) {
             return true;
@@ -254,6 +265,17 @@ pub trait Setting {
     const RANGE: [i64; 2] = [i64::MIN, i64::MAX];
 }
 
+/// A field that a setting's value is parsed into.
+pub trait ParsedField {
+    fn parse(&mut self, value: Value) -> Result<(), serde_json::Error>;
+}
+
+impl<T: DeserializeOwned> ParsedField for T {
+    fn parse(&mut self, value: Value) -> Result<(), serde_json::Error> {
+        serde_json::from_value(value).map(|parsed| *self = parsed)
+    }
+}
+
 /// A type whose fields are settings.
 pub trait SettingGroup {
     /// The keys of the fields.
@@ -288,10 +310,19 @@ macro_rules! settings {
         $($key:ident: $type:ty $(=> $options:ident $(.$path:ident)+)? { $($field:ident: $value:expr),* $(,)? })*
     ) => {
         $(#[$about])*
-        #[derive(Clone, Debug, Default, serde::Deserialize)]
-        #[serde(default)]
+        #[derive(Clone, Debug, Default)]
         #[allow(dead_code, reason = "settings that go to the options of a part are not read here")]
         $visible struct $name { $($visible $key: $crate::settings!(@field $type $(=> $options)?),)* }
+
+        impl<'de> serde::Deserialize<'de> for $name {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let values = <serde_json::Map<_, _> as serde::Deserialize>::deserialize(deserializer)?;
+                let mut group = Self::default();
+                let table = <Self as $crate::schema::key::SettingGroup>::TABLE;
+                table.read_fields(values, &mut [$(&mut group.$key),*]).map_err(serde::de::Error::custom)?;
+                Ok(group)
+            }
+        }
 
         #[allow(clippy::needless_update, reason = "a row may give every attribute")]
         impl $crate::schema::key::SettingGroup for $name {
