@@ -14,7 +14,7 @@ use super::{
     fail_open::FailOpenChange,
     kv::{KvOperation, KvVerb},
     node_coordinates::CoordinateEntry,
-    prepared_query::QueryChange,
+    prepared_query::{QueryChange, QueryTemplate},
     restore::RestoreStep,
     rotation::RotationChange,
     session::SessionChange,
@@ -162,6 +162,9 @@ impl Command {
             Self::Rotation(_) | Self::Access(AclChange::ExchangeTokens { .. } | AclChange::RevokeHost(_)) => return 5,
             Self::Register(registration) if registration.has_dotted_meta() => return 5,
             Self::Restore(RestoreStep::Finish { keeps_members: true, .. }) => return RestoreStep::KEEPS_MEMBERS_SINCE,
+            Self::Query(QueryChange::Create(query) | QueryChange::Update(query)) if query.template.has_go_rules => {
+                return QueryTemplate::GO_RULES_SINCE;
+            }
             Self::Register(_)
             | Self::Deregister(_)
             | Self::Autopilot(_)

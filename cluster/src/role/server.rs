@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use usher_catalog::{
     authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
+    prepared_query::{QueryChange, QueryTemplate},
     proposal::{AppliedCommand, ClusterError},
     restore::RestoreStep,
 };
@@ -136,6 +137,10 @@ impl ServerRole {
             if usher_platform::simulation::Bug::RestoreReplacesMembers.is_reintroduced() {
                 *keeps_members = false;
             }
+        }
+        if let Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) = &mut command {
+            query.template.has_go_rules =
+                !query.template.regexp.is_empty() && all_know(QueryTemplate::GO_RULES_SINCE, &self.node.servers.all());
         }
         if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
             return Ok(refused(refusal));

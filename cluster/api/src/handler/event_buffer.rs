@@ -2,7 +2,6 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use regex::Regex;
 use tokio::sync::watch;
 use usher_gossip::event::{NewEvent, UserEvent};
 use usher_local::LocalState;
@@ -57,9 +56,9 @@ impl EventBuffer {
 
 /// The agents that an event is meant for.
 pub(crate) struct Audience {
-    node: Option<Regex>,
-    service: Option<Regex>,
-    tag: Option<Regex>,
+    node: Option<filter::CompiledPattern>,
+    service: Option<filter::CompiledPattern>,
+    tag: Option<filter::CompiledPattern>,
 }
 
 impl Audience {
@@ -84,8 +83,9 @@ impl Audience {
     /// Whether the agent on `node` with the registrations `local` matches. As in Consul, the service filter applies to
     /// IDs.
     fn includes(&self, node: &str, local: &LocalState) -> bool {
-        let matches =
-            |pattern: &Option<Regex>, text: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(text));
+        let matches = |pattern: &Option<filter::CompiledPattern>, text: &str| {
+            pattern.as_ref().is_none_or(|pattern| pattern.is_match(text))
+        };
         let has_tag = |tags: &[String]| self.tag.is_none() || tags.iter().any(|tag| matches(&self.tag, tag));
         let has_service =
             || local.services.iter().any(|(id, service)| matches(&self.service, id) && has_tag(&service.tags));

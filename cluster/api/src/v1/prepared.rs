@@ -311,6 +311,7 @@ fn template(mut fields: BodyFields) -> Result<QueryTemplate, BodyError> {
         kind: fields.string("Type")?,
         regexp: fields.string("Regexp")?,
         remove_empty_tags: fields.bool("RemoveEmptyTags")?,
+        has_go_rules: false,
     };
     fields.finish()?;
     Ok(template)

@@ -51,11 +51,17 @@ pub struct QueryTemplate {
     pub regexp: String,
     /// Whether tags that are empty after rendering are removed.
     pub remove_empty_tags: bool,
+    /// Whether `regexp` is judged by Go's rules alone. Otherwise it must be one that earlier versions accept. The leader
+    /// sets this if all servers know it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_go_rules: bool,
 }
 
 impl QueryTemplate {
     /// The only kind of template.
     pub const PREFIX: &'static str = "name_prefix_match";
+    /// The generation of commands from which servers know `has_go_rules`.
+    pub const GO_RULES_SINCE: u32 = 5;
 
     /// Whether the query is a template.
     pub fn is_set(&self) -> bool {

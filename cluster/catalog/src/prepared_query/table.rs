@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::{HashMap, OrdMap, OrdSet};
-use regex::Regex;
+use usher_syntax::filter::CompiledPattern;
 use uuid::Uuid;
 
 use super::{PreparedQuery, TemplateError, template};
@@ -30,7 +30,7 @@ pub(crate) struct PreparedQueryTable {
 #[derive(Clone, Debug)]
 pub(crate) struct CompiledQuery {
     pub(crate) query: Arc<PreparedQuery>,
-    regexp: Option<Regex>,
+    regexp: Option<CompiledPattern>,
 }
 
 /// Ignores the regular expression, which follows from the query.
@@ -45,7 +45,7 @@ impl CompiledQuery {
     pub(crate) fn new(query: Arc<PreparedQuery>) -> Result<Self, TemplateError> {
         let regexp = if query.template.is_set() { template::compile_regexp(&query)? } else { None };
         if query.template.is_set() {
-            template::render(&query, regexp.as_ref(), &query.name)?;
+            template::validate(&query)?;
         }
         Ok(Self { query, regexp })
     }

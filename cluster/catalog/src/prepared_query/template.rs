@@ -10,13 +10,13 @@
 //!
 //! Consul also supports arithmetic there; Usher does not.
 
-use regex::{Regex, RegexBuilder};
-use usher_syntax::filter::compile_go_regex;
+use regex::RegexBuilder;
+use usher_syntax::filter::{CompiledPattern, compile_go_regex};
 
 use super::PreparedQuery;
 
-/// Maximum memory of a compiled expression, in bytes. It is kept for as long as its query.
-const MAX_REGEXP_BYTES: usize = 256 * 1024;
+/// Size in bytes up to which earlier versions let the `regex` crate compile an expression.
+const MAX_RELEASED_REGEXP_BYTES: usize = 256 * 1024;
 /// Maximum nesting depth of expressions.
 const MAX_DEPTH: usize = 8;
 
@@ -34,7 +34,7 @@ pub enum TemplateError {
 }
 
 /// Compiles the regular expression of a template, if it has one.
-pub(super) fn compile_regexp(query: &PreparedQuery) -> Result<Option<Regex>, TemplateError> {
+pub(super) fn compile_regexp(query: &PreparedQuery) -> Result<Option<CompiledPattern>, TemplateError> {
     let template = &query.template;
     if template.kind != super::QueryTemplate::PREFIX {
         return Err(TemplateError::Kind(template.kind.clone()));
@@ -42,29 +42,43 @@ pub(super) fn compile_regexp(query: &PreparedQuery) -> Result<Option<Regex>, Tem
     if template.regexp.is_empty() {
         return Ok(None);
     }
-    let compiled = RegexBuilder::new(&template.regexp).size_limit(MAX_REGEXP_BYTES).build();
-    // Servers of all versions must accept the same expressions. In Go's syntax `\w` and `\d` are ASCII, which takes a
-    // thirtieth of the memory.
-    compiled.map(|as_written| Some(compile_go_regex(&template.regexp).unwrap_or(as_written))).map_err(|error| {
-        // The last line has the problem, the lines before show the position.
-        let text = error.to_string();
-        let problem = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        TemplateError::Regexp(format!("{problem}: `{}`", template.regexp))
-    })
+    let compiled = match template.has_go_rules {
+        true => compile_go_regex(&template.regexp),
+        false => compile_as_released(&template.regexp),
+    };
+    compiled.map(Some).map_err(|problem| TemplateError::Regexp(format!("{problem}: `{}`", template.regexp)))
+}
+
+/// Accepts the same expressions as servers of earlier versions, which apply the same log.
+fn compile_as_released(regexp: &str) -> Result<CompiledPattern, String> {
+    // The last line has the problem, the lines before show the position.
+    RegexBuilder::new(regexp).size_limit(MAX_RELEASED_REGEXP_BYTES).build().map_err(|error| {
+        error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
+    })?;
+    compile_go_regex(regexp).or_else(|_| CompiledPattern::new(regexp, usize::MAX))
+}
+
+/// Checks the expressions in the texts of a template. Whether they are valid does not depend on the name.
+pub(super) fn validate(template: &PreparedQuery) -> Result<(), TemplateError> {
+    render_with(template, &TemplateVariables::default()).map(drop)
 }
 
 /// Renders a template for `name`, which begins with the template's own name.
 pub(super) fn render(
     template: &PreparedQuery,
-    regexp: Option<&Regex>,
+    regexp: Option<&CompiledPattern>,
     name: &str,
 ) -> Result<PreparedQuery, TemplateError> {
-    let name = TemplateVariables {
+    let variables = TemplateVariables {
         full: name,
         suffix: name.get(template.name.len()..).unwrap_or_default(),
         prefix: &template.name,
-        captures: regexp.and_then(|regexp| regexp.captures(name)),
+        captures: regexp.map(|regexp| regexp.captures(name)).unwrap_or_default(),
     };
+    render_with(template, &variables)
+}
+
+fn render_with(template: &PreparedQuery, name: &TemplateVariables<'_>) -> Result<PreparedQuery, TemplateError> {
     let mut query = template.clone();
     let service = &mut query.service;
     name.render_in_place(&mut service.name, "Service.Service")?;
@@ -85,11 +99,12 @@ pub(super) fn render(
 }
 
 /// Variables for expressions.
+#[derive(Default)]
 struct TemplateVariables<'n> {
     full: &'n str,
     prefix: &'n str,
     suffix: &'n str,
-    captures: Option<regex::Captures<'n>>,
+    captures: Vec<&'n str>,
 }
 
 impl TemplateVariables<'_> {
@@ -147,8 +162,8 @@ impl TemplateVariables<'_> {
     fn variable(&self, word: &str) -> Result<&str, String> {
         if let Some(number) = word.strip_prefix("match(").and_then(|word| word.strip_suffix(')')) {
             let number: i64 = number.trim().parse().map_err(|_| format!("{number:?} is not the number of a group"))?;
-            let group = usize::try_from(number).ok().and_then(|number| self.captures.as_ref()?.get(number));
-            return Ok(group.map_or("", |group| group.as_str()));
+            let group = usize::try_from(number).ok().and_then(|number| self.captures.get(number));
+            return Ok(group.copied().unwrap_or_default());
         }
         match word {
             "name.full" => Ok(self.full),
@@ -173,6 +188,7 @@ mod tests {
                 kind: QueryTemplate::PREFIX.into(),
                 regexp: expression.into(),
                 remove_empty_tags: true,
+                has_go_rules: false,
             },
             service: ServiceQuery { name: service.into(), ..ServiceQuery::default() },
             ..PreparedQuery::default()
@@ -251,6 +267,17 @@ mod tests {
         );
         assert_eq!((service.node_meta["k"].as_str(), service.service_meta["${name.suffix}"].as_str()), ("q", "q"));
         assert_eq!(render(&template, None, "t-").unwrap().service.tags, ["x", "!"]);
+    }
+
+    /// An entry of the log must have the same outcome on every server, and whenever it is applied again.
+    #[test]
+    fn only_marked_templates_have_the_rules_of_go() {
+        for (expression, as_released, in_go) in [(r"^(\w{1,63})-\pL{100}$", false, true), ("(?x)a b", true, false)] {
+            let mut query = template("q-", "web", expression);
+            assert_eq!(compile_regexp(&query).is_ok(), as_released, "{expression}");
+            query.template.has_go_rules = true;
+            assert_eq!(compile_regexp(&query).is_ok(), in_go, "{expression}");
+        }
     }
 
     #[test]

@@ -147,6 +147,7 @@ pub(super) fn query(fields: &RecordFields<'_>) -> Result<PreparedQuery, String> 
             kind: template.text("Type"),
             regexp: template.text("Regexp"),
             remove_empty_tags: template.flag("RemoveEmptyTags"),
+            has_go_rules: false,
         },
         service: ServiceQuery {
             name: service.text("Service"),

@@ -6,13 +6,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use regex::Regex;
-
 use super::{
     MAX_PATTERNS,
     error::{ExpressionPosition, FilterError},
     go_regex,
     parse::{Comparison, Expression, Operator},
+    pattern::CompiledPattern,
 };
 use crate::values::{go_bool, go_literal};
 
@@ -286,7 +285,7 @@ impl<'a> SelectorCursor<'a> {
         })
     }
 
-    fn pattern(&self) -> Result<Regex, FilterError> {
+    fn pattern(&self) -> Result<CompiledPattern, FilterError> {
         let given = &self.comparison.value;
         go_regex::compile(given).map_err(|problem| FilterError::Pattern {
             pattern: given.clone(),
@@ -340,7 +339,7 @@ impl<'a> SelectorCursor<'a> {
 enum StringTest {
     Equal(String, bool),
     Contains(String, bool),
-    Matches(Regex, bool),
+    Matches(CompiledPattern, bool),
 }
 
 impl StringTest {

@@ -6,10 +6,10 @@
 
 use std::{fmt::Write as _, iter::Peekable, str::Chars};
 
-use regex::{Regex, RegexBuilder};
+use super::{CompiledPattern, MAX_FOLDED_CLASSES, MAX_PATTERN_STEPS};
 
-use super::MAX_PATTERN_SIZE;
-
+/// Characters from which a range counts as a large class.
+const LARGE_RANGE: u32 = 0x4000;
 /// Go's limit of a repeat count.
 const REPEAT_MAX: u32 = 1000;
 /// Go's named character classes.
@@ -19,32 +19,28 @@ const NAMED: [&str; 14] = [
 ];
 
 /// Compiles a pattern in Go's syntax.
-pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    let translated = translate(pattern)?;
-    let mut builder = RegexBuilder::new(&translated);
-    builder.size_limit(MAX_PATTERN_SIZE).dfa_size_limit(MAX_PATTERN_SIZE);
-    builder.build().map_err(|error| error_description(&error))
-}
-
-/// The last line of an error: the description without the pattern drawn above it.
-fn error_description(error: &regex::Error) -> String {
-    match error {
-        regex::Error::CompiledTooBig(limit) => format!("it takes more than {limit} bytes"),
-        error => error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned(),
-    }
+pub(super) fn compile(pattern: &str) -> Result<CompiledPattern, String> {
+    CompiledPattern::new(&translate(pattern)?, MAX_PATTERN_STEPS)
 }
 
 /// Translates a pattern to the syntax of the `regex` crate. Errors are worded as Go's.
 fn translate(pattern: &str) -> Result<String, String> {
-    let mut translation =
-        RegexTranslator { rest: pattern.chars().peekable(), out: String::with_capacity(pattern.len() + 16) };
+    let (rest, out) = (pattern.chars().peekable(), String::with_capacity(pattern.len() + 16));
+    let mut translation = RegexTranslator { rest, out, ignores_case: false, large_classes: 0 };
     translation.all()?;
+    if translation.ignores_case && translation.large_classes > MAX_FOLDED_CLASSES {
+        return Err(format!("expression too large: with `(?i)` it may have {MAX_FOLDED_CLASSES} classes like `\\pL`"));
+    }
     Ok(translation.out)
 }
 
 struct RegexTranslator<'a> {
     rest: Peekable<Chars<'a>>,
     out: String,
+    /// Whether the flag `i` occurs.
+    ignores_case: bool,
+    /// Number of classes in which the other case would be looked up for thousands of characters.
+    large_classes: usize,
 }
 
 /// A member of a character class.
@@ -84,7 +80,7 @@ impl RegexTranslator<'_> {
 
     fn literal(&mut self, character: char) {
         let mut buffer = [0; 4];
-        self.out.push_str(&regex::escape(character.encode_utf8(&mut buffer)));
+        self.out.push_str(&regex_syntax::escape(character.encode_utf8(&mut buffer)));
     }
 
     /// Writes a repetition, and the `?` that makes it lazy.
@@ -130,7 +126,7 @@ impl RegexTranslator<'_> {
         Ok(Some(count))
     }
 
-    /// Parses the start of a group after its `(`. Names of groups are dropped: nothing here reads captures.
+    /// Parses the start of a group after its `(`. Names of groups are dropped: groups are read by number.
     fn group(&mut self) -> Result<(), String> {
         self.out.push('(');
         if self.rest.next_if_eq(&'?').is_none() {
@@ -147,6 +143,7 @@ impl RegexTranslator<'_> {
         }
         let flags: String = std::iter::from_fn(|| self.rest.next_if(|it| !matches!(it, ':' | ')'))).collect();
         let end = self.rest.next();
+        self.ignores_case |= flags.contains('i');
         let is_known = flags.chars().all(|flag| matches!(flag, 'i' | 'm' | 's' | 'U' | '-'));
         match end {
             Some(end) if is_known && !named => {
@@ -217,6 +214,7 @@ impl RegexTranslator<'_> {
 
     /// Parses a Unicode class after `\p` or `\P`: `L`, `{Greek}`, `{^Greek}`.
     fn property(&mut self, letter: char) -> Result<String, String> {
+        self.large_classes += 1;
         let invalid = |name: &str| Err(format!("invalid character class range: `\\{letter}{name}`"));
         let name: String = match self.rest.next() {
             Some('{') => std::iter::from_fn(|| self.rest.next_if(|it| *it != '}')).collect(),
@@ -286,11 +284,15 @@ impl RegexTranslator<'_> {
                 Some(_) => is_first = false,
             }
             if let Some(named) = self.named_class()? {
+                self.large_classes += usize::from(named.starts_with("[:^"));
                 self.out.push_str(&named);
                 continue;
             }
             match self.class_member()? {
-                ClassMember::Class(class) => self.out.push_str(&class),
+                ClassMember::Class(class) => {
+                    self.large_classes += usize::from(class.starts_with("[^"));
+                    self.out.push_str(&class);
+                }
                 ClassMember::Char(low) => self.range(low)?,
             }
         }
@@ -310,6 +312,7 @@ impl RegexTranslator<'_> {
         self.rest = ahead;
         match self.class_member()? {
             ClassMember::Char(high) if low <= high => {
+                self.large_classes += usize::from(u32::from(high) - u32::from(low) >= LARGE_RANGE);
                 let _ = write!(self.out, "\\x{{{:X}}}-\\x{{{:X}}}", u32::from(low), u32::from(high));
                 Ok(())
             }
@@ -346,12 +349,15 @@ impl RegexTranslator<'_> {
 
 #[cfg(test)]
 mod tests {
-    use regex::Regex;
+    use super::{compile as compiled, translate};
 
-    use super::translate;
-
-    fn compiled(pattern: &str) -> Result<Regex, String> {
-        Regex::new(&translate(pattern)?).map_err(|error| error.to_string())
+    #[test]
+    fn large_classes_are_limited_where_case_is_ignored() {
+        for class in [r"\p{Any}", r"[a\W]", "[a[:^alpha:]]", r"[\x00-\x{10ffff}]"] {
+            assert!(compiled(&class.repeat(17)).is_ok(), "{class}");
+            assert!(compiled(&format!("(?i){}", class.repeat(17))).unwrap_err().contains("16 classes"), "{class}");
+        }
+        assert!(compiled(&format!(r"(?i)\pL{{1000}}{}", r"\S[^a]\w".repeat(17))).is_ok());
     }
 
     /// Recorded from Consul 1.8.7 with the same patterns and texts.
@@ -436,13 +442,11 @@ mod tests {
         }
     }
 
-    /// No pattern causes a panic. `regex` may refuse a translation: some of Go's errors are left to it.
+    /// No pattern causes a panic. The parser may refuse a translation: some of Go's errors are left to it.
     #[test]
     fn any_text_is_read() {
         proptest::proptest!(|(text in "[\\[\\]\\\\(){}?*+^$|.:a-cP<>xpQE0-9,&~ü-]{0,24}")| {
-            if let Ok(written) = translate(&text) {
-                let _ = Regex::new(&written);
-            }
+            let _ = compiled(&text).map(|pattern| pattern.captures(&text).len());
         });
     }
 }

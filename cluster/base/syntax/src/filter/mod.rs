@@ -6,6 +6,7 @@
 //!
 //! - [`lexer`], [`parse`]: the language. Every error has a position.
 //! - [`field`]: resolves selectors and compiles the expression into a predicate.
+//! - `go_regex`, `pattern`: the regular expressions of `matches`.
 //!
 //! Pure. A filter is compiled once per request and reads the items directly, without converting them to JSON. The
 //! module that lists a type declares the selectors of its items.
@@ -15,11 +16,13 @@ mod field;
 mod go_regex;
 mod lexer;
 mod parse;
+mod pattern;
 
 use self::field::Predicate;
 pub use self::{
     error::FilterError,
     field::{FieldGetter, FieldTable, NestedList, NestedMap, NestedStruct, StringListMap},
+    pattern::CompiledPattern,
 };
 
 /// Bytes of an expression; longer ones are refused. Expressions arrive in the request head, which is hardly longer.
@@ -30,11 +33,13 @@ const MAX_DEPTH: usize = 64;
 const MAX_COMPARISONS: usize = 1024;
 /// Regular expressions in one expression; more are refused.
 const MAX_PATTERNS: usize = 32;
-/// Bytes of one compiled regular expression; larger ones are refused.
-const MAX_PATTERN_SIZE: usize = 1 << 20;
+/// Steps of one regular expression, whose repetitions are written out; more are refused.
+const MAX_PATTERN_STEPS: usize = 32 * 1024;
+/// Large classes in a regular expression that ignores case; more are refused. Each takes milliseconds to compile.
+const MAX_FOLDED_CLASSES: usize = 16;
 
 /// Compiles a regular expression in Go's syntax. Errors are worded as Go's.
-pub fn compile_go_regex(text: &str) -> Result<regex::Regex, String> {
+pub fn compile_go_regex(text: &str) -> Result<CompiledPattern, String> {
     go_regex::compile(text)
 }
 
