@@ -21,7 +21,7 @@
 //! - `snapshot`: a state as a sequence of records.
 //! - [`command`]: all changes as the log carries them, with [`registration`], [`transaction`] and [`restore`]. `apply`: those
 //!   of several tables. `outcome`: their results. `data_growth`: whether a command adds data.
-//!   `command_objects`: what it changes.
+//!   `command_objects`: what it changes. `input_limits`: whether it is too large to be proposed.
 //! - [`query`]: reads, a file for each table, and the [`Topic`] that each pairs with.
 //! - [`authz`]: the permissions that reads and commands need.
 //! - [`condition`]: commands that are refused if the data they rest on has changed. [`lease`]: instances that last only while
@@ -51,6 +51,7 @@ pub mod fail_open;
 mod folded_name;
 mod host_knowledge;
 mod index_offset;
+mod input_limits;
 pub mod knowledge;
 pub mod kv;
 pub mod lease;

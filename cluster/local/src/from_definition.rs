@@ -1,6 +1,10 @@
 //! Converts definitions to catalog entries, with missing ids, names and addresses filled in. Pure.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 use usher_model::{
     Check, HealthStatus, Service, ServiceAddress, ServiceDefinition,
@@ -47,9 +51,12 @@ pub(crate) fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
         if spec.name.is_empty() {
             spec.name = format!("Service '{}' check", definition.name);
         }
-        specs.retain(|earlier| !earlier.id.eq_ignore_ascii_case(&spec.id));
         specs.push(spec);
     }
+    let mut seen = HashSet::new();
+    specs.reverse();
+    specs.retain(|spec| seen.insert(fold_id(&spec.id)));
+    specs.reverse();
     specs
 }
 
@@ -72,7 +79,7 @@ fn lease(definition: &ServiceDefinition) -> Option<CheckSpec> {
     })
 }
 
-/// A check as registered in the catalog. `prior` has its last status and output.
+/// A check as registered in the catalog, without the tags of its service. `prior` has its last status and output.
 ///
 /// The target of the check stays on this agent, as in Consul. Interval and timeout are registered.
 pub(crate) fn check(
@@ -91,7 +98,6 @@ pub(crate) fn check(
         output: prior.map(|prior| prior.output.clone()).unwrap_or_default(),
         service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
         service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
-        service_tags: service.map(|service| service.tags.clone()).unwrap_or_default(),
         kind: kind.to_owned(),
         definition: CheckDefinition {
             interval_ns: nanos(spec.interval),

@@ -22,6 +22,7 @@ mod check_takeover;
 mod checks;
 mod declared_tags;
 mod from_definition;
+mod growth;
 pub mod health;
 pub mod node;
 pub(crate) mod registrations;
@@ -45,7 +46,10 @@ use usher_catalog::{
     command::Command,
     proposal::{AppliedCommand, ClusterError},
 };
-use usher_model::{Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, permission::PermissionDenied};
+use usher_model::{
+    Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded,
+    permission::PermissionDenied,
+};
 use usher_platform::datadir::{DataDirError, data_dir_error};
 
 pub use self::{
@@ -143,6 +147,12 @@ pub enum LocalError {
     Refused(String),
     #[error("the agent is stopping")]
     Stopped,
+}
+
+impl From<LimitExceeded> for LocalError {
+    fn from(exceeded: LimitExceeded) -> Self {
+        Self::Invalid(exceeded.to_string())
+    }
 }
 
 fn scripts_disabled(source: RegistrationSource) -> &'static str {
@@ -337,6 +347,7 @@ impl LocalRegistry {
         if let Some(known) = self.registrations.load().service(&key).filter(|known| is_in_the_way(known)) {
             return Err(LocalError::IdTaken(known.id.clone()));
         }
+        self.check_service_growth(&definition, &checks, replace_existing_checks)?;
         let undo_record = self.registrations.load().undo_record_of_service(&key, &checks);
         let effect = self
             .sync
@@ -370,6 +381,7 @@ impl LocalRegistry {
         };
         self.authorize_takeover(std::slice::from_ref(&key), &target, &check.token).await?;
         let lock = self.sync.lock(&target).await;
+        self.check_check_growth(&key, &check)?;
         let undo_record = self.registrations.load().undo_record_of_check(&key);
         let effect = self.sync.change(RegistrationOperation::RegisterCheck { spec: Box::new(check), source }).await?;
         Ok(PendingRegistration { local: self, effect, checks: vec![key], undo_record, _lock: lock })

@@ -10,6 +10,7 @@ use usher_model::{
     HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
     check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES},
     discoverability::{self, DottedNames},
+    limits,
     service::meta::{MetaOwner, validate_meta},
 };
 
@@ -51,6 +52,7 @@ pub(crate) fn service(
     if definition.name.is_empty() {
         return Err(invalid("Missing service name"));
     }
+    limits::check_definition(definition)?;
     // Consul refuses some values from clients, but starts with them in configuration files.
     let by_client = source == RegistrationSource::Api;
     if by_client && is_unspecified(&definition.address) {
@@ -92,8 +94,9 @@ pub(crate) fn check(check: &CheckSpec, source: RegistrationSource, scripts: Scri
     if by_client && !has_known_status(check) {
         return Err(invalid("Bad check status"));
     }
-    validate_check_kind(check, by_client)?;
     let id = if check.id.is_empty() { &check.name } else { &check.id };
+    limits::check_headers("check", id, check)?;
+    validate_check_kind(check, by_client)?;
     if is_managed(id) {
         return Err(managed());
     }

@@ -174,11 +174,11 @@ impl Datacenter {
         self.inner.role.linearize().boxed()
     }
 
-    /// Commits a command with the caller's permissions. Waits up to `rpc_hold` for a leader.
+    /// Commits a command with the caller's permissions, if it is within the limits. Waits up to `rpc_hold` for a leader.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         self.observe(&command);
         let forwarder = self.forwarder().for_client(self.client.clone());
-        async move { forwarder.propose_within(command, self.inner.node.options.rpc_hold).await }.boxed()
+        async move { forwarder.propose_input(command, self.inner.node.options.rpc_hold).await }.boxed()
     }
 
     /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. The server

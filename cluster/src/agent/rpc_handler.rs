@@ -91,7 +91,7 @@ impl RpcHandler for ServerRpcHandler {
                 if !forwarded {
                     self.admit(&command, client.as_deref())?;
                 }
-                self.propose(*command, hold_ms, forwarded, token).await
+                self.propose(*command, hold_ms, forwarded, token, client.is_some()).await
             }
             .boxed(),
             RpcRequest::ReadIndex => async {
@@ -247,12 +247,15 @@ impl ServerRpcHandler {
         hold_ms: u64,
         forwarded: bool,
         token: String,
+        is_input: bool,
     ) -> Result<RpcResponse, ClusterError> {
         let caller = CommandCaller::Token(token.into());
+        let hold = Duration::from_millis(hold_ms).min(MAX_HOLD);
         let applied = if forwarded {
             self.server.propose_as_leader(&caller, command).await?
+        } else if is_input {
+            self.server.propose_input(&caller, command, hold).await?
         } else {
-            let hold = Duration::from_millis(hold_ms).min(MAX_HOLD);
             self.server.propose(&caller, command, hold).await?
         };
         Ok(released::applied_response(applied))

@@ -143,6 +143,14 @@ impl LeaderForwarder {
             AgentRole::Client(client) => client.propose(&self.caller, self.client.as_deref(), command, hold).await,
         }
     }
+
+    /// The same for a command of an API client, which must be within the limits. A client agent leaves that to its server.
+    pub(crate) async fn propose_input(&self, command: Command, hold: Duration) -> Result<AppliedCommand, ClusterError> {
+        match &self.role {
+            AgentRole::Server(server) => server.propose_input(&self.caller, command, hold).await,
+            AgentRole::Client(client) => client.propose(&self.caller, self.client.as_deref(), command, hold).await,
+        }
+    }
 }
 
 impl Proposer for LeaderForwarder {

@@ -64,6 +64,19 @@ impl ServerRole {
         }
     }
 
+    /// [`Self::propose`] for a command of an API client, which must be within the limits.
+    pub(crate) async fn propose_input(
+        &self,
+        caller: &CommandCaller,
+        command: Command,
+        hold: Duration,
+    ) -> Result<AppliedCommand, ClusterError> {
+        let checked = self.node.catalog.load().check_limits(&command);
+        let Err(exceeded) = checked else { return self.propose(caller, command, hold).await };
+        // The refusal tells sizes in the catalog, so a lack of permission comes first.
+        Ok(refused(self.authorize(caller, &command).await?.err().unwrap_or(exceeded)))
+    }
+
     /// Commits a forwarded command as the leader, or fails if this server does not lead.
     pub(crate) async fn propose_as_leader(
         &self,

@@ -6,5 +6,6 @@ mod client_programs;
 mod conditional_writes;
 mod consul_clients;
 mod diagnostic_pages;
+mod limits;
 mod openapi;
 mod web_page;

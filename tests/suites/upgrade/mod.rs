@@ -1,5 +1,6 @@
 //! Released versions: their data opens, their interface stays, and their agents work with ours.
 
+mod above_limits;
 mod interface;
 #[cfg(target_os = "linux")]
 mod rolling;

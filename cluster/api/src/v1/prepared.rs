@@ -16,7 +16,10 @@ use usher_catalog::{
     command::Command,
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    limits::NAME_BYTES,
+    permission::{Permission, Resource},
+};
 use usher_syntax::duration;
 use uuid::Uuid;
 
@@ -148,7 +151,19 @@ fn lookup_failed(text: String) -> ApiError {
     ApiError::internal(format!("Prepared Query lookup failed: {text}"))
 }
 
+/// Refuses a name that is too long to render a template for, unless it is that of a query which an earlier version stored.
+fn check_name(cx: &RequestContext, name: &str) -> Result<(), ApiError> {
+    let Err(exceeded) = NAME_BYTES.check("prepared query", name, name.len()) else { return Ok(()) };
+    let stored = cx.datacenter()?.catalog().load().prepared_queries().value;
+    let is_its_name = |own: &str| name.get(..own.len()).is_some_and(|start| start.eq_ignore_ascii_case(own));
+    match stored.iter().any(|query| query.name.len() > NAME_BYTES.max && is_its_name(&query.name)) {
+        true => Ok(()),
+        false => Err(ApiError::bad_request(exceeded)),
+    }
+}
+
 async fn explain(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
+    check_name(cx, name)?;
     let (found, meta) = query::read_nonblocking(cx, |state| resolve_query(state, name)).await?;
     let query = found?;
     authorize(cx, &query)?;
@@ -168,6 +183,7 @@ fn resolve_query(state: &CatalogState, name: &str) -> Result<PreparedQuery, ApiE
 }
 
 async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
+    check_name(cx, name)?;
     let limit = limit(cx.params.value("limit"))?;
     let own = cx.datacenter()?;
     // A token stored in the query replaces the caller's, who needs no permission for the query itself.

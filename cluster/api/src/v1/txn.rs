@@ -106,6 +106,9 @@ async fn read(
             Err(CommandRejection::Refused(refusal)) => return Ok(Err(refusal)),
             Err(CommandRejection::Denied(denied)) => return Err(denied.into()),
         }
+        if let Err(refusal) = state.check_limits(&command) {
+            return Ok(Err(refusal));
+        }
         let Command::Transaction(operations) = command else { return Ok(Ok(Vec::new())) };
         return Ok(state.execute_reads(operations).map(|mut found| {
             found.retain(|found| cx.authorizer.may_read_result(found));

@@ -8,6 +8,8 @@ use crate::Service;
 
 /// Maximum number of dots in the name of a service that DNS finds. On client agents each try is a subscription.
 pub const MAX_SERVICE_DOTS: usize = 8;
+/// Maximum number of warnings of one node or instance, since each repeats its name. The others are left out.
+const MAX_WARNINGS: usize = 16;
 /// Longest DNS label (RFC 1035 section 2.3.4).
 const MAX_LABEL_BYTES: usize = 63;
 /// Longest DNS name as text, without the final dot.
@@ -67,12 +69,12 @@ pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<Str
     let ports = ports
         .filter(|port| u16::try_from(*port).is_err())
         .map(|port| format!("Service port is not 0 to 65535, so DNS returns a wrong one: service={name} port={port}"));
-    labels.chain(addresses).chain(ports).collect()
+    labels.chain(addresses).chain(ports).take(MAX_WARNINGS).collect()
 }
 
 /// Warnings of a node's addresses.
 pub fn node_warnings<'a>(node: &str, addresses: impl Iterator<Item = &'a str>) -> Vec<String> {
-    distinct(addresses).filter_map(|address| address_warning("Node", node, address)).collect()
+    distinct(addresses).filter_map(|address| address_warning("Node", node, address)).take(MAX_WARNINGS).collect()
 }
 
 fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {

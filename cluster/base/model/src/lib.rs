@@ -12,11 +12,12 @@ pub mod check;
 pub mod coordinate;
 pub mod definition;
 pub mod discoverability;
+pub mod limits;
 pub mod msgpack;
 pub mod permission;
 pub mod service;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -86,8 +87,8 @@ pub struct Check {
     pub service_id: String,
     /// The name of the service checked, filled in from the instance.
     pub service_name: String,
-    /// The tags of the service checked, filled in from the instance.
-    pub service_tags: Vec<String>,
+    /// The tags of the service checked, filled in from the instance. Its checks share them.
+    pub service_tags: Arc<[String]>,
     /// The kind of check (`ttl`, `http`, …); empty where a registration gave none.
     pub kind: String,
     /// Settings of the check, as far as the registration gave them.

@@ -184,11 +184,15 @@ impl<'a> NodeWriter<'a> {
             check.status = HealthStatus::default();
         }
         match entry.service(&check.service_id) {
-            Some(service) if !check.service_id.is_empty() => copy_service_into_check(&mut check, service),
+            Some(service) if !check.service_id.is_empty() => {
+                let shared = entry.checks_of(&service.id).next().map(|other| &other.service_tags);
+                let shared = shared.filter(|tags| ***tags == *service.tags).cloned();
+                copy_service_into_check(&mut check, service, shared.unwrap_or_else(|| service.tags.as_slice().into()));
+            }
             _ => {
                 check.service_id.clear();
                 check.service_name.clear();
-                check.service_tags.clear();
+                check.service_tags = Arc::default();
             }
         }
         let old = entry.check(&check.id);
@@ -229,9 +233,10 @@ impl<'a> NodeWriter<'a> {
     fn update_checks_of_service(&mut self, service: &Service) {
         let Some(entry) = self.state.nodes.get(&self.node) else { return };
         let checks: Vec<_> = entry.checks_of(&service.id).cloned().collect();
+        let tags: Arc<[String]> = service.tags.as_slice().into();
         for check in checks {
             let mut check = Check { modify_index: self.index, ..Check::clone(&check) };
-            copy_service_into_check(&mut check, service);
+            copy_service_into_check(&mut check, service, tags.clone());
             let id = check.id.clone();
             self.replace_check(&id, Some(check));
         }
@@ -295,8 +300,8 @@ impl<'a> NodeWriter<'a> {
     }
 }
 
-fn copy_service_into_check(check: &mut Check, service: &Service) {
+fn copy_service_into_check(check: &mut Check, service: &Service, tags: Arc<[String]>) {
     check.service_id.clone_from(&service.id);
     check.service_name.clone_from(&service.name);
-    check.service_tags.clone_from(&service.tags);
+    check.service_tags = tags;
 }

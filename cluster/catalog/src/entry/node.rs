@@ -2,10 +2,13 @@
 //!
 //! A node may have thousands of instances, so its lists are persistent too: changing one item copies little.
 
-use std::sync::Arc;
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use usher_model::{Check, Node, Service};
+use usher_model::{Check, Node, Service, limits::NodeSize};
 
 use super::{
     HostAddress, ReaderCache, SortedList,
@@ -13,7 +16,7 @@ use super::{
 };
 
 /// A node with its instances and checks.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct NodeEntry {
     pub node: Arc<Node>,
     pub address: HostAddress,
@@ -29,8 +32,8 @@ pub struct NodeEntry {
     pub reader_cache: ReaderCache,
     /// All checks again, ordered by instance and check id. Those of the node itself come first.
     checks_by_instance: SortedList<Check, ByInstance>,
-    /// Checks of the node itself, shared with every instance that has none of its own.
-    pub(super) node_checks: Arc<[Arc<Check>]>,
+    /// Checks of the node itself, shared with every instance that has none of its own. Collected on first use.
+    node_checks: OnceLock<Arc<[Arc<Check>]>>,
 }
 
 impl NodeEntry {
@@ -41,16 +44,14 @@ impl NodeEntry {
         checks: impl IntoIterator<Item = Arc<Check>>,
     ) -> Self {
         let checks: Vec<_> = checks.into_iter().collect();
-        let mut entry = Self {
+        Self {
             address: HostAddress::parse(&node.address),
             node,
             services: services.into_iter().collect(),
             checks_by_instance: checks.iter().cloned().collect(),
             checks: checks.into_iter().collect(),
             ..Self::default()
-        };
-        entry.collect_node_checks();
-        entry
+        }
     }
 
     /// A copy with other indexes, and without the reader cache.
@@ -108,16 +109,38 @@ impl NodeEntry {
             self.checks_by_instance.put(new.clone());
         }
         if [old, new.map(|new| &**new)].into_iter().flatten().any(|check| check.service_id.is_empty()) {
-            self.collect_node_checks();
+            self.node_checks.take();
         }
     }
 
-    fn collect_node_checks(&mut self) {
-        self.node_checks = self.checks_of("").cloned().collect();
+    pub(super) fn node_checks(&self) -> &Arc<[Arc<Check>]> {
+        self.node_checks.get_or_init(|| self.checks_of("").cloned().collect())
+    }
+
+    /// Its size, as the limits count it.
+    pub fn size(&self) -> NodeSize {
+        let checks: usize = self.node_checks().iter().map(|it| NodeSize::check_bytes(&self.node.name, it)).sum();
+        NodeSize { instances: self.services.len(), bytes: self.node_bytes() + checks }
+    }
+
+    pub(crate) fn node_bytes(&self) -> usize {
+        let Node { name, address, tagged_addresses, meta, .. } = &*self.node;
+        NodeSize::node_bytes(name, address, [tagged_addresses, meta])
     }
 }
 
-/// Ignores the reader cache.
+/// Omits what is cached.
+impl fmt::Debug for NodeEntry {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { node, address, services, checks, index, checks_index, checks_by_instance, .. } = self;
+        let mut entry = formatter.debug_struct("NodeEntry");
+        entry.field("node", node).field("address", address).field("services", services).field("checks", checks);
+        entry.field("index", index).field("checks_index", checks_index).field("checks_by_instance", checks_by_instance);
+        entry.finish_non_exhaustive()
+    }
+}
+
+/// Ignores what is cached.
 impl PartialEq for NodeEntry {
     fn eq(&self, other: &Self) -> bool {
         self.index == other.index
@@ -127,7 +150,6 @@ impl PartialEq for NodeEntry {
             && self.services == other.services
             && self.checks == other.checks
             && self.checks_by_instance == other.checks_by_instance
-            && self.node_checks == other.node_checks
     }
 }
 

@@ -24,8 +24,8 @@ impl ServiceInstance {
     pub(crate) fn new(entry: &NodeEntry, service: &Arc<Service>) -> Self {
         let mut own = entry.checks_of(&service.id).peekable();
         let checks: Arc<[Arc<Check>]> = match own.peek() {
-            None => entry.node_checks.clone(),
-            Some(_) => entry.node_checks.iter().chain(own).cloned().collect(),
+            None => entry.node_checks().clone(),
+            Some(_) => entry.node_checks().iter().chain(own).cloned().collect(),
         };
         let address = match service.address.as_str() {
             "" => entry.address.clone(),

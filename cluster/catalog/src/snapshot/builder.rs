@@ -23,6 +23,8 @@ struct NodeBuilder {
     node: Arc<Node>,
     services: BTreeMap<FoldedName, Arc<Service>>,
     checks: BTreeMap<FoldedName, Arc<Check>>,
+    /// The tags that the checks of each instance share.
+    tags: HashMap<FoldedName, Arc<[String]>>,
     index: u64,
     checks_index: u64,
 }
@@ -47,7 +49,14 @@ impl StateBuilder {
     pub(super) fn add_node(&mut self, node: Arc<Node>, index: u64, checks_index: u64) -> Result<(), RestoreError> {
         let name = folded_name(&node.name);
         let duplicate = format!("node {:?}", node.name);
-        let entry = NodeBuilder { node, services: BTreeMap::new(), checks: BTreeMap::new(), index, checks_index };
+        let entry = NodeBuilder {
+            node,
+            services: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            tags: HashMap::new(),
+            index,
+            checks_index,
+        };
         refuse_second(self.nodes.insert(name, entry).is_some(), &duplicate)
     }
 
@@ -62,7 +71,7 @@ impl StateBuilder {
         }
     }
 
-    pub(super) fn add_check(&mut self, check: Arc<Check>) -> Result<(), RestoreError> {
+    pub(super) fn add_check(&mut self, mut check: Arc<Check>) -> Result<(), RestoreError> {
         let Some(entry) = self.nodes.get_mut(&*fold_case(&check.node)) else {
             let what = format!("check {:?}", check.id);
             return Err(RestoreError::UnknownNode { what, node: check.node.clone() });
@@ -70,6 +79,12 @@ impl StateBuilder {
         if !check.service_id.is_empty() && !entry.services.contains_key(&*fold_case(&check.service_id)) {
             let (check, node, service) = (check.id.clone(), check.node.clone(), check.service_id.clone());
             return Err(RestoreError::UnknownService { check, node, service });
+        }
+        if !check.service_tags.is_empty() {
+            let shared = entry.tags.entry(folded_name(&check.service_id)).or_insert_with(|| check.service_tags.clone());
+            if !Arc::ptr_eq(shared, &check.service_tags) && *shared == check.service_tags {
+                Arc::make_mut(&mut check).service_tags = shared.clone();
+            }
         }
         match entry.checks.insert(folded_name(&check.id), check) {
             None => Ok(()),

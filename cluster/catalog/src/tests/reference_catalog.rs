@@ -141,11 +141,11 @@ impl ReferenceCatalog {
             new.modify_index = index;
         }
         for check in &mut self.checks {
-            let is_current = check.service_name == new.name && check.service_tags == new.tags;
+            let is_current = check.service_name == new.name && *check.service_tags == *new.tags;
             if eq_ignore_case(&check.node, node) && eq_ignore_case(&check.service_id, &new.id) && !is_current {
                 check.service_id = new.id.clone();
                 check.service_name = new.name.clone();
-                check.service_tags = new.tags.clone();
+                check.service_tags = new.tags.clone().into();
                 check.modify_index = index;
             }
         }
@@ -158,7 +158,7 @@ impl ReferenceCatalog {
         let mut new = Check {
             node: known.name.clone(),
             service_name: String::new(),
-            service_tags: Vec::new(),
+            service_tags: Default::default(),
             create_index: index,
             modify_index: index,
             ..check.clone()
@@ -173,7 +173,7 @@ impl ReferenceCatalog {
             };
             new.service_id = service.id.clone();
             new.service_name = service.name.clone();
-            new.service_tags = service.tags.clone();
+            new.service_tags = service.tags.clone().into();
         }
         if let Some(known) =
             self.checks.iter().find(|known| eq_ignore_case(&known.node, node) && eq_ignore_case(&known.id, &new.id))

@@ -11,6 +11,26 @@ const A: &str = "11111111-1111-1111-1111-111111111111";
 const B: &str = "22222222-2222-2222-2222-222222222222";
 
 #[test]
+fn the_checks_of_an_instance_share_its_tags() {
+    let mut log = TestLog::default();
+    let are_shared = |state: &CatalogState| {
+        let checks = state.node_checks("n1").value;
+        checks.iter().all(|check| Arc::ptr_eq(&check.service_tags, &checks[0].service_tags))
+    };
+    log.register(node("n1", "10.0.0.1").service("w", "web", &["a"]).check("one", "w", "passing"));
+    log.register(node("n1", "10.0.0.1").check("two", "w", "passing"));
+    assert!(are_shared(&log.state));
+    log.register(node("n1", "10.0.0.1").service("w", "web", &["b"]));
+    assert!(are_shared(&log.state));
+    let decoded = log.state.records().map(|record| {
+        let mut bytes = Vec::new();
+        usher_model::msgpack::encode(&mut bytes, &record).unwrap();
+        usher_model::msgpack::decode(&bytes).unwrap()
+    });
+    assert!(are_shared(&CatalogState::from_records(decoded).unwrap()));
+}
+
+#[test]
 fn a_registration_is_seen_by_every_query() {
     let mut log = TestLog::default();
     log.register(

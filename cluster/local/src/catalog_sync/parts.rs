@@ -3,6 +3,8 @@
 //! The worst checks go first, together with the service, so that the catalog has the right health status from the first
 //! part on.
 
+use std::sync::Arc;
+
 use usher_catalog::command::{MAX_BATCH_BYTES, MAX_COMMAND_BYTES, Registration};
 use usher_model::{Check, HealthStatus, msgpack::encoded_length};
 
@@ -47,21 +49,7 @@ pub(super) fn split_registration(mut registration: Registration) -> Vec<Registra
 
 /// A check as sent to the catalog. The catalog fills in the tags of its service, which may be thousands.
 pub(super) fn without_service_tags(check: &Check) -> Check {
-    Check {
-        node: check.node.clone(),
-        id: check.id.clone(),
-        name: check.name.clone(),
-        status: check.status.clone(),
-        notes: check.notes.clone(),
-        output: check.output.clone(),
-        service_id: check.service_id.clone(),
-        service_name: check.service_name.clone(),
-        service_tags: Vec::new(),
-        kind: check.kind.clone(),
-        definition: check.definition.clone(),
-        create_index: check.create_index,
-        modify_index: check.modify_index,
-    }
+    Check { service_tags: Arc::default(), ..check.clone() }
 }
 
 #[cfg(test)]

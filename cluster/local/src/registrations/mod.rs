@@ -442,7 +442,10 @@ impl RegistrationTable {
         let spec = old.as_ref().map(|old| &old.spec).filter(|old| **old == spec).cloned().unwrap_or(spec);
         let has_result = old.as_ref().is_some_and(|old| old.has_result && Arc::ptr_eq(&old.spec, &spec));
         let prior = result.or(old.as_ref().map(|old| old.check.as_ref()));
-        let check = Arc::new(from_definition::check(&self.node, &spec, kind, service.as_deref(), prior));
+        let shared_tags = self.checks_of(&service_key).next().map(|other| other.service_tags.clone());
+        let service_tags = shared_tags.or_else(|| Some(service.as_ref()?.tags.as_slice().into())).unwrap_or_default();
+        let check = from_definition::check(&self.node, &spec, kind, service.as_deref(), prior);
+        let check = Arc::new(Check { service_tags, ..check });
         effect.targets.push(target_of(&check));
         if old.as_ref().is_some_and(|old| old.source == source && Arc::ptr_eq(&old.spec, &spec) && *old.check == *check)
         {
@@ -552,12 +555,13 @@ impl RegistrationTable {
         let Some(entry) = self.services.get(key).cloned() else {
             return;
         };
+        let tags: Arc<[String]> = entry.service.tags.as_slice().into();
         for check_key in &entry.checks {
             let Some(check_entry) = self.checks.get_mut(check_key) else { continue };
             let mut check = (*check_entry.check).clone();
             check.service_id.clone_from(&entry.service.id);
             check.service_name.clone_from(&entry.service.name);
-            check.service_tags.clone_from(&entry.service.tags);
+            check.service_tags = tags.clone();
             check_entry.check = Arc::new(check);
             let check = check_entry.check.clone();
             Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check);

@@ -1,5 +1,7 @@
 //! Restores the state before a registration that the catalog refused. Pure.
 
+use std::collections::HashSet;
+
 use usher_model::{Service, ServiceDefinition};
 
 use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, RegistrationTable};
@@ -17,7 +19,8 @@ impl RegistrationTable {
     /// State that the registration of this service with these checks replaces. All ids are folded.
     pub(crate) fn undo_record_of_service(&self, key: &str, checks: &[String]) -> UndoRecord {
         let previous = self.services.get(key).cloned();
-        let old = previous.iter().flat_map(|previous| &previous.checks).filter(|check| !checks.contains(check));
+        let declared: HashSet<&String> = checks.iter().collect();
+        let old = previous.iter().flat_map(|previous| &previous.checks).filter(|check| !declared.contains(check));
         let checks = checks.iter().chain(old).map(|check| (check.clone(), self.checks.get(check).cloned())).collect();
         UndoRecord { service: Some((key.to_owned(), previous)), checks }
     }

@@ -50,7 +50,7 @@ pub(super) fn check(node: &str, fields: &RecordFields<'_>) -> Check {
         output: fields.text("Output"),
         service_id: fields.text("ServiceID"),
         service_name: fields.text("ServiceName"),
-        service_tags: fields.texts("ServiceTags"),
+        service_tags: fields.texts("ServiceTags").into(),
         kind: fields.text("Type"),
         definition: definition(&fields.object("Definition")),
         create_index: fields.number("CreateIndex"),

@@ -7,6 +7,7 @@ use usher_catalog::{
     acl::{AclChange, AclPolicy},
 };
 use usher_cluster::acl_rules;
+use usher_model::limits;
 use uuid::Uuid;
 
 use super::{
@@ -81,6 +82,7 @@ pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
         None => check_name(&policy.name, "Policy")?,
     }
     policy.rules = acl_rules::parse(&policy.text).map_err(ApiError::internal)?;
+    limits::check_policy(&policy.name, policy.rules.len(), &policy.datacenters).map_err(ApiError::bad_request)?;
     policy.id = id.unwrap_or_else(Uuid::new_v4);
     object::put::<AclPolicy>(&cx, policy.id, AclChange::PutPolicy(Box::new(policy))).await
 }

@@ -197,7 +197,7 @@ pub(crate) fn decode_check(value: Value) -> Result<(Check, String), BodyError> {
         output: fields.string("Output")?,
         service_id: fields.string("ServiceID")?,
         service_name: fields.string("ServiceName")?,
-        service_tags: fields.strings("ServiceTags")?,
+        service_tags: fields.strings("ServiceTags")?.into(),
         kind: fields.string("Type")?,
         definition,
         modify_index: fields.unsigned("ModifyIndex")?,

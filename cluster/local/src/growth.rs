@@ -1,0 +1,62 @@
+//! Refuses registrations that would take an instance or this node above a [limit](usher_model::limits), together with what
+//! is registered already.
+
+use std::collections::HashSet;
+
+use usher_model::{
+    ServiceDefinition,
+    check::CheckSpec,
+    limits::{InstanceSize, LimitExceeded, NodeSize},
+};
+
+use super::{
+    LocalRegistry,
+    from_definition::{self, fold_id},
+};
+
+impl LocalRegistry {
+    /// Checks the registration of a service whose checks have these folded ids. Without `replace` its other checks stay.
+    pub(crate) fn check_service_growth(
+        &self,
+        definition: &ServiceDefinition,
+        checks: &[String],
+        replace: bool,
+    ) -> Result<(), LimitExceeded> {
+        let (id, registrations) = (from_definition::service_id(definition), self.registrations());
+        let key = fold_id(id);
+        let Some(known) = registrations.service(&key) else {
+            return self.check_node_growth(|size| size.instances += 1);
+        };
+        let mut all: HashSet<String> = registrations.checks_of(&key).map(|check| fold_id(&check.id)).collect();
+        let before = InstanceSize::of(known, all.len());
+        all.retain(|_| !replace);
+        all.extend(checks.iter().cloned());
+        InstanceSize::new(id, &definition.name, &definition.tags, all.len()).check_growth(before, id)
+    }
+
+    /// Checks the registration of a check with the folded id `key`.
+    pub(crate) fn check_check_growth(&self, key: &str, spec: &CheckSpec) -> Result<(), LimitExceeded> {
+        let registrations = self.registrations();
+        let known = registrations.check(key).filter(|known| known.service_id.eq_ignore_ascii_case(&spec.service_id));
+        if spec.service_id.is_empty() {
+            let node = self.node_name();
+            let before = known.map_or(0, |known| NodeSize::check_bytes(&node, known));
+            let check = from_definition::check(&node, spec, "", None, known.map(|known| &**known));
+            return self
+                .check_node_growth(|size| size.bytes += NodeSize::check_bytes(&node, &check).saturating_sub(before));
+        }
+        let service_key = fold_id(&spec.service_id);
+        let Some(service) = registrations.service(&service_key).filter(|_| known.is_none()) else { return Ok(()) };
+        let checks = registrations.checks_of(&service_key).count();
+        InstanceSize::of(service, checks + 1).check_growth(InstanceSize::of(service, checks), &service.id)
+    }
+
+    /// Judges by the catalog's entry of this node, in which the node's own checks are found without reading the others.
+    fn check_node_growth(&self, grow: impl FnOnce(&mut NodeSize)) -> Result<(), LimitExceeded> {
+        let name = self.node_name();
+        let before = self.catalog.load().node_entry(&fold_id(&name)).map(|entry| entry.size()).unwrap_or_default();
+        let mut after = before;
+        grow(&mut after);
+        after.check_growth(before, &name)
+    }
+}
