@@ -17,6 +17,15 @@ pub(crate) fn figure(name: impl Into<String>, unit: &'static str, value: f64) ->
     Figure { name: name.into(), unit, value }
 }
 
+/// The size of a measurement from an environment variable, or its default.
+pub(crate) fn size(variable: &str, default: usize) -> Result<usize> {
+    let Ok(text) = std::env::var(variable) else { return Ok(default) };
+    text.parse()
+        .ok()
+        .filter(|size| *size > 0)
+        .with_context(|| format!("{variable} is {text:?}; set it to a number above 0"))
+}
+
 /// Measures one binary. The figures have the same order for every binary.
 pub(crate) type Measure = fn(&Path) -> Result<Vec<Figure>>;
 

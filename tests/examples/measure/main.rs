@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `cluster`, `datacenters`, `forward`, `health`, `keys`, `many` and `page` before the binaries select
-//! other measurements, described in their modules.
+//! The subcommands `cluster`, `datacenters`, `deploy`, `forward`, `health`, `keys`, `many`, `page` and `soak` before the
+//! binaries select other measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -18,6 +18,8 @@ mod cluster;
 #[cfg(target_os = "linux")]
 mod datacenters;
 #[cfg(target_os = "linux")]
+mod deploy;
+#[cfg(target_os = "linux")]
 mod dns;
 #[cfg(target_os = "linux")]
 mod figures;
@@ -26,11 +28,15 @@ mod forward;
 #[cfg(target_os = "linux")]
 mod health;
 #[cfg(target_os = "linux")]
+mod isolation;
+#[cfg(target_os = "linux")]
 mod keys;
 #[cfg(target_os = "linux")]
 mod many;
 #[cfg(target_os = "linux")]
 mod page;
+#[cfg(target_os = "linux")]
+mod soak;
 #[cfg(target_os = "linux")]
 mod stand_ins;
 
@@ -53,14 +59,16 @@ const ROUNDS: usize = 5;
 type Comparison = fn(&[String]) -> Result<()>;
 
 #[cfg(target_os = "linux")]
-const PARTS: [(&str, Comparison); 7] = [
+const PARTS: [(&str, Comparison); 9] = [
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
+    (deploy::PART, deploy::compare),
     (forward::PART, forward::compare),
     (health::PART, health::compare),
     (keys::PART, keys::compare),
     (many::PART, many::compare),
     (page::PART, page::compare),
+    (soak::PART, soak::run),
 ];
 
 #[cfg(target_os = "linux")]

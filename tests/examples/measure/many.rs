@@ -217,7 +217,7 @@ impl ResourceUsage {
 }
 
 /// Anonymous resident memory in MiB.
-fn private_memory(host: &ClusterHost) -> f64 {
+pub(crate) fn private_memory(host: &ClusterHost) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", host.id())).unwrap_or_default();
     let line = status.lines().find(|line| line.starts_with("RssAnon:"));
     let kib: Option<f64> = line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok());

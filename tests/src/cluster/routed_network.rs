@@ -75,12 +75,22 @@ impl RoutedNetwork {
 
     /// The number of bytes that each host has sent.
     pub fn bytes_sent(&self) -> HashMap<Ipv4Addr, u64> {
+        self.bytes_at_router("rx")
+    }
+
+    /// The number of bytes that each host has received.
+    pub fn bytes_received(&self) -> HashMap<Ipv4Addr, u64> {
+        self.bytes_at_router("tx")
+    }
+
+    fn bytes_at_router(&self, direction: &str) -> HashMap<Ipv4Addr, u64> {
         let links =
             output("ip", &["-n", &self.id, "-json", "-stats", "link"]).unwrap_or_else(|error| panic!("{error}"));
         let links: Vec<Value> = serde_json::from_str(&links).expect("ip prints a list");
-        let sent =
-            |link: &Value| Some((link["ifname"].as_str()?.parse().ok()?, link["stats64"]["rx"]["bytes"].as_u64()?));
-        links.iter().filter_map(sent).collect()
+        let bytes = |link: &Value| {
+            Some((link["ifname"].as_str()?.parse().ok()?, link["stats64"][direction]["bytes"].as_u64()?))
+        };
+        links.iter().filter_map(bytes).collect()
     }
 }
 
