@@ -29,6 +29,7 @@ mod claims;
 mod codec;
 mod consul_detection;
 mod core;
+mod departed;
 mod driver;
 mod envelope;
 pub mod event;
@@ -83,6 +84,7 @@ pub use self::{
 };
 use self::{
     core::{CoreSettings, GossipCore},
+    departed::DepartedLimits,
     driver::{DriverCommand, GossipDriver, GossipShared, MAX_COMMANDS},
     envelope::{Envelope, OVERHEAD, RejectionLog},
     exchange::{ExchangeReply, ExchangeRequest},
@@ -610,6 +612,7 @@ fn settings(options: &Options, started: u64) -> CoreSettings {
         tags: options.tags.clone(),
         started,
         reap_timeouts: ReapTimeouts { failed: options.settings.reconnect_timeout, left: TOMBSTONE_TIMEOUT },
+        departed_limits: DepartedLimits::DEFAULT,
         overhead: OVERHEAD,
         names: options.names.clone(),
         leave_guard: options.leave_guard.clone(),

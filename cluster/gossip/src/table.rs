@@ -40,7 +40,7 @@ use crate::membership::{Member, MemberStatus, RECONNECT_TIMEOUT};
 pub(super) const MAX_MEMBERS: usize = 20_000;
 /// Time for which a record is kept without any liveness.
 const UNKNOWN_KEPT: Duration = Duration::from_secs(60);
-/// Conflicts remembered as logged; further ones are not logged.
+/// Conflicts remembered as logged, until one of their members is reaped; further ones are not logged.
 const MAX_CONFLICTS: usize = 256;
 
 /// All known members of a pool.
@@ -306,6 +306,7 @@ impl MemberTable {
         if let Some(entry) = self.entries.remove(address) {
             self.claims.remove(&entry.record);
             self.removed.extend(entry.published);
+            self.conflicts.retain(|(holder, claimant)| *holder != address && *claimant != address);
         }
         self.outdated.insert(address);
         self.changed = true;

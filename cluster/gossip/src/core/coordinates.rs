@@ -4,7 +4,7 @@ use tokio::time::Instant;
 use usher_model::coordinate::Coordinate;
 
 use super::GossipCore;
-use crate::membership::MemberStatus;
+use crate::{membership::MemberStatus, table::is_active};
 
 /// Network coordinates of a pool's members, as one member knows them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -46,9 +46,9 @@ impl GossipCore {
         self.codec.set_own_coordinate(*self.coordinates.own_coordinate());
     }
 
-    /// Drops the coordinates of members that are not in the table.
+    /// Drops the coordinates of members that are gone.
     pub(super) fn prune_coordinates(&mut self) {
         let table = self.table.lock();
-        self.coordinates.retain_peers(|address| table.entry(*address).is_some());
+        self.coordinates.retain_peers(|address| table.entry(*address).is_some_and(|it| is_active(it.status)));
     }
 }

@@ -295,9 +295,12 @@ impl GossipCore {
             let Some(record) = received.get(&address).copied().or_else(|| Some(&*table.entry(address)?.record)) else {
                 return address == self.settings.advertise;
             };
-            let is_expired = member.state() == State::Down
-                && Duration::from_secs(u64::from(*seconds)) >= self.settings.reap_timeouts.of(record)
-                && self.foca_member(address).is_none();
+            let time_gone = Duration::from_secs(u64::from(*seconds));
+            let is_reaped_early =
+                || table.entry(address).is_none() && self.early_reaping.covers(record, time_gone, table.now());
+            let is_overdue =
+                || time_gone >= self.settings.reap_timeouts.of(record) && self.foca_member(address).is_none();
+            let is_expired = member.state() == State::Down && (is_reaped_early() || is_overdue());
             if is_expired {
                 expired.insert(address);
             }

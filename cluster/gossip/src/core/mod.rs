@@ -41,6 +41,7 @@ use super::{
     awareness::{HealthAwareness, LATE},
     broadcast_handler::GossipBroadcastHandler,
     codec::DatagramCodec,
+    departed::{DepartedLimits, EarlyReaping},
     event_buffer::SharedUserEventBuffer,
     exchange::ExchangeRequest,
     identity::MemberIdentity,
@@ -75,6 +76,7 @@ pub(super) struct CoreSettings {
     /// Start time of this process, as in [`MemberIdentity`].
     pub(super) started: u64,
     pub(super) reap_timeouts: ReapTimeouts,
+    pub(super) departed_limits: DepartedLimits,
     /// Bytes of each datagram that the envelope takes.
     pub(super) overhead: usize,
     /// Owners of member names.
@@ -139,6 +141,7 @@ pub(super) struct GossipCore {
     last_refusal: Option<(SocketAddr, Instant)>,
     /// Number of attempts to reconnect to failed members.
     reconnect_attempts: u64,
+    early_reaping: EarlyReaping,
     leave: Option<LeaveProgress>,
     /// Whether all timers were just postponed. Never twice in a row, or a host that is always late would do nothing.
     just_postponed: bool,
@@ -194,6 +197,7 @@ impl GossipCore {
             suspicion_timers: BTreeMap::new(),
             last_refusal: None,
             reconnect_attempts: 0,
+            early_reaping: EarlyReaping::default(),
             leave: None,
             just_postponed: false,
             logged_duplicate_address: false,

@@ -37,12 +37,9 @@ impl GossipCore {
 
     pub(super) fn reap(&mut self) {
         let expired = self.table.lock().expired(self.settings.reap_timeouts);
-        for address in expired {
-            if let Some(name) = self.table.lock().entry(address).map(|entry| entry.record.name().to_owned()) {
-                pool_log!(self.settings.pool, info, "serf: EventMemberReap: {name} {}", address.ip());
-            }
-            self.table.lock().remove(address);
-        }
+        self.remove_reaped(expired);
+        let excess = self.early_reaping.select(&self.table.lock(), self.settings.departed_limits);
+        self.remove_reaped(excess);
         self.prune_coordinates();
         // foca keeps only members with a record. Those without one were never confirmed, or are former identities of
         // this member.
@@ -52,6 +49,15 @@ impl GossipCore {
             down.filter(|it| table.entry(it.address()).is_none()).collect()
         };
         forgotten.into_iter().for_each(|identity| self.forget(identity));
+    }
+
+    fn remove_reaped(&mut self, addresses: Vec<SocketAddr>) {
+        for address in addresses {
+            if let Some(name) = self.table.lock().entry(address).map(|entry| entry.record.name().to_owned()) {
+                pool_log!(self.settings.pool, info, "serf: EventMemberReap: {name} {}", address.ip());
+            }
+            self.table.lock().remove(address);
+        }
     }
 
     /// Forgets a member that is down and has no record.

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::{
     GossipPool, GossipTuning, LeaveGuard,
     core::{CoreOutput, CoreSettings, GossipCore, RequestOutcome},
+    departed::DepartedLimits,
     envelope::OVERHEAD,
     event::NewEvent,
     exchange::{ExchangeReply, ExchangeRequest},
@@ -161,6 +162,7 @@ impl SimulatedPool {
             tags: (0..10).map(|n| (format!("tag{n}"), format!("value of tag {n}"))).collect(),
             started: 1_000_000 + self.lives,
             reap_timeouts: self.reap_timeouts,
+            departed_limits: DepartedLimits::DEFAULT,
             overhead: OVERHEAD,
             names: NameRegistry::default(),
             leave_guard: LeaveGuard::default(),

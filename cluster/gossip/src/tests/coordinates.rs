@@ -89,3 +89,15 @@ fn coordinates_of_failed_members_are_left_out() {
     pool.within(Duration::from_secs(5), "failed", |pool| pool.all_see("n2", Some(MemberStatus::Failed)));
     assert_eq!(known(&mut pool), ["n1", "n3"]);
 }
+
+#[test]
+fn round_trips_to_a_member_that_is_gone_are_forgotten() {
+    let mut pool = SimulatedPool::with_members(1, 3);
+    pool.latency = Some(|from, to| Duration::from_millis(if from == 2 || to == 2 { 50 } else { 1 }));
+    pool.run_for(Duration::from_secs(30));
+    let mean = |pool: &mut SimulatedPool| pool.with_core(0, |core, _| core.coordinates().round_trip);
+    assert!(mean(&mut pool) > 0.04);
+    pool.kill(2);
+    pool.run_for(Duration::from_secs(30));
+    assert!((0.002..0.003).contains(&mean(&mut pool)));
+}

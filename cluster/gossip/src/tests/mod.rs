@@ -2,6 +2,7 @@
 
 mod convergence;
 mod coordinates;
+mod departed;
 mod events;
 mod healing;
 mod large_pools;
