@@ -14,6 +14,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::time::MissedTickBehavior;
 use usher_catalog::Catalog;
 use usher_platform::clock;
 
@@ -21,6 +22,8 @@ pub use self::transition::InstanceTransition;
 
 /// Interval at which changes are read. Shorter changes may be missed.
 const LOOK: Duration = Duration::from_millis(100);
+/// Interval at which the changes of more than an hour ago are dropped.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The changes of the last hour. Clones share them.
 #[derive(Clone, Debug)]
@@ -48,8 +51,17 @@ impl History {
     pub(crate) async fn record_changes(self, catalog: Arc<Catalog>) {
         let journal = catalog.service_changes();
         let mut before = catalog.state();
+        let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
+        expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let changed_services = journal.next().await;
+            let changed_services = tokio::select! {
+                biased;
+                _ = expiry.tick() => {
+                    self.log.lock().expire(clock::now());
+                    continue;
+                }
+                changed_services = journal.next() => changed_services,
+            };
             let after = catalog.state();
             // A state that was replaced as a whole does not tell when anything changed.
             if !changed_services.everything {
@@ -110,14 +122,23 @@ impl ChangeLog {
         known.into_iter().flatten().rev().filter(|change| is_fresh(change, now)).cloned().collect()
     }
 
+    /// Drops changes older than an hour.
+    fn expire(&mut self, now: SystemTime) {
+        self.by_service.retain(|_, changes| {
+            changes.retain(|change| is_fresh(change, now));
+            !changes.is_empty()
+        });
+        self.by_service.shrink_to(2 * self.by_service.len());
+        self.count = self.by_service.values().map(VecDeque::len).sum();
+    }
+
     /// Drops changes older than an hour, most of those of flapping instances, and then whole services until a tenth of the
     /// limit is free, so that the next sweep is not needed at once.
     fn sweep(&mut self, now: SystemTime) {
-        self.by_service.retain(|_, changes| {
-            changes.retain(|change| is_fresh(change, now));
+        self.expire(now);
+        for changes in self.by_service.values_mut() {
             thin_flapping(changes, THINNED_SERVICE_CHANGES, THINNED_INSTANCE_CHANGES);
-            !changes.is_empty()
-        });
+        }
         let mut by_age: Vec<(SystemTime, Arc<str>, usize)> = self
             .by_service
             .iter()
@@ -182,6 +203,25 @@ mod tests {
         assert_eq!((all.len(), all[0].as_str()), (60, "59"));
         assert_eq!(ids(start + HOUR + Duration::from_secs(58 * 60)), ["59"]);
         assert!(log.of("db", start).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn old_changes_are_dropped_although_nothing_else_changes() {
+        let (history, now) = (History::new(), clock::now());
+        let recording = history.clone().record_changes(Arc::new(Catalog::partial()));
+        let add_changes = async {
+            tokio::time::sleep(LOOK).await;
+            for (service, at) in [("old", now - HOUR), ("new", now)] {
+                history.log.lock().add(&Arc::from(service), vec![change(at, "")], at);
+            }
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+        };
+        tokio::select! {
+            () = recording => unreachable!("it runs until it is dropped"),
+            () = add_changes => {}
+        }
+        let log = history.log.lock();
+        assert_eq!((Vec::from_iter(log.by_service.keys().map(|name| &**name)), log.count), (vec!["new"], 1));
     }
 
     #[test]
