@@ -12,8 +12,8 @@ mod filter;
 mod process;
 mod recorder;
 mod series;
-mod service_counters;
 mod statsd;
+mod transient_series;
 
 use std::{
     collections::HashMap,
@@ -81,15 +81,10 @@ impl AgentMetrics {
         metrics::set_global_recorder(recorder::GlobalRecorder(self.clone())).map_err(|error| error.to_string())
     }
 
-    /// Aggregates the values recorded since the last call, and ends the unused counters of services.
+    /// Aggregates the values recorded since the last call, and ends the series of services and forwards that are gone.
     pub fn upkeep(&self) {
         self.inner.prometheus.run_upkeep();
-        self.inner
-            .recorder
-            .service_totals
-            .remove_unused()
-            .iter()
-            .for_each(|key| self.inner.registry.remove_counter(key));
+        self.inner.recorder.transient.remove_unused().iter().for_each(|key| self.inner.registry.remove(key));
     }
 
     /// Records the duration of a request. `pattern` is its route, which keeps the number of series small.
@@ -128,9 +123,7 @@ impl AgentMetrics {
     /// The metrics in Prometheus' text format.
     pub fn render_prometheus(&self) -> String {
         self.update_process_gauges();
-        self.inner.prometheus.render()
-            + &self.inner.recorder.service_totals.render()
-            + &process::render_process_metrics()
+        self.inner.prometheus.render() + &self.inner.recorder.transient.render() + &process::render_process_metrics()
     }
 
     /// A gauge in Prometheus' text format that is 1 for each of these values of a label. Its series are not stored, so each
@@ -215,8 +208,26 @@ mod tests {
             metrics.upkeep();
             count("a \"b\"", 0);
         }
-        let text = metrics.inner.recorder.service_totals.render();
+        let text = metrics.inner.recorder.transient.render();
         assert_eq!(text, "# TYPE consul_queries counter\nconsul_queries{service=\"a \\\"b\\\"\"} 2\n");
+    }
+
+    #[tokio::test]
+    async fn the_series_of_a_forward_end_with_their_handles() {
+        let metrics = AgentMetrics::default();
+        let forward = |name: &'static str| {
+            let handles =
+                || (metrics::gauge!("open", "forward" => name), metrics::counter!("bytes", "forward" => name));
+            metrics::with_local_recorder(&metrics.inner.recorder, handles)
+        };
+        let (open, _bytes) = forward("stays");
+        drop(forward("gone"));
+        open.set(2.0);
+        (0..10).for_each(|_| metrics.upkeep());
+        let (text, json) = (metrics.render_prometheus(), serde_json::to_string(&metrics.summary()).unwrap());
+        assert!(text.contains("# TYPE consul_open gauge\nconsul_open{forward=\"stays\"} 2\n"), "{text}");
+        assert!(text.contains("consul_bytes{forward=\"stays\"} 0\n") && json.contains("stays"), "{text}{json}");
+        assert!(!text.contains("gone") && !json.contains("gone"), "{text}{json}");
     }
 
     #[test]

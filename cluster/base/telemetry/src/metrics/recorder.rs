@@ -8,7 +8,7 @@ use metrics_exporter_prometheus::PrometheusRecorder;
 use super::{
     AgentMetrics, MetricsFilter,
     series::{GaugeValue, SeriesRegistry, SharedSeries},
-    service_counters::{ServiceTotals, service_of},
+    transient_series::TransientSeries,
 };
 
 /// Adds the prefix to names, drops filtered metrics, and creates handles for both destinations.
@@ -16,12 +16,12 @@ pub(super) struct FanoutRecorder {
     filter: MetricsFilter,
     exporter: PrometheusRecorder,
     registry: Arc<SeriesRegistry>,
-    pub(super) service_totals: ServiceTotals,
+    pub(super) transient: TransientSeries,
 }
 
 impl FanoutRecorder {
     pub(super) fn new(filter: MetricsFilter, exporter: PrometheusRecorder, registry: Arc<SeriesRegistry>) -> Self {
-        Self { filter, exporter, registry, service_totals: ServiceTotals::default() }
+        Self { filter, exporter, registry, transient: TransientSeries::default() }
     }
 
     pub(super) fn filter(&self) -> &MetricsFilter {
@@ -105,17 +105,15 @@ impl metrics::Recorder for FanoutRecorder {
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
         let Some(key) = self.prefixed_key(key) else { return Counter::noop() };
         let Some(own) = self.registry.counter(&key) else { return Counter::noop() };
-        let exporter = match service_of(&key) {
-            Some(_) => Counter::from_arc(self.service_totals.total(&key)),
-            None => self.exporter.register_counter(&key, metadata),
-        };
+        let exporter = self.transient.counter(&key).unwrap_or_else(|| self.exporter.register_counter(&key, metadata));
         Counter::from_arc(Arc::new(FanoutCounter { exporter, own }))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
         let Some(key) = self.prefixed_key(key) else { return Gauge::noop() };
         let Some(own) = self.registry.gauge(&key) else { return Gauge::noop() };
-        Gauge::from_arc(Arc::new(FanoutGauge { exporter: self.exporter.register_gauge(&key, metadata), own }))
+        let exporter = self.transient.gauge(&key).unwrap_or_else(|| self.exporter.register_gauge(&key, metadata));
+        Gauge::from_arc(Arc::new(FanoutGauge { exporter, own }))
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {

@@ -161,8 +161,11 @@ impl SeriesRegistry {
         Some(created)
     }
 
-    pub(super) fn remove_counter(&self, key: &Key) {
-        self.tables.lock().counters.remove(key);
+    /// Removes a counter or gauge.
+    pub(super) fn remove(&self, key: &Key) {
+        let mut tables = self.tables.lock();
+        tables.counters.remove(key);
+        tables.gauges.remove(key);
     }
 
     pub(super) fn sample(&self, key: &Key) -> Option<Arc<SharedSeries>> {
