@@ -1,8 +1,8 @@
 //! The agent's metrics, recorded through the `metrics` crate and served by `/v1/agent/metrics`.
 //!
 //! ```text
-//!   counter! gauge! histogram! ─► Recorder ─┬─► registry of the exporter ─► ?format=prometheus
-//!                                           └─► series of ten seconds    ─► JSON as in go-metrics, StatsD
+//!   counter! gauge! histogram! ─► Recorder ─┬─► exporter, summaries, transient series ─► ?format=prometheus
+//!                                           └─► series of ten seconds ─► JSON as in go-metrics, StatsD
 //! ```
 //!
 //! Code records metrics without a prefix (`http.GET.v1.agent.self`). The recorder adds `consul.`, which dashboards
@@ -13,6 +13,7 @@ mod process;
 mod recorder;
 mod series;
 mod statsd;
+mod summaries;
 mod transient_series;
 
 use std::{
@@ -36,10 +37,7 @@ use self::{
     series::{CounterView, GaugeView, SampleView, SeriesRegistry},
 };
 
-/// Quantiles in Prometheus' format.
-const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
-
-/// Interval at which the exporter aggregates recorded values; it stores each one until then.
+/// Interval of [`AgentMetrics::upkeep`].
 pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 const METADATA: Metadata<'static> = Metadata::new("usher", Level::INFO, None);
@@ -67,9 +65,7 @@ impl Default for AgentMetrics {
 impl AgentMetrics {
     /// Creates separate metrics. Other code records to them only after [`AgentMetrics::install`].
     pub fn new(filter: MetricsFilter) -> Self {
-        // The quantiles are valid constants. If they were refused, the exporter's defaults would apply.
-        let builder = PrometheusBuilder::new().set_quantiles(&QUANTILES).unwrap_or_else(|_| PrometheusBuilder::new());
-        let exporter = builder.build_recorder();
+        let exporter = PrometheusBuilder::new().build_recorder();
         let prometheus = exporter.handle();
         let registry = Arc::new(SeriesRegistry::default());
         let recorder = FanoutRecorder::new(filter, exporter, Arc::clone(&registry));
@@ -81,9 +77,9 @@ impl AgentMetrics {
         metrics::set_global_recorder(recorder::GlobalRecorder(self.clone())).map_err(|error| error.to_string())
     }
 
-    /// Aggregates the values recorded since the last call, and ends the series of services and forwards that are gone.
+    /// Drops old values from the quantiles, and ends the series of services and forwards that are gone.
     pub fn upkeep(&self) {
-        self.inner.prometheus.run_upkeep();
+        self.inner.recorder.summaries.end_round();
         self.inner.recorder.transient.remove_unused().iter().for_each(|key| self.inner.registry.remove(key));
     }
 
@@ -123,7 +119,10 @@ impl AgentMetrics {
     /// The metrics in Prometheus' text format.
     pub fn render_prometheus(&self) -> String {
         self.update_process_gauges();
-        self.inner.prometheus.render() + &self.inner.recorder.transient.render() + &process::render_process_metrics()
+        self.inner.prometheus.render()
+            + &self.inner.recorder.summaries.render()
+            + &self.inner.recorder.transient.render()
+            + &process::render_process_metrics()
     }
 
     /// A gauge in Prometheus' text format that is 1 for each of these values of a label. Its series are not stored, so each
@@ -189,7 +188,7 @@ mod tests {
         metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(2));
         metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(4));
         metrics.upkeep();
-        let text = metrics.inner.prometheus.render();
+        let text = metrics.inner.recorder.summaries.render();
         assert!(text.contains("consul_http_GET_v1_agent_self_count 2"), "{text}");
         assert!(text.contains("consul_http_GET_v1_agent_self{quantile=\"0.99\"}"), "{text}");
         assert!(text.contains("consul_api_http_count{method=\"GET\",path=\"v1_agent_self\"} 2"), "{text}");

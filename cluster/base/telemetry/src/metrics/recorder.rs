@@ -8,6 +8,7 @@ use metrics_exporter_prometheus::PrometheusRecorder;
 use super::{
     AgentMetrics, MetricsFilter,
     series::{GaugeValue, SeriesRegistry, SharedSeries},
+    summaries::SummaryTable,
     transient_series::TransientSeries,
 };
 
@@ -16,12 +17,13 @@ pub(super) struct FanoutRecorder {
     filter: MetricsFilter,
     exporter: PrometheusRecorder,
     registry: Arc<SeriesRegistry>,
+    pub(super) summaries: SummaryTable,
     pub(super) transient: TransientSeries,
 }
 
 impl FanoutRecorder {
     pub(super) fn new(filter: MetricsFilter, exporter: PrometheusRecorder, registry: Arc<SeriesRegistry>) -> Self {
-        Self { filter, exporter, registry, transient: TransientSeries::default() }
+        Self { filter, exporter, registry, summaries: SummaryTable::default(), transient: TransientSeries::default() }
     }
 
     pub(super) fn filter(&self) -> &MetricsFilter {
@@ -116,13 +118,10 @@ impl metrics::Recorder for FanoutRecorder {
         Gauge::from_arc(Arc::new(FanoutGauge { exporter, own }))
     }
 
-    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+    fn register_histogram(&self, key: &Key, _metadata: &Metadata<'_>) -> Histogram {
         let Some(key) = self.prefixed_key(key) else { return Histogram::noop() };
         let Some(own) = self.registry.sample(&key) else { return Histogram::noop() };
-        Histogram::from_arc(Arc::new(FanoutHistogram {
-            exporter: self.exporter.register_histogram(&key, metadata),
-            own,
-        }))
+        Histogram::from_arc(Arc::new(FanoutHistogram { exporter: self.summaries.histogram(&key), own }))
     }
 }
 

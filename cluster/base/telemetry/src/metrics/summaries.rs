@@ -1,0 +1,155 @@
+//! Summaries for Prometheus: the quantiles of the last minute, with the sum and count of all values.
+//!
+//! Values are counted by their rounded size, so a summary takes a few bytes for each size that has occurred, and none once
+//! the minute is over. The exporter's own summaries take 100 KiB and more for each route, and keep them.
+
+use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
+
+use metrics::{Histogram, HistogramFn, Key};
+use metrics_exporter_prometheus::formatting::{sanitize_label_value, sanitize_metric_name};
+use parking_lot::Mutex;
+
+const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
+/// The minute has this many windows, of which the oldest is dropped as a whole.
+const WINDOWS: usize = 3;
+/// Calls of [`SummaryTable::end_round`] in one window.
+const ROUNDS_PER_WINDOW: u8 = 4;
+
+/// All summaries.
+#[derive(Default)]
+pub(super) struct SummaryTable(Mutex<BTreeMap<Key, Arc<SharedSummary>>>);
+
+#[derive(Default)]
+struct SharedSummary(Mutex<RollingSummary>);
+
+#[derive(Default)]
+struct RollingSummary {
+    /// Numbers of values, the current window first.
+    windows: [BTreeMap<RoundedValue, u64>; WINDOWS],
+    /// Rounds that the current window has lasted.
+    rounds: u8,
+    sum: f64,
+    count: u64,
+}
+
+/// The upper half of an `f32` that is not negative. It is within 0.4 % of the value, and has the same order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct RoundedValue(u16);
+
+impl RoundedValue {
+    fn of(value: f64) -> Self {
+        let bits = if value > 0.0 { (value as f32).to_bits() } else { 0 };
+        Self(((bits + 0x8000) >> 16) as u16)
+    }
+
+    fn value(self) -> f32 {
+        f32::from_bits(u32::from(self.0) << 16)
+    }
+}
+
+impl HistogramFn for SharedSummary {
+    fn record(&self, value: f64) {
+        let mut summary = self.0.lock();
+        let [current, ..] = &mut summary.windows;
+        *current.entry(RoundedValue::of(value)).or_default() += 1;
+        summary.sum += value;
+        summary.count += 1;
+    }
+}
+
+impl RollingSummary {
+    fn end_round(&mut self) {
+        self.rounds = (self.rounds + 1) % ROUNDS_PER_WINDOW;
+        if self.rounds == 0 {
+            self.windows.rotate_right(1);
+            let [current, ..] = &mut self.windows;
+            current.clear();
+        }
+    }
+
+    /// The values at [`QUANTILES`]; 0 if there was none in the last minute.
+    fn quantiles(&self) -> [f32; QUANTILES.len()] {
+        let mut counts: BTreeMap<RoundedValue, u64> = BTreeMap::new();
+        for (value, count) in self.windows.iter().flatten() {
+            *counts.entry(*value).or_default() += count;
+        }
+        let last_rank = counts.values().sum::<u64>().saturating_sub(1);
+        QUANTILES.map(|quantile| {
+            let (rank, mut seen) = ((quantile * last_rank as f64) as u64, 0);
+            let found = counts.iter().find(|(_, count)| {
+                seen += **count;
+                seen > rank
+            });
+            found.map_or(0.0, |(value, _)| value.value())
+        })
+    }
+}
+
+impl SummaryTable {
+    pub(super) fn histogram(&self, key: &Key) -> Histogram {
+        Histogram::from_arc(self.0.lock().entry(key.clone()).or_default().clone())
+    }
+
+    /// Lets the time of one upkeep pass.
+    pub(super) fn end_round(&self) {
+        self.0.lock().values().for_each(|summary| summary.0.lock().end_round());
+    }
+
+    /// All in Prometheus' text format.
+    pub(super) fn render(&self) -> String {
+        let (mut text, mut last_name) = (String::new(), String::new());
+        for (key, summary) in self.0.lock().iter() {
+            let (name, summary) = (sanitize_metric_name(key.name()), summary.0.lock());
+            if name != last_name {
+                let _ = writeln!(text, "# TYPE {name} summary");
+            }
+            let labels =
+                key.labels().map(|label| format!("{}=\"{}\",", label.key(), sanitize_label_value(label.value())));
+            let labels: String = labels.collect();
+            for (quantile, value) in QUANTILES.into_iter().zip(summary.quantiles()) {
+                let _ = writeln!(text, "{name}{{{labels}quantile=\"{quantile}\"}} {value}");
+            }
+            let labels = labels.strip_suffix(',').map(|labels| format!("{{{labels}}}")).unwrap_or_default();
+            let _ = writeln!(text, "{name}_sum{labels} {}\n{name}_count{labels} {}", summary.sum, summary.count);
+            last_name = name;
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::UPKEEP_INTERVAL;
+
+    #[test]
+    fn quantiles_are_those_of_the_last_minute_and_totals_those_of_all_time() {
+        let table = SummaryTable::default();
+        let histogram = table.histogram(&Key::from_parts("a.time", &[("path", "x")]));
+        let expected = |[p50, p90, p99]: [u32; 3]| {
+            format!(
+                "# TYPE a_time summary\na_time{{path=\"x\",quantile=\"0.5\"}} {p50}\na_time{{path=\"x\",quantile=\"0.9\"}} {p90}\n\
+                 a_time{{path=\"x\",quantile=\"0.99\"}} {p99}\na_time_sum{{path=\"x\"}} 5050\na_time_count{{path=\"x\"}} 100\n"
+            )
+        };
+        (51..=100).for_each(|value| histogram.record(f64::from(value)));
+        for second in (0..80).step_by(UPKEEP_INTERVAL.as_secs() as usize) {
+            match second {
+                20 => (1..=50).for_each(|value| histogram.record(f64::from(value))),
+                55 => assert_eq!(table.render(), expected([50, 90, 99])),
+                60 => assert_eq!(table.render(), expected([25, 45, 49])),
+                _ => {}
+            }
+            table.end_round();
+        }
+        assert_eq!(table.render(), expected([0; 3]));
+    }
+
+    #[test]
+    fn rounding_is_within_four_thousandths() {
+        for value in (-200..200).map(|power| 1.1_f64.powi(power)) {
+            assert!((f64::from(RoundedValue::of(value).value()) / value - 1.0).abs() < 0.004, "{value}");
+        }
+        assert_eq!([-1.0, -0.0, f64::NAN].map(|value| RoundedValue::of(value).value()), [0.0; 3]);
+    }
+}
