@@ -2,16 +2,19 @@
 //! without a word. Here repeated services and checks all count, as repeated blocks do in HCL, and other keys are reported.
 //! Pure.
 
-use std::fmt;
+use std::{collections::HashSet, fmt};
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
+use usher_syntax::key_path;
 
 /// The value of a text, and the paths of the keys of which only the last value counts, such as `service.port`.
 pub(crate) fn parse_json(text: &str) -> Result<(Value, Vec<String>), serde_json::Error> {
     let (mut repeated, mut input) = (Vec::new(), serde_json::Deserializer::from_str(text));
-    let value = ValueReader { path: String::new(), repeated: &mut repeated }.deserialize(&mut input)?;
+    let value = ValueReader { path: "", repeated: &mut repeated }.deserialize(&mut input)?;
     input.end()?;
+    let mut seen = HashSet::new();
+    repeated.retain(|path| seen.insert(path.clone()));
     Ok((value, repeated))
 }
 
@@ -36,7 +39,7 @@ fn into_items(value: Value) -> Vec<Value> {
 
 /// Reads a value and everything in it.
 struct ValueReader<'a> {
-    path: String,
+    path: &'a str,
     repeated: &'a mut Vec<String>,
 }
 
@@ -82,7 +85,7 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
         while let Some(item) =
-            items.next_element_seed(ValueReader { path: self.path.clone(), repeated: &mut *self.repeated })?
+            items.next_element_seed(ValueReader { path: self.path, repeated: &mut *self.repeated })?
         {
             list.push(item);
         }
@@ -92,13 +95,12 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
         let (mut object, mut definitions) = (Map::new(), Vec::new());
         while let Some(key) = entries.next_key::<String>()? {
-            let path = if self.path.is_empty() { key.clone() } else { format!("{}.{key}", self.path) };
-            let value = entries.next_value_seed(ValueReader { path: path.clone(), repeated: &mut *self.repeated })?;
+            let path = key_path::of_key(self.path, &key);
+            let value = entries.next_value_seed(ValueReader { path: &path, repeated: &mut *self.repeated })?;
             let Some(earlier) = object.insert(key, value) else { continue };
             match list_of_definitions(&path) {
                 Some(list) => definitions.push((list, earlier)),
-                None if !self.repeated.contains(&path) => self.repeated.push(path),
-                None => {}
+                None => self.repeated.push(path),
             }
         }
         for list in ["services", "checks"] {

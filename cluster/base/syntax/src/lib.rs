@@ -6,6 +6,7 @@
 pub mod duration;
 pub mod filter;
 pub mod hcl;
+pub mod key_path;
 pub mod schema;
 mod text;
 pub mod values;

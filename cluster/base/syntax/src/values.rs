@@ -25,7 +25,11 @@ pub fn did_you_mean<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) ->
     const SLIPS: usize = 2;
     let fold = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
     let typed = fold(name);
-    let near = known.into_iter().map(|name| (strsim::osa_distance(&typed, &fold(name)), name));
+    let length = typed.chars().count();
+    // The distance costs the product of both lengths, and is at least their difference.
+    let folded = known.into_iter().map(|name| (fold(name), name));
+    let near = folded.filter(|(folded, _)| folded.chars().count().abs_diff(length) <= SLIPS);
+    let near = near.map(|(folded, name)| (strsim::osa_distance(&typed, &folded), name));
     // Short names are similar to many others.
     let near = near.filter(|(slips, _)| *slips <= SLIPS && *slips * 4 <= typed.len());
     near.min_by_key(|(slips, _)| *slips).map(|(_, name)| name)

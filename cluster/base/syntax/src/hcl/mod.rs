@@ -15,6 +15,7 @@ use std::collections::HashMap;
 use serde_json::{Map, Number, Value};
 
 use self::lexer::{HclLexer, HclToken, PositionedToken};
+use crate::key_path;
 
 /// Maximum nesting depth of objects and lists.
 const MAX_DEPTH: usize = 64;
@@ -122,7 +123,7 @@ impl HclParser<'_> {
         if depth >= MAX_DEPTH {
             return Err(HclError { at: first.at, problem: format!("more than {MAX_DEPTH} levels") });
         }
-        let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+        let path = key_path::of_key(path, &key);
         self.positions.entry(path.clone()).or_insert(first.at);
         let token = self.next()?;
         let value = match token.token {
