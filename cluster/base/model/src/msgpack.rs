@@ -327,8 +327,9 @@ impl<'de> de::SeqAccess<'de> for &mut ItemReader<'_, 'de> {
         if self.next() { seed.deserialize(&mut *self.reader).map(Some) } else { Ok(None) }
     }
 
+    /// Collections allocate by this, so it does not believe in more items than there are bytes.
     fn size_hint(&self) -> Option<usize> {
-        usize::try_from(self.left).ok()
+        usize::try_from(self.left).ok().map(|left| left.min(self.reader.rest.len()))
     }
 }
 
