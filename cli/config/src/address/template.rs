@@ -13,6 +13,9 @@ use super::{AddressError, HostInterface, select};
 
 /// Maximum depth of nested pipelines. Deeper ones are an error.
 const MAX_DEPTH: usize = 16;
+/// Maximum length of the separator of `join`, in bytes. It may be the result of another `join`, so without a limit each
+/// level multiplies the length by the number of addresses.
+const MAX_SEPARATOR_BYTES: usize = 256;
 /// Names of all functions.
 const FUNCTIONS: [&str; 19] = [
     "GetAllInterfaces",
@@ -307,6 +310,9 @@ fn transform(
             Text(from.first().map(|each| select::attribute(each, name)).transpose()?.unwrap_or_default())
         }
         ("join", [Text(name), Text(separator)]) => {
+            if separator.len() > MAX_SEPARATOR_BYTES {
+                return Err(format!("the separator is longer than {MAX_SEPARATOR_BYTES} bytes: use \" \""));
+            }
             let texts: Result<Vec<String>, String> = from.iter().map(|each| select::attribute(each, name)).collect();
             Text(texts?.join(separator))
         }
