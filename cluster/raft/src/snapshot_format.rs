@@ -22,6 +22,11 @@ use super::{
 
 pub(super) const MAGIC: &[u8; 8] = b"USHRSNAP";
 const FORMAT: u32 = 1;
+/// Memory for a record before its bytes are read: in an archive, the length of the whole is only a claim, too.
+const MAX_RESERVED_BYTES: usize = 64 * 1024;
+/// The largest record that is read, in bytes: eight times the largest command. Compression could make gigabytes of a
+/// small archive.
+pub const MAX_SNAPSHOT_RECORD_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Reason a file is not a valid snapshot.
 pub(super) enum SnapshotReadError {
@@ -199,8 +204,10 @@ impl<R: Read> SnapshotReader<R> {
 
     fn take(&mut self, length: usize) -> Result<Vec<u8>, SnapshotReadError> {
         self.left = self.left.checked_sub(length as u64).ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
-        let mut bytes = vec![0; length];
-        self.file.read_exact(&mut bytes)?;
+        let mut bytes = Vec::with_capacity(length.min(MAX_RESERVED_BYTES));
+        if (&mut self.file).take(length as u64).read_to_end(&mut bytes)? < length {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
         self.checksum.update(&bytes);
         Ok(bytes)
     }
@@ -213,6 +220,9 @@ impl<R: Read> SnapshotReader<R> {
 
     fn frame(&mut self) -> Result<Vec<u8>, SnapshotReadError> {
         let length = self.number()?;
+        if (MAX_SNAPSHOT_RECORD_BYTES + 1..=self.left).contains(&length.into()) {
+            return Err(SnapshotReadError::Damaged(format!("is damaged: it has a record of {length} bytes")));
+        }
         self.take(length as usize)
     }
 }

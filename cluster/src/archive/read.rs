@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    cell::Cell,
     collections::BTreeMap,
     io::{self, BufRead, BufReader, Read},
     sync::Arc,
@@ -22,7 +23,7 @@ use super::{
     consul::{self, ConsulRecord, SkippedRecords},
 };
 
-/// Maximum size of `meta.json` and `SHA256SUMS` in bytes.
+/// Maximum size in bytes of `meta.json`, of `SHA256SUMS`, and of the headers of a file.
 const SMALL: u64 = 1024 * 1024;
 /// Size of a tar header, and its magic with the offset (POSIX ustar, and GNU tar).
 const TAR_BLOCK_BYTES: u64 = 512;
@@ -150,10 +151,12 @@ fn walk(
     file: &mut dyn Read,
     mut take_state: impl FnMut(&mut dyn Read, u64) -> io::Result<()>,
 ) -> Result<ArchiveInfo, ArchiveError> {
-    let mut archive = tar::Archive::new(decompress(file)?);
+    let header_bytes_left = Cell::new(Some(SMALL));
+    let mut archive = tar::Archive::new(HeaderLimit { input: decompress(file)?, left: &header_bytes_left });
     let (mut info, mut sums, mut found) = (None, None, BTreeMap::new());
     for entry in archive.entries().map_err(ArchiveError::File)? {
         let mut entry = entry.map_err(ArchiveError::File)?;
+        header_bytes_left.set(None);
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let length = entry.size();
         let mut hashing = HashingReader { input: &mut entry, sum: Sha256::new() };
@@ -171,9 +174,10 @@ fn walk(
         }
         let sum: String = usher_syntax::hex(&hashing.sum.finalize());
         found.insert(name, sum);
+        header_bytes_left.set(Some(SMALL));
     }
     // Reads to the end of the gzip data, which verifies its own checksum.
-    io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(ArchiveError::Compression)?;
+    io::copy(&mut archive.into_inner().input, &mut io::sink()).map_err(ArchiveError::Compression)?;
     let info = info.ok_or(ArchiveError::Missing(META))?;
     compare(&found, &sums.ok_or(ArchiveError::Missing(SUMS))?)?;
     Ok(info)
@@ -226,6 +230,25 @@ fn read_small(input: &mut impl Read) -> Result<Vec<u8>, ArchiveError> {
     let mut bytes = Vec::new();
     input.take(SMALL).read_to_end(&mut bytes).map_err(ArchiveError::File)?;
     Ok(bytes)
+}
+
+/// Limits the bytes between two files of a tar archive. `tar` holds long names and extended headers in memory, whatever
+/// their size.
+struct HeaderLimit<'a, R> {
+    input: R,
+    /// `None` within a file.
+    left: &'a Cell<Option<u64>>,
+}
+
+impl<R: Read> Read for HeaderLimit<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.input.read(buffer)?;
+        if let Some(left) = self.left.get() {
+            let too_long = || io::Error::other(format!("a file has more than {SMALL} bytes of headers"));
+            self.left.set(Some(left.checked_sub(read as u64).ok_or_else(too_long)?));
+        }
+        Ok(read)
+    }
 }
 
 /// Hashes the bytes read.

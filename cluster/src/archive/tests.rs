@@ -116,6 +116,10 @@ fn invalid_archives_are_refused_with_the_reason() {
             "failed checking integrity of snapshot: hash check failed for \"meta.json\"",
         ),
         (foreign(b"\x81\xa9LastIndex\x0f\x00"), "failed to read snapshot file: the state is damaged: "),
+        (
+            packed(&[(&"a/".repeat(600_000), b"")]),
+            "failed to read snapshot file: a file has more than 1048576 bytes of",
+        ),
         (foreign(b"something else"), "the format of this snapshot's state is unknown"),
         (foreign(b"USHRSNAP\x01\0\0\0"), "failed to read snapshot file: the state ends too early: it was truncated"),
         (foreign(b"USHRSNAP\x09\0\0\0"), "failed to read snapshot file: the state has format 9"),

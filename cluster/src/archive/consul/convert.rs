@@ -2,7 +2,7 @@
 //! end.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Read},
 };
 
@@ -43,7 +43,7 @@ struct StateConverter {
     /// The node whose services and checks follow.
     node: Option<String>,
     /// Its services that were skipped, by lower-case id.
-    skipped_services: Vec<String>,
+    skipped_services: BTreeSet<String>,
     /// Lower-case names of services that have instances.
     services: BTreeMap<String, ()>,
     /// Whether there are ACL records, and the index of the ACL bootstrap.
@@ -51,7 +51,7 @@ struct StateConverter {
     bootstrapped: u64,
     /// Binding rules precede their auth methods, so they wait for the end.
     bindings: Vec<BindingRule>,
-    methods: Vec<String>,
+    methods: BTreeSet<String>,
     skipped: SkippedRecords,
 }
 
@@ -134,7 +134,7 @@ impl StateConverter {
                 self.services.entry(service.name.to_ascii_lowercase()).or_default();
                 records.push(SnapshotRecord::Service { node: name.clone(), service: service.into() });
             } else {
-                self.skipped_services.push(object.text("ID").to_ascii_lowercase());
+                self.skipped_services.insert(object.text("ID").to_ascii_lowercase());
                 self.skipped.note(format!("service of kind {kind:?}"));
             }
         }

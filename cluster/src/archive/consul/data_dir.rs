@@ -8,7 +8,7 @@
 //! and is used from then on: remove it to import again.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Read as _},
     path::{Path, PathBuf},
@@ -119,13 +119,15 @@ fn read(from: &Path, now: SystemTime) -> io::Result<(InitialRegistrations, Skipp
         }
     }
     let states: Vec<Value> = records(&from.join("checks/state"))?;
+    let states: BTreeMap<String, RecordFields<'_>> =
+        states.iter().rev().map(RecordFields::of).map(|state| (state.text("CheckID"), state)).collect();
     for value in records(&from.join("checks"))? {
         let stored = RecordFields::of(&value);
         let spec = check(&stored.object("Check"), &stored.object("ChkType"), stored.text("Token"));
         if skipped_ids.contains(&spec.service_id) {
             continue;
         }
-        let state = states.iter().map(RecordFields::of).find(|state| state.text("CheckID") == spec.id);
+        let state = states.get(&spec.id).copied();
         let until = |state: &RecordFields<'_>| UNIX_EPOCH.checked_add(Duration::from_secs(state.number("Expires")));
         let known = state.filter(|state| until(state).is_some_and(|until| until > now));
         let result = match known {

@@ -27,6 +27,7 @@ use std::{
 };
 
 use rmpv::Value;
+use usher_raft::MAX_SNAPSHOT_RECORD_BYTES;
 
 pub(super) use self::convert::read;
 pub(crate) use self::data_dir::resolve_data_dir;
@@ -130,8 +131,14 @@ impl<R: Read> ConsulStateReader<R> {
 }
 
 fn value(input: &mut impl Read) -> io::Result<Value> {
-    rmpv::decode::read_value_with_max_depth(input, MAX_DEPTH)
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("the state is damaged: {error}")))
+    let mut limited = input.take(MAX_SNAPSHOT_RECORD_BYTES);
+    rmpv::decode::read_value_with_max_depth(&mut limited, MAX_DEPTH).map_err(|error| {
+        let reason = match limited.limit() {
+            0 => format!("it has a record of more than {MAX_SNAPSHOT_RECORD_BYTES} bytes"),
+            _ => error.to_string(),
+        };
+        io::Error::new(io::ErrorKind::InvalidData, format!("the state is damaged: {reason}"))
+    })
 }
 
 /// Counts the bytes read.
