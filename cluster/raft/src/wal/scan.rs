@@ -45,7 +45,7 @@ impl WalScan {
                 SegmentError::Damaged(reason) => RaftStartError::damaged(&path, reason),
             })?;
         }
-        let first = found.purged.map_or(0, |purged| purged.index + 1);
+        let first = found.purged.map_or(0, |purged| purged.index.saturating_add(1));
         match found.locations.first() {
             start if start > first => {
                 Err(RaftStartError::damaged(folder, format!("entry {first} is missing: the first one is {start}")))
@@ -64,7 +64,8 @@ impl WalScan {
         }
         self.locations.add_file(number, file.try_clone()?);
         for batch in &read.batches {
-            if let Some(next) = self.sequence.map(|last| last + 1).filter(|next| *next != batch.sequence) {
+            if let Some(next) = self.sequence.map(|last| last.saturating_add(1)).filter(|next| *next != batch.sequence)
+            {
                 return Err(format!("begins with commit {}, but {next} is missing", batch.sequence).into());
             }
             self.sequence = Some(batch.sequence);
@@ -98,7 +99,7 @@ impl WalScan {
                 let position: LogPosition = codec::decode(RecordKind::LogPosition, record)?;
                 self.committed = position.committed.map(LogId::from);
                 self.purged = position.purged.map(LogId::from);
-                self.locations.purge_before(self.purged.map_or(0, |purged| purged.index + 1));
+                self.locations.purge_before(self.purged.map_or(0, |purged| purged.index.saturating_add(1)));
             }
             Some(CUT) => {
                 let LogTruncation { from } = codec::decode(RecordKind::LogTruncation, record)?;
@@ -115,6 +116,9 @@ impl WalScan {
         let id = entry.map_err(|error| format!("entry {}: {error}", self.locations.end()))?.log_id;
         if self.entries.last().is_some_and(|last| id <= *last) {
             return Err(format!("entry {} is of an earlier term than the one before", id.index).into());
+        }
+        if id.index == u64::MAX {
+            return Err(format!("entry {} has an index that no entry can follow", id.index).into());
         }
         self.locations.push(id.index, location)?;
         self.entries.push(id);
