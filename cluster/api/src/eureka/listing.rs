@@ -125,13 +125,17 @@ pub(super) fn write_applications<'a>(
     if app.is_some() {
         text.push_str(if is_json { "]}" } else { "</application>" });
     }
-    let end = match format {
-        EurekaFormat::Json => format!("],\"versions__delta\":\"1\",\"apps__hashcode\":\"{hash}\"}}}}"),
-        EurekaFormat::Xml => {
-            format!("<versions__delta>1</versions__delta><apps__hashcode>{hash}</apps__hashcode></applications>")
+    // The hash has the statuses, which are any text that a client has sent.
+    match format {
+        EurekaFormat::Json => {
+            text.push_str(&format!("],\"versions__delta\":\"1\",\"apps__hashcode\":{}}}}}", Value::from(hash)));
         }
-    };
-    text.push_str(&end);
+        EurekaFormat::Xml => {
+            text.push_str("<versions__delta>1</versions__delta><apps__hashcode>");
+            xml::escape(hash, &mut text);
+            text.push_str("</apps__hashcode></applications>");
+        }
+    }
     text.into_bytes()
 }
 

@@ -3,13 +3,22 @@
 //! An attribute becomes a member whose name begins with `@`, the text beside attributes becomes `$`, and repeated
 //! elements become a list.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value};
 
 /// Limit of nested elements. An instance has five.
 const MAX_DEPTH: usize = 16;
+/// Limit of attributes in a document. An instance has four. The parser compares each with all before it.
+const MAX_ATTRIBUTES: usize = 1000;
+/// Bytes of a list's name that are written. Each of its items repeats them.
+const MAX_LIST_NAME_BYTES: usize = 32;
 
 /// Parses a document and returns the content of its root element.
 pub(super) fn read(text: &str) -> Result<Value, String> {
+    if text.split('=').skip(1).filter(|value| value.trim_start().starts_with(['"', '\''])).count() > MAX_ATTRIBUTES {
+        return Err(format!("there are more than {MAX_ATTRIBUTES} attributes"));
+    }
     let document = roxmltree::Document::parse(text).map_err(|error| error.to_string())?;
     value(document.root_element(), MAX_DEPTH)
 }
@@ -46,6 +55,7 @@ fn value(element: roxmltree::Node<'_, '_>, depth: usize) -> Result<Value, String
 /// Appends an element with its content. A list becomes repeated elements.
 pub(super) fn write(name: &str, value: &Value, output: &mut String) {
     if let Value::Array(all) = value {
+        let name = name.get(..name.floor_char_boundary(MAX_LIST_NAME_BYTES)).unwrap_or(name);
         return all.iter().for_each(|value| write(name, value, output));
     }
     let name = element_name(name);
@@ -54,10 +64,13 @@ pub(super) fn write(name: &str, value: &Value, output: &mut String) {
     let mut content = String::new();
     match value {
         Value::Object(members) => {
+            let mut attributes = HashSet::new();
             for (member, value) in members {
-                match member.strip_prefix('@') {
+                match member.strip_prefix('@').map(element_name) {
+                    // XML reserves the first, and refuses a name twice, as different ones may be written.
+                    Some(attribute) if attribute == "xmlns" || !attributes.insert(attribute.clone()) => {}
                     Some(attribute) => {
-                        output.push_str(&format!(" {}=\"", element_name(attribute)));
+                        output.push_str(&format!(" {attribute}=\""));
                         escape(&text(value), output);
                         output.push('"');
                     }
@@ -85,13 +98,15 @@ fn text(value: &Value) -> String {
 
 /// Replaces characters that XML does not allow in names: keys of metadata can be any text.
 fn element_name(name: &str) -> String {
-    let is_valid = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
+    // Of the letters and digits of Unicode, XML 1.0 (section 2.3) lacks some below `À`, and those of these blocks.
+    let is_excluded = |c: char| matches!(c, '\u{80}'..='\u{BF}' | '\u{300}'..='\u{36F}' | '\u{2190}'..='\u{2BFF}');
+    let is_valid = |c: char| (c.is_alphanumeric() && !is_excluded(c)) || matches!(c, '_' | '-' | '.');
     let valid: String = name.chars().map(|c| if is_valid(c) { c } else { '_' }).collect();
     if valid.starts_with(|c: char| c.is_alphabetic() || c == '_') { valid } else { format!("_{valid}") }
 }
 
 /// Escapes text for content and attributes. Characters that XML cannot represent are dropped.
-fn escape(text: &str, output: &mut String) {
+pub(super) fn escape(text: &str, output: &mut String) {
     for c in text.chars() {
         match c {
             '&' => output.push_str("&amp;"),
@@ -140,7 +155,8 @@ mod tests {
     fn what_is_no_instance_is_refused() {
         let deep = format!("{}{}", "<a>".repeat(100_000), "</a>".repeat(100_000));
         let laughs = "<!DOCTYPE a [<!ENTITY b \"ha\">]><a>&b;</a>";
-        for text in ["", "<a", "<a></b>", laughs, &deep] {
+        let wide = format!("<a {}/>", (0..1001).map(|number| format!("a{number} = '' ")).collect::<String>());
+        for text in ["", "<a", "<a></b>", laughs, &deep, &wide] {
             assert!(read(text).is_err(), "{}", text.chars().take(50).collect::<String>());
         }
     }
