@@ -26,8 +26,8 @@ pub(crate) struct RequestLineRepair<S> {
 }
 
 enum State {
-    /// The incomplete first line.
-    Reading(Vec<u8>),
+    /// The incomplete first line, after the empty ones that precede it.
+    Reading { line: Vec<u8>, has_begun: bool },
     /// Bytes to return to the reader, from `next` on.
     Replaying { bytes: Vec<u8>, next: usize },
     /// Passes all data through.
@@ -36,7 +36,7 @@ enum State {
 
 impl<S> RequestLineRepair<S> {
     pub(crate) fn new(stream: S) -> Self {
-        Self { stream, state: State::Reading(Vec::new()) }
+        Self { stream, state: State::Reading { line: Vec::new(), has_begun: false } }
     }
 }
 
@@ -49,18 +49,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for RequestLineRepair<S> {
         let this = &mut *self;
         loop {
             match &mut this.state {
-                State::Reading(line) => {
+                State::Reading { line, has_begun } => {
                     let mut chunk = [0; CHUNK];
                     let mut read = ReadBuf::new(&mut chunk);
                     ready!(Pin::new(&mut this.stream).poll_read(context, &mut read))?;
                     line.extend_from_slice(read.filled());
                     // A client that speaks TLS to a plain port sends no line.
                     let is_text = line.first() != Some(&FIRST_BYTE);
-                    if !read.filled().is_empty()
-                        && is_text
-                        && line.len() < MAX_LINE_LENGTH
-                        && end_of_line(line).is_none()
-                    {
+                    // Only the new bytes are searched: a line may arrive byte by byte.
+                    let has_ended = end_of_line(read.filled(), has_begun).is_some();
+                    if !read.filled().is_empty() && is_text && line.len() < MAX_LINE_LENGTH && !has_ended {
                         continue;
                     }
                     this.state = State::Replaying { bytes: repair(std::mem::take(line)), next: 0 };
@@ -111,16 +109,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for RequestLineRepair<S> {
     }
 }
 
-/// Index of the line feed after the first non-empty line.
-fn end_of_line(bytes: &[u8]) -> Option<usize> {
-    let begin = bytes.iter().position(|byte| !matches!(byte, b'\r' | b'\n'))?;
-    let length = bytes.get(begin..)?.iter().position(|byte| *byte == b'\n')?;
-    Some(begin + length)
+/// Index of the line feed after the first non-empty line, which may have begun before these bytes.
+fn end_of_line(bytes: &[u8], has_begun: &mut bool) -> Option<usize> {
+    bytes.iter().position(|byte| {
+        *has_begun |= !matches!(byte, b'\r' | b'\n');
+        *has_begun && *byte == b'\n'
+    })
 }
 
 /// Escapes the target of the first line, which is between its first and last space.
 fn repair(bytes: Vec<u8>) -> Vec<u8> {
-    let target = end_of_line(&bytes).and_then(|end| {
+    let target = end_of_line(&bytes, &mut false).and_then(|end| {
         let line = bytes.get(..end)?;
         let first = line.iter().position(|byte| *byte == b' ')? + 1;
         let last = line.iter().rposition(|byte| *byte == b' ')?;
