@@ -7,7 +7,8 @@ use std::{
 };
 
 use super::{
-    IncludeFiles, LineError, MAX_INCLUDE_DEPTH, MAX_INCLUDES, MAX_WARNINGS, ZoneFileProblem,
+    IncludeFiles, LineError, MAX_INCLUDE_DEPTH, MAX_INCLUDES, MAX_RECORD_BYTES, MAX_RECORDS, MAX_WARNINGS,
+    ZoneFileProblem,
     generate::{self, Range},
     lexer::{EntryStart, Word, ZoneLexer},
     name::{self, labels_below},
@@ -54,6 +55,9 @@ struct Reader<'i> {
     open_files: Vec<PathBuf>,
     includes: &'i mut dyn IncludeFiles,
     warnings: Vec<ZoneFileProblem>,
+    /// Lines that `$GENERATE` has made, and the bytes of their templates. Those that the zone leaves out count, too.
+    generated_lines: usize,
+    generated_bytes: usize,
 }
 
 impl Zone {
@@ -74,6 +78,8 @@ impl Zone {
             open_files: Vec::new(),
             includes,
             warnings: Vec::new(),
+            generated_lines: 0,
+            generated_bytes: 0,
         };
         let scope = FileScope { origin: origin.to_vec(), owner: Owner::Unset, file: 0 };
         reader.read_file(path, text, scope.clone())?;
@@ -191,6 +197,14 @@ impl Reader<'_> {
         let [_, _, rest @ ..] = values else { return Ok(()) };
         let header = RecordFields::parse(rest, owner.line)?;
         let template = generate::template(header.values);
+        self.generated_lines += range.count();
+        let bytes = range.count().saturating_mul(owner.text.len() + header.type_text.len() + template.len());
+        self.generated_bytes = self.generated_bytes.saturating_add(bytes);
+        if self.generated_lines > MAX_RECORDS || self.generated_bytes > MAX_RECORD_BYTES {
+            let megabytes = MAX_RECORD_BYTES >> 20;
+            let text = format!("a zone generates at most {MAX_RECORDS} lines and {megabytes} MiB: use smaller ranges");
+            return Err(words.error(text));
+        }
         let ttl = header.ttl.map(|ttl| ttl.to_string()).unwrap_or_default();
         let name = String::from_utf8_lossy(header.type_text);
         for number in range.numbers() {

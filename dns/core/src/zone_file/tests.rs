@@ -161,6 +161,11 @@ fn errors_say_where_and_what_to_do() {
 
 #[test]
 fn too_much_is_refused_quickly() {
+    // Records of other zones take no room, but time.
+    let long = format!("$GENERATE 1-4000000 a. TXT {}", "b".repeat(200));
+    for text in ["$GENERATE 1-2 a. A 10.0.0.1\n$GENERATE 1-3999999 a. A 10.0.0.1", &long] {
+        assert!(read(text).unwrap_err().contains("a zone generates at most 4000000 lines and 512 MiB"), "{text}");
+    }
     let error = read("$GENERATE 0-2147483647 h$ A 10.0.0.1").unwrap_err();
     assert!(error.contains("a zone has at most 4000000 records"), "{error}");
     let error = read(&format!("a TXT ( {})", "b ".repeat(100_001))).unwrap_err();
