@@ -26,6 +26,8 @@ pub mod agent;
 pub mod archive;
 mod context;
 pub mod datacenter;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 pub mod history;
 mod leader;
 mod options;

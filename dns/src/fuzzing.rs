@@ -1,4 +1,4 @@
-//! Entry points that fuzz private modules. Compiled for tests and for `dns/fuzz`.
+//! Entry points that fuzz private modules. Compiled for `tests/fuzz`.
 //!
 //! Those for public modules are in `dns/tests/common/fuzzing`. Inputs are kept in `testdata/fuzz`.
 

@@ -23,6 +23,8 @@ mod dns;
 mod files;
 pub mod flags;
 mod forward;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod health;
 mod http;
 mod identity;

@@ -12,6 +12,8 @@
 #![forbid(unsafe_code)]
 
 mod eureka;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod handler;
 mod jwt;
 mod problems;

@@ -36,6 +36,8 @@ pub mod event;
 mod event_buffer;
 mod exchange;
 mod fingerprint;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod identity;
 mod keyring;
 mod leave_guard;

@@ -32,6 +32,8 @@ mod directory;
 mod disk_space;
 mod entry_locations;
 mod failure;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod inbound;
 mod leader_contact;
 mod leadership;
@@ -74,7 +76,7 @@ pub use self::{
     bootstrap::BootstrapError,
     configuration_change::{ConfigurationChangeError, PeerMatch},
     leadership::{Leadership, PeerProgress},
-    snapshot_format::{is_portable_state, read_portable_state, write_portable_state},
+    snapshot_format::{MAX_SNAPSHOT_RECORD_BYTES, is_portable_state, read_portable_state, write_portable_state},
     types::{RaftNode, ServerIdentity},
 };
 use self::{

@@ -27,6 +27,8 @@ mod call_connection;
 pub(crate) mod certificate_rpc;
 mod chunked_response;
 mod client;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 pub mod message;
 pub(crate) mod released;
 mod server;

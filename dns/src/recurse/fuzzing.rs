@@ -1,7 +1,7 @@
 //! Fuzz target: takes any bytes as a recursor's reply, and passes them through everything but sockets: matching,
 //! caching, aging, rewriting for the client, and extracting addresses.
 //!
-//! Here because these modules are private. Compiled for tests and for `dns/fuzz`.
+//! Here because these modules are private. Compiled for `tests/fuzz`.
 
 use std::time::Duration;
 
@@ -37,7 +37,6 @@ const STALE: Duration = Duration::from_secs(3600);
 const ID: [u8; 2] = *b"\xc1\xd2";
 
 /// The first byte selects the client's flags and EDNS, the rest is the reply.
-#[cfg_attr(not(feature = "fuzzing"), expect(unreachable_pub, reason = "only that feature exports it"))]
 pub fn run(bytes: &[u8]) {
     let Some((options, reply)) = bytes.split_first() else { return };
     let packet = packet(*options, reply);
@@ -170,15 +169,5 @@ fn check_ages(cached: &CacheableReply, reply: &[u8]) {
 fn check_addresses(reply: &[u8]) {
     for record in super::records(reply) {
         assert!(record.owner.len() < 255, "an owner of {} bytes", record.owner.len());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::run;
-
-    #[test]
-    fn fuzzing_corpus_passes() {
-        usher_tests::fuzz_corpus::replay("recursor_reply", run);
     }
 }

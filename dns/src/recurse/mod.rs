@@ -24,7 +24,7 @@
 
 mod cache;
 mod exchange;
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod inflight;
 mod loop_detection;

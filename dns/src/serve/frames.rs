@@ -15,8 +15,8 @@ pub(super) fn push(stream: &mut Vec<u8>, message: &[u8]) {
 
 /// Fuzz target: the first byte is the size of the chunks in which the rest arrives. The messages must not depend on it,
 /// and must be the same after writing and reading them again.
-#[cfg(any(test, feature = "fuzzing"))]
-#[allow(unreachable_pub, reason = "for `dns/fuzz`")]
+#[cfg(feature = "fuzzing")]
+#[allow(unreachable_pub, reason = "for `tests/fuzz`")]
 pub fn fuzzed(bytes: &[u8]) {
     let Some((chunk_size, stream)) = bytes.split_first() else { return };
     let (mut buffered, mut messages, mut rewritten) = (Vec::new(), Vec::new(), Vec::new());
@@ -40,11 +40,6 @@ pub fn fuzzed(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn fuzzing_corpus_passes() {
-        usher_tests::fuzz_corpus::replay("frames", fuzzed);
-    }
 
     #[test]
     fn messages_survive_framing() {

@@ -53,7 +53,7 @@ use socket2::{Socket, Type};
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle as TaskHandle};
 use usher_dns_core::policy::DnsPolicy;
 
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(feature = "fuzzing")]
 pub use self::frames::fuzzed as fuzzed_frames;
 pub use self::{
     address_families::expand_wildcard,

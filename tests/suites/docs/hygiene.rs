@@ -134,13 +134,13 @@ fn unit_tests_are_in_a_module_named_tests() {
     });
 }
 
-/// Whether a file is a crate root: by cargo's conventions, or a fuzz target in a manifest.
+/// Whether a file is a crate root by cargo's conventions.
 fn is_crate_root(path: &Path) -> bool {
     let folder = path.parent().and_then(Path::file_name).unwrap_or_default();
     path.ends_with("lib.rs")
         || path.ends_with("main.rs")
         || path == Path::new("cluster/base/platform/build.rs")
-        || ["benches", "examples", "targets", "tests"].iter().any(|name| folder == *name)
+        || ["benches", "examples", "tests"].iter().any(|name| folder == *name)
 }
 
 /// The files that a source file declares with `mod`.
@@ -231,9 +231,9 @@ fn the_layers_point_downwards() {
             // Health checks query resolvers as clients do, independently of the DNS server.
             let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dial/resolver"];
             let asks = asks.iter().any(|module| source.path.starts_with(module));
-            // The simulation has a command line, and the log has a name for the lines of each crate.
+            // The simulation has a command line, the fuzz targets call parsers, and the log has a name for each crate.
             let is_exempt = asks
-                || source.path.starts_with("cluster/simulation")
+                || ["cluster/simulation", "tests/fuzz"].iter().any(|folder| source.path.starts_with(folder))
                 || ["hygiene.rs", "logging/record.rs"].iter().any(|file| source.path.ends_with(file));
             if !source.path.starts_with(folder) || is_exempt {
                 return vec![];

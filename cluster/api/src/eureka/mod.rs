@@ -9,6 +9,8 @@
 //! Instances are ordinary services on a virtual node. No agent looks after them: the lease of an instance ends unless
 //! it is renewed ([`usher_catalog::lease`]).
 
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 mod instance;
 mod listing;
 mod xml;
@@ -166,17 +168,22 @@ fn has_instance_id(instance: &ServiceInstance, id: &str) -> bool {
     instance::from_catalog(instance).get("instanceId").and_then(Value::as_str) == Some(id)
 }
 
+/// Parses a body in XML or JSON.
+fn parse_body(bytes: &[u8]) -> Result<Value, ApiError> {
+    let text = String::from_utf8_lossy(bytes);
+    match text.trim_start().starts_with('<') {
+        true => xml::read(text.trim_start()).map_err(ApiError::decode_failed),
+        false => body::parse(bytes).map_err(ApiError::decode_failed),
+    }
+}
+
 /// Handles `POST apps/APP`.
 pub(crate) async fn register(cx: RequestContext) -> Result<Reply, ApiError> {
     let EurekaPath::App(app) = parse_path(&cx.path_param)? else {
         return Err(ApiError::plain_bad_request("POST is only supported at /eureka/apps/APP"));
     };
     authorize_write(&cx, app)?;
-    let text = String::from_utf8_lossy(&cx.body);
-    let value = match text.trim_start().starts_with('<') {
-        true => xml::read(text.trim_start()).map_err(ApiError::decode_failed)?,
-        false => body::parse(&cx.body).map_err(ApiError::decode_failed)?,
-    };
+    let value = parse_body(&cx.body)?;
     let datacenter = cx.datacenter()?;
     let parse = |state: &CatalogState| {
         let known = |id: &str| lease_of(state, id).map(|lease| instance::extra_fields(lease));

@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// All routes.
-pub(crate) static ROUTES: &[Route] = &[
+/// All routes. As a `static` it would have every handler compiled for `tests/fuzz`, which calls none.
+pub(crate) const ROUTES: &[Route] = &[
     get("/v1/agent/self", Auth::AgentRead, Agent(|cx| Box::pin(agent::self_info::read_self(cx)))),
     get("/v1/agent/version", Auth::Public, Agent(|_| Box::pin(agent::self_info::version()))),
     get("/v1/agent/host", Auth::OperatorRead, Agent(|cx| Box::pin(agent::host::host(cx)))),

@@ -268,7 +268,7 @@ fn instances(
 }
 
 /// Parses a query, and the ID that the body has. The error texts are Consul's.
-fn parse_body(bytes: &[u8]) -> Result<(String, PreparedQuery), ApiError> {
+pub(crate) fn parse_body(bytes: &[u8]) -> Result<(String, PreparedQuery), ApiError> {
     let QueryBody { id, session, nearest, mut query } = decode(bytes).map_err(ApiError::decode_failed)?;
     let invalid = |problem: String| ApiError::internal(format!("Invalid prepared query: {problem}"));
     if query.name.is_empty() && session.is_empty() && !query.template.is_set() {

@@ -121,7 +121,7 @@ pub(crate) fn parse_id(text: &str) -> Result<Uuid, String> {
 }
 
 /// Parses a session and adds defaults. The body may be empty.
-fn session(bytes: &[u8], min_ttl: Duration) -> Result<Session, ApiError> {
+pub(crate) fn session(bytes: &[u8], min_ttl: Duration) -> Result<Session, ApiError> {
     let (mut session, behavior) = match bytes.is_empty() {
         true => (defaults(), String::new()),
         false => decode(bytes).map_err(ApiError::decode_failed)?,

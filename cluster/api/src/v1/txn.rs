@@ -140,14 +140,14 @@ fn reject_large_value(operation: &TxnOp, max_bytes: usize) -> Result<(), ApiErro
 
 /// An operation that failed validation.
 #[derive(Debug, PartialEq, Eq)]
-struct InvalidOperation {
+pub(crate) struct InvalidOperation {
     reason: String,
     /// Whether it would have written.
     writes: bool,
 }
 
 /// Parses the body. Fails if it is not a list of operations, or too long a list.
-fn parse_operations(bytes: &[u8]) -> Result<Vec<Result<TxnOp, InvalidOperation>>, ApiError> {
+pub(crate) fn parse_operations(bytes: &[u8]) -> Result<Vec<Result<TxnOp, InvalidOperation>>, ApiError> {
     let unreadable = |error: BodyError| ApiError::plain_bad_request(format!("Failed to parse body: {error}"));
     let list = match body::parse(bytes).map_err(unreadable)? {
         Value::Array(list) => list,

@@ -14,6 +14,8 @@
 //! A commit is one write and one sync, however many entries it has. All calls block. Does not depend on openraft's
 //! traits.
 
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 mod scan;
 mod segment_preallocator;
 

@@ -19,7 +19,7 @@ mod message;
 pub mod plan;
 pub(crate) mod texts;
 
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(feature = "fuzzing")]
 pub use self::plan::fuzzed;
 pub use self::{
     message::{DnsUpdate, LEASE_OPTION, LeaseSeconds, Prerequisite, UpdateRefusal},

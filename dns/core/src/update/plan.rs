@@ -511,8 +511,8 @@ pub fn dhcid_of(state: &CatalogState, node: &str) -> Option<RData> {
 }
 
 /// Fuzz target: every planned operation can be applied, and changes only entries that the client owns.
-#[cfg(any(test, feature = "fuzzing"))]
-#[allow(unreachable_pub, clippy::unwrap_used, reason = "for `dns/fuzz`")]
+#[cfg(feature = "fuzzing")]
+#[allow(unreachable_pub, clippy::unwrap_used, reason = "for `tests/fuzz`")]
 pub fn fuzzed(packet: &[u8]) {
     use usher_catalog::{ChangeSet, command::Command};
 
@@ -543,12 +543,4 @@ pub fn fuzzed(packet: &[u8]) {
     let _refused = state.apply(3, Command::Transaction(operations), &mut changes);
     assert!(state.node_entry("others").is_some_and(|node| node.service("web/10.0.0.7").is_some()));
     assert!(state.lease_of(node, "web/10.0.0.7").is_none(), "registrations of other clients are unchanged");
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn fuzzing_corpus_passes() {
-        usher_tests::fuzz_corpus::replay("update", super::fuzzed);
-    }
 }

@@ -22,7 +22,7 @@ mod zone_content;
 mod zone_diff;
 mod zone_version;
 
-#[cfg(any(test, feature = "fuzzing"))]
+#[cfg(feature = "fuzzing")]
 pub use self::request::fuzzed;
 pub use self::{
     messages::TransferMessages,

@@ -21,8 +21,8 @@ pub fn requested_serial(packet: &[u8]) -> Option<u32> {
 }
 
 /// Fuzz target: every accepted request gets messages that can be parsed and have its id.
-#[cfg(any(test, feature = "fuzzing"))]
-#[allow(unreachable_pub, reason = "for `dns/fuzz`")]
+#[cfg(feature = "fuzzing")]
+#[allow(unreachable_pub, reason = "for `tests/fuzz`")]
 pub fn fuzzed(packet: &[u8]) {
     if !is_transfer_request(packet) {
         return;
@@ -37,13 +37,5 @@ pub fn fuzzed(packet: &[u8]) {
         let is_complete = |rest: &[u8]| Some(super::records::name(rest)?.len() + 4 <= rest.len());
         let is_plain = packet.get(HEADER..).and_then(is_complete).unwrap_or_default();
         assert!(!is_plain || Message::from_vec(&message).is_ok(), "{message:?}");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn fuzzing_corpus_passes() {
-        usher_tests::fuzz_corpus::replay("transfer", super::fuzzed);
     }
 }

@@ -94,7 +94,7 @@ impl ZoneVersion {
     }
 
     /// A version without records.
-    #[cfg(any(test, feature = "fuzzing"))]
+    #[cfg(feature = "fuzzing")]
     pub(super) fn empty() -> Self {
         let soa = [&[0, 0, 6, 0, 1, 0, 0, 0, 0, 0, 22][..], &[0; 22]].concat();
         Self {

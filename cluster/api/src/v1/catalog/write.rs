@@ -57,7 +57,7 @@ async fn write(datacenter: &Datacenter, command: Command) -> Result<Reply, ApiEr
 }
 
 /// Parses a registration and adds defaults.
-fn parse_registration(bytes: &[u8]) -> Result<Registration, ApiError> {
+pub(crate) fn parse_registration(bytes: &[u8]) -> Result<Registration, ApiError> {
     let (mut registration, other_node) = decode_registration(bytes).map_err(ApiError::decode_failed)?;
     if registration.node.is_empty() {
         return Err(ApiError::internal("Must provide node"));
@@ -114,7 +114,7 @@ pub(crate) fn validate_service(service: &mut Service) -> Result<(), ApiError> {
 }
 
 /// Parses a deregistration, and the datacenter it names.
-fn parse_deregistration(bytes: &[u8]) -> Result<(Deregistration, String), ApiError> {
+pub(crate) fn parse_deregistration(bytes: &[u8]) -> Result<(Deregistration, String), ApiError> {
     let (deregistration, datacenter) = decode_deregistration(bytes).map_err(ApiError::decode_failed)?;
     if deregistration.node.is_empty() {
         return Err(ApiError::internal("Must provide node"));

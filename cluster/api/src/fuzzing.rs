@@ -1,0 +1,87 @@
+//! Entry points that fuzz private modules, for `tests/fuzz`.
+
+use std::time::{Duration, SystemTime};
+
+use serde_json::Value;
+use tokio::io::AsyncRead;
+use usher_catalog::{CatalogState, command::Command, prepared_query::QueryChange, session::SessionChange};
+use usher_syntax::filter::Filter;
+
+pub use crate::eureka::fuzzing::{listings as eureka_listings, registration as eureka_registration};
+use crate::{
+    handler::{
+        body, body_encoding,
+        params::{self, QueryParams},
+    },
+    jwt::{self, JwtConfig, KeySet},
+    server::request_line_repair::RequestLineRepair,
+    v1::{
+        catalog::{selectors, write},
+        prepared, session, txn,
+    },
+};
+
+/// The value of a body, and its text as `?pretty` writes it.
+pub fn json_body(bytes: &[u8]) -> Option<(Value, Vec<u8>)> {
+    let value = body::parse(bytes).ok()?;
+    let pretty = body_encoding::pretty_print(value.to_string().as_bytes());
+    Some((value, pretty))
+}
+
+/// The commands of the routes that accept this body.
+pub fn commands_of_body(bytes: &[u8]) -> Vec<Command> {
+    let commands = [
+        write::parse_registration(bytes).map(Command::Register),
+        write::parse_deregistration(bytes).map(|(removal, _)| Command::Deregister(removal)),
+        txn::parse_operations(bytes).map(|all| Command::Transaction(all.into_iter().flatten().collect())),
+        prepared::parse_body(bytes).map(|(_, query)| Command::Query(QueryChange::Create(Box::new(query)))),
+        session::session(bytes, Duration::from_secs(10)).map(|it| Command::Session(SessionChange::Create(it))),
+    ];
+    commands.into_iter().flatten().collect()
+}
+
+/// For each instance, whether it matches the filter of `/v1/health/service`.
+pub fn filter_instances(text: &str, state: &CatalogState) -> Result<Vec<bool>, String> {
+    let filter = Filter::compile(text, selectors::HEALTH).map_err(|error| error.to_string())?;
+    Ok(state.service_entries().flat_map(|entry| &entry.instances).map(|instance| filter.matches(instance)).collect())
+}
+
+/// A login with a token, and the settings that judge it.
+pub struct JwtLogin<'a> {
+    /// Configuration of the auth method, in JSON.
+    pub config: &'a [u8],
+    /// The keys that the issuer publishes.
+    pub key_set: &'a [u8],
+    pub token: &'a str,
+    /// Selector of a binding rule.
+    pub selector: &'a str,
+    /// Template of the name that this rule binds.
+    pub bind_name: &'a str,
+    pub now: SystemTime,
+}
+
+impl JwtLogin<'_> {
+    /// The name that is bound, if the token is accepted and the rule applies.
+    pub fn bound_name(&self) -> Option<String> {
+        let key_set = KeySet::parse(self.key_set).ok();
+        let fields = serde_json::from_slice(self.config).ok()?;
+        let config = JwtConfig::read(&fields).ok()?;
+        let _ = config.key_server().map(|server| server.key_set_url(self.key_set));
+        let claims = config.verify(key_set.as_ref(), self.token, self.now).ok()?;
+        jwt::check_binding(&fields, self.bind_name, self.selector).ok()?;
+        let (applies, name) = (jwt::selector_matches(self.selector, &claims), jwt::bind_name(self.bind_name, &claims));
+        assert!(applies.is_ok() && name.is_ok(), "a rule that was accepted can be used: {applies:?}, {name:?}");
+        name.ok().filter(|_| applies == Ok(true))
+    }
+}
+
+/// A connection's stream as the HTTP parser gets it.
+pub fn repair_request_line(stream: impl AsyncRead + Unpin) -> impl AsyncRead + Unpin {
+    RequestLineRepair::new(stream)
+}
+
+/// The decoded path and parameters of a request's target.
+pub fn decode_target(target: &str) -> Option<(String, Vec<(String, String)>)> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    Some((params::decode_path(path)?.into_owned(), QueryParams::parse(query).ok()?.pairs().cloned().collect()))
+}
