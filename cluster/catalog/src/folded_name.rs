@@ -27,9 +27,14 @@ pub(super) fn cmp_ignore_case(left: &str, right: &str) -> Ordering {
     left.bytes().map(lower).cmp(right.bytes().map(lower))
 }
 
-/// The parent domains of a name: the rest behind each dot.
+/// The longest name that DNS can ask for, in bytes.
+const MAX_DOMAIN_BYTES: usize = 255;
+
+/// The parent domains of a name: the rest behind each dot, if DNS can ask for it. All of them would take memory by the
+/// square of the name's length.
 pub(super) fn ancestor_names(name: &FoldedName) -> impl Iterator<Item = FoldedName> {
-    name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..)).map(FoldedName::from)
+    let ancestors = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
+    ancestors.filter(|ancestor| ancestor.len() <= MAX_DOMAIN_BYTES).map(FoldedName::from)
 }
 
 #[cfg(test)]

@@ -39,7 +39,16 @@ fn a_long_key_with_many_below_it_takes_memory_by_its_size() {
         ("json", format!(r#"d{{"TaggedAddresses":{{"{long}":{{{in_json}}}}}}}"#)),
         ("eureka", format!(r#"{{"hostName":"h","{long}":[{}]}}"#, many(|_| "1".to_owned()))),
     ] {
-        println!("{name}: {}", &input[..30]);
-        TARGETS.iter().find(|target| target.name == name).unwrap().run(input.as_bytes());
+        run(name, &input);
     }
+}
+
+#[test]
+fn a_name_with_many_dots_takes_memory_by_its_length() {
+    run("json", &format!(r#"b{{"Node":"{}a","Address":"10.0.0.9"}}"#, "a.".repeat(15_000)));
+}
+
+fn run(name: &str, input: &str) {
+    println!("{name}: {}", &input[..30]);
+    TARGETS.iter().find(|target| target.name == name).unwrap().run(input.as_bytes());
 }
