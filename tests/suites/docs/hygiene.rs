@@ -98,6 +98,8 @@ fn every_dependency_is_used() {
         }
         if manifest == "cli" {
             collect(&workspace().join("tests/suites"), &mut found);
+        } else if manifest == "tests/fuzz" {
+            collect(&workspace().join("dns/tests/common"), &mut found);
         }
         let text = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
         let parts = text.split("\n[").filter(|part| part.contains("dependencies]"));
@@ -121,7 +123,7 @@ fn a_module_with_a_folder_is_in_it() {
 
 #[test]
 fn unit_tests_are_in_a_module_named_tests() {
-    let other_module = Regex::new(r"^\s*(pub\S* )?mod (\w+_tests?|test)\b|^#\[path = .*test").unwrap();
+    let other_module = Regex::new(r"^\s*(pub\S* )?mod (\w+_tests?|test)\b|^#\[path = .*test[^/]*$").unwrap();
     rule("the unit tests of a module are its child `tests`, in the place where Rust looks for it", |source| {
         let path = source.path.to_string_lossy();
         let is_unit = path.contains("/src/");
