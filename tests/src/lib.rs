@@ -22,7 +22,6 @@ pub mod dns;
 pub mod dns_frontend;
 pub mod doc_examples;
 pub mod file_tree;
-pub mod fuzz_corpus;
 #[cfg(target_os = "linux")]
 pub mod hanging_disk;
 pub mod http;

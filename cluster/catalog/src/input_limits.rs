@@ -1,4 +1,4 @@
-//! Holds the commands of API clients to the [limits](usher_model::limits), before they enter the log. Reads only.
+//! Holds the commands of API clients to the [limits], before they enter the log. Reads only.
 //!
 //! Removals in a transaction make no room for its other operations. Commands that are under way together do not see each
 //! other, so they may pass a limit by their own size.

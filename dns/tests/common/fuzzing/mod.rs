@@ -1,4 +1,4 @@
-//! Fuzz targets, run by libFuzzer (`dns/fuzz`), and by every `cargo test` with the inputs kept in `testdata/fuzz`.
+//! Fuzz targets, run by libFuzzer (`tests/fuzz`), and by every `cargo test` with the inputs kept in `testdata/fuzz`.
 //!
 //! A target accepts any bytes, and panics if an invariant is violated. Nothing here depends on libFuzzer.
 

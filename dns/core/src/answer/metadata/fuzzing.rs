@@ -1,7 +1,7 @@
 //! Fuzz target: takes any text as metadata. Everything that becomes RDATA must be valid for another parser, and
 //! everything else must be reported.
 //!
-//! Here because the parser is private. Compiled for tests and for `dns/fuzz`.
+//! Here because the parser is private. Compiled for tests and for `tests/fuzz`.
 
 use hickory_proto::{
     op::Message,
@@ -59,11 +59,6 @@ fn read(qtype: u16, data: &[u8]) -> RData {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-
-    #[test]
-    fn fuzzing_corpus_passes() {
-        usher_tests::fuzz_corpus::replay("metadata", super::run);
-    }
 
     proptest! {
         #[test]
