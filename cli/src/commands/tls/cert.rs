@@ -95,7 +95,7 @@ fn issuer(ca: &Path, key: &Path) -> Result<Issuer<'static, KeyPair>, CommandErro
     let key = pem::read_private_key(key).map_err(|error| failed(&error))?;
     let key = KeyPair::try_from(&key).map_err(|error| failed(&error))?;
     let first = certificates.first().ok_or_else(|| failed(&pem::PemError::NoCertificate))?;
-    Issuer::from_ca_cert_der(first, key).map_err(|error| failed(&error))
+    issuing::issuer(first, key).map_err(|error| failed(&error))
 }
 
 /// Names of the files with the first free number.

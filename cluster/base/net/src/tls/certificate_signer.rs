@@ -21,7 +21,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use super::{pem, provider};
+use super::{issuing, pem, provider};
 
 /// Validity of a signed certificate.
 const LIFETIME: Duration = Duration::from_secs(72 * 3600);
@@ -50,7 +50,7 @@ impl CertificateSigner {
         };
         let authority = authorities.iter().find(matches_key).ok_or("it does not belong to an authority in ca_file")?;
         let key = KeyPair::try_from(&key).map_err(|error| error.to_string())?;
-        let issuer = Issuer::from_ca_cert_der(authority, key).map_err(|error| error.to_string())?;
+        let issuer = issuing::issuer(authority, key).map_err(|error| error.to_string())?;
         Ok(Self { issuer, authority: authority.clone() })
     }
 

@@ -9,6 +9,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, NameConstraints, SanType,
 };
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
+use x509_parser::x509::AttributeTypeAndValue;
 
 /// Default validity of an authority in days. It also applies to the certificates of a secured agent.
 pub const DEFAULT_DAYS: u32 = 1825;
@@ -54,7 +56,7 @@ pub fn create_authority(days: u32, permitted: &[&str]) -> Result<IssuedCertifica
 /// Creates the authority that follows a former one. Returns it with its certificate as signed by the former, by which agents
 /// that trust only that one accept it.
 pub fn create_successor(former: &str, former_key: &str) -> Result<(IssuedCertificate, String), IssueError> {
-    let former = Issuer::from_ca_cert_pem(former, KeyPair::from_pem(former_key)?)?;
+    let former = issuer_in_pem(former, former_key)?;
     let (params, key) = (authority_params(DEFAULT_DAYS, &[])?, KeyPair::generate()?);
     let successor = IssuedCertificate { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() };
     Ok((successor, params.signed_by(&key, &former)?.pem()))
@@ -67,7 +69,7 @@ pub fn create_server_certificate(
     datacenter: &str,
     domain: &str,
 ) -> Result<IssuedCertificate, IssueError> {
-    let issuer = Issuer::from_ca_cert_pem(ca, KeyPair::from_pem(ca_key)?)?;
+    let issuer = issuer_in_pem(ca, ca_key)?;
     let common_name = format!("server.{datacenter}.{}", domain.trim_matches('.'));
     create_certificate(
         CertificateSubject { common_name, is_agent: true, ..CertificateSubject::default() },
@@ -95,6 +97,24 @@ pub fn create_certificate(
     params.extended_key_usages.extend(is_agent.then_some(ExtendedKeyUsagePurpose::ServerAuth));
     let key = KeyPair::generate()?;
     Ok(IssuedCertificate { certificate: params.signed_by(&key, issuer)?.pem(), key: key.serialize_pem() })
+}
+
+/// Prepares an authority for signing.
+pub fn issuer(authority: &CertificateDer<'_>, key: KeyPair) -> Result<Issuer<'static, KeyPair>, rcgen::Error> {
+    // `rcgen` panics on an empty part of a name, and on the identifier of an attribute that it cannot write again.
+    let is_writable = |attribute: &AttributeTypeAndValue<'_>| {
+        let arcs: Vec<u64> = attribute.attr_type().iter().into_iter().flatten().collect();
+        matches!(arcs[..], [0..=2, 0..40, ..])
+    };
+    let is_usable = x509_parser::parse_x509_certificate(authority).is_ok_and(|(_, certificate)| {
+        certificate.subject().iter().all(|part| part.iter().next().is_some_and(is_writable))
+    });
+    if is_usable { Issuer::from_ca_cert_der(authority, key) } else { Err(rcgen::Error::CouldNotParseCertificate) }
+}
+
+fn issuer_in_pem(authority: &str, key: &str) -> Result<Issuer<'static, KeyPair>, rcgen::Error> {
+    let authority = CertificateDer::from_pem_slice(authority.as_bytes());
+    issuer(&authority.map_err(|_| rcgen::Error::CouldNotParseCertificate)?, KeyPair::from_pem(key)?)
 }
 
 fn authority_params(days: u32, permitted: &[&str]) -> Result<CertificateParams, IssueError> {
