@@ -8,11 +8,8 @@ use usher_catalog::SubscriptionKey;
 use usher_model::discoverability::MAX_SERVICE_DOTS;
 
 use super::{
-    InstancePicker,
-    context::AnswerContext,
-    record_query::RecordQuery,
-    response::Answer,
-    service::{self, is_tag_below},
+    InstancePicker, context::AnswerContext, record_query::RecordQuery, rendered_service::RenderedService,
+    response::Answer, service,
 };
 use crate::{
     query_target::{InstanceFilter, QueryTarget, TagFilter},
@@ -123,7 +120,8 @@ fn has_service(name: &str, tags: TagFilter<'_>, context: &AnswerContext<'_>) -> 
         return false;
     };
     match tags {
-        TagFilter::One(tag) => entry.tags().any(|own| own.eq_ignore_ascii_case(tag) || is_tag_below(own, tag)),
+        TagFilter::One(tag) => RenderedService::of(entry, context.remote.uses_wan_addresses)
+            .is_some_and(|service| service.tagged(tags).next().is_some() || service.has_tag_below(tag)),
         TagFilter::Any | TagFilter::All(_) => true,
     }
 }

@@ -15,7 +15,11 @@ const HASH: usize = 9;
 
 /// The labels of a service's instances, each after its length byte.
 #[derive(Debug)]
-pub(super) struct InstanceLabels(Box<[InstanceLabel]>);
+pub(super) struct InstanceLabels {
+    by_index: Box<[InstanceLabel]>,
+    /// Both labels of each instance, with its index, sorted without regard to case.
+    sorted: Box<[(u32, LabelForm)]>,
+}
 
 #[derive(Debug)]
 struct InstanceLabel {
@@ -34,6 +38,13 @@ impl InstanceLabel {
             full: label(&format!("{id}@{}", instance.node.name)),
             is_critical: instance.status == HealthStatus::Critical,
             shown_form: None,
+        }
+    }
+
+    fn in_form(&self, form: LabelForm) -> &[u8] {
+        match form {
+            LabelForm::Id => &self.id,
+            LabelForm::IdWithNode => &self.full,
         }
     }
 
@@ -71,23 +82,40 @@ impl InstanceLabels {
                 if is_unique { (LabelForm::Id, &labels.id) } else { (LabelForm::IdWithNode, &labels.full) };
             labels.shown_form = used.insert(label.to_ascii_lowercase()).then_some(form);
         }
-        Self(list)
+        let forms = (0..).zip(&list).flat_map(|(index, _)| [(index, LabelForm::Id), (index, LabelForm::IdWithNode)]);
+        let mut sorted: Box<[_]> = forms.collect();
+        sorted.sort_unstable_by(|one, other| {
+            folded(text_of(&list, *one)).cmp(folded(text_of(&list, *other))).then(one.0.cmp(&other.0))
+        });
+        Self { by_index: list, sorted }
+    }
+
+    /// The indexes of the instances that have the label `name`, in order.
+    pub(super) fn instances_with<'s>(&'s self, name: &'s [u8]) -> impl Iterator<Item = u32> + 's {
+        let first = self.sorted.partition_point(|it| folded(text_of(&self.by_index, *it)).lt(folded(name)));
+        let is_same = move |it: &&(u32, LabelForm)| text_of(&self.by_index, **it).eq_ignore_ascii_case(name);
+        self.sorted.iter().skip(first).take_while(is_same).map(|(index, _)| *index)
     }
 
     /// The label in answers of the instance at `index`.
     pub(super) fn shown(&self, index: u32) -> Option<&[u8]> {
-        let labels = self.0.get(index as usize)?;
-        let label = match labels.shown_form? {
-            LabelForm::Id => &labels.id,
-            LabelForm::IdWithNode => &labels.full,
-        };
-        Some(&**label).filter(|label| label.len() > 1)
+        let labels = self.by_index.get(index as usize)?;
+        Some(labels.in_form(labels.shown_form?)).filter(|label| label.len() > 1)
     }
 
     /// Whether `name` is a label of the instance at `index`.
     pub(super) fn matches(&self, index: u32, name: &[u8]) -> bool {
-        self.0.get(index as usize).is_some_and(|labels| labels.matches(name))
+        self.by_index.get(index as usize).is_some_and(|labels| labels.matches(name))
     }
+}
+
+/// A label without its length byte.
+fn text_of(list: &[InstanceLabel], (index, form): (u32, LabelForm)) -> &[u8] {
+    list.get(index as usize).and_then(|labels| labels.in_form(form).get(1..)).unwrap_or_default()
+}
+
+fn folded(text: &[u8]) -> impl Iterator<Item = u8> {
+    text.iter().map(u8::to_ascii_lowercase)
 }
 
 /// The text as a label after its length byte. Control characters are not allowed, and become spaces.
@@ -150,6 +178,8 @@ mod tests {
         let (_, labels) = labels(&[("n1", "a"), ("n2", "a")]);
         assert!(labels.matches(0, b"A") && labels.matches(1, b"a") && labels.matches(0, b"a@N1"));
         assert!(!labels.matches(1, b"a@n1") && !labels.matches(0, b"") && !labels.matches(9, b"a"));
+        let found = ["A", "a@N2", "a@n", ""].map(|name| Vec::from_iter(labels.instances_with(name.as_bytes())));
+        assert_eq!(found, [vec![0, 1], vec![1], vec![], vec![]]);
     }
 
     #[test]

@@ -62,6 +62,7 @@ mod response;
 mod reverse;
 mod service;
 mod service_type;
+mod tag_index;
 pub mod txt;
 mod wan_addresses;
 pub(crate) mod without_edns;

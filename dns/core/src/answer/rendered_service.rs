@@ -14,9 +14,10 @@ use super::{
     metadata::MetadataRecordCache,
     read_scope::ReadScope,
     rendered::{AddressFamily, InstanceRendering, RenderCache, RenderedAddress, get_or_cache, get_or_set},
+    tag_index::TagIndex,
     txt,
 };
-use crate::policy::DnsPolicy;
+use crate::{policy::DnsPolicy, query_target::TagFilter};
 
 /// An instance of a rendered service.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +46,8 @@ struct RenderedChunk {
     ranks: Option<[(u16, u16); 2]>,
     draining: bool,
     has_only_ips: bool,
+    /// Built on first use.
+    tags: OnceLock<TagIndex>,
 }
 
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
@@ -81,7 +84,20 @@ impl RenderedChunk {
             ranks: extremes(answerable().map(|it| (it.priority, it.srv_weight(false)))),
             draining: answerable().any(|it| it.instance.service.draining),
             has_only_ips: answerable().all(InstanceRendering::has_only_ips),
+            tags: OnceLock::new(),
             instances,
+        }
+    }
+
+    fn tags(&self) -> Option<&TagIndex> {
+        get_or_set(&self.tags, || TagIndex::new(self.instances.iter().map(|it| &*it.instance.service.tags)))
+    }
+
+    /// The set of the instances that the filter selects. Without a tag all bits are set.
+    fn tagged(&self, filter: TagFilter<'_>) -> u64 {
+        match filter {
+            TagFilter::Any => u64::MAX,
+            _ => self.tags().map_or(0, |tags| tags.select(filter)),
         }
     }
 
@@ -184,10 +200,22 @@ impl RenderedService {
         self.iter().filter(|rendered| !rendered.is_critical)
     }
 
-    /// Adds the indexes of the instances that are healthy and usable by `policy`. It reads none of them.
-    pub(super) fn add_healthy(&self, policy: &DnsPolicy, indexes: &mut Vec<u32>) {
+    /// The instances that the filter selects, whatever their health.
+    pub(super) fn tagged(&self, filter: TagFilter<'_>) -> impl Iterator<Item = &InstanceRendering> {
+        let sets = self.chunks.iter().map(move |(_, chunk)| (chunk, chunk.tagged(filter))).filter(|(_, set)| *set != 0);
+        sets.flat_map(|(chunk, set)| chunk.instances.iter().zip(0_u32..).filter(move |(_, at)| set >> at & 1 == 1))
+            .map(|(rendering, _)| rendering)
+    }
+
+    /// Whether an instance has a tag that ends in a dot and `name`.
+    pub(super) fn has_tag_below(&self, name: &str) -> bool {
+        self.chunks.iter().filter_map(|(_, chunk)| chunk.tags()).any(|tags| tags.has_tag_below(name))
+    }
+
+    /// Adds the indexes of the instances with these tags that are healthy and usable by `policy`. It reads none of them.
+    pub(super) fn add_healthy(&self, policy: &DnsPolicy, tags: TagFilter<'_>, indexes: &mut Vec<u32>) {
         for (first, chunk) in &self.chunks {
-            let healthy = if policy.only_passing { chunk.passing } else { chunk.answerable };
+            let healthy = chunk.tagged(tags) & if policy.only_passing { chunk.passing } else { chunk.answerable };
             let mut left = if policy.is_rfc_mode() { healthy & chunk.usable } else { healthy };
             while left != 0 {
                 let start = left.trailing_zeros();

@@ -105,7 +105,7 @@ pub(super) fn answer<'a>(
             out.service = None;
             return answer_no_service(name, filter, query, context, out);
         }
-        return answer_no_instance(entry, filter, query, context, out);
+        return answer_no_instance((entry, rendered_service), filter, query, context, out);
     }
     let naming = match query.qtype {
         _ if filter.label.is_some() => NamingStyle::OneInstance,
@@ -211,7 +211,7 @@ fn answer_no_service<'a>(
 
 /// Answers for a service none of whose instances can be returned.
 fn answer_no_instance<'a>(
-    entry: &ServiceEntry,
+    (entry, rendered_service): (&ServiceEntry, &RenderedService),
     filter: InstanceFilter<'_>,
     query: &RecordQuery<'a>,
     context: &AnswerContext<'a>,
@@ -227,15 +227,12 @@ fn answer_no_instance<'a>(
         out.set_ede(info_code::OTHER, format_args!("service {:?}: no instance has a port {port:?}", entry.name()));
         return answer_nxdomain(query, context, out);
     }
-    let has_tags = |instance: &ServiceInstance, tags: &TagFilter<'_>| {
-        tags.matches(instance.service.tags.iter().map(String::as_str))
-    };
-    let tagged = entry.instances.iter().filter(|instance| has_tags(instance, &tags)).count();
+    let tagged = rendered_service.tagged(tags).count();
     let name = entry.name();
     // In RFC mode the name exists if there are names below it: those of longer tags that end in this one.
     let has_names_below = context.config.policy.is_rfc_mode()
         && match tags {
-            TagFilter::One(tag) => entry.tags().any(|own| is_tag_below(own, tag)),
+            TagFilter::One(tag) => rendered_service.has_tag_below(tag),
             TagFilter::Any => name.starts_with('_'),
             TagFilter::All(_) => false,
         };
@@ -244,7 +241,7 @@ fn answer_no_instance<'a>(
             out.is_unavailable = true;
             let is_unusable = |it: &ServiceInstance| !is_usable_address(instance_address(&it.node, &it.service));
             let reason = match context.config.policy.only_passing {
-                _ if entry.non_critical().iter().any(|it| has_tags(it, &tags) && is_unusable(it)) => {
+                _ if rendered_service.tagged(tags).any(|it| !it.is_critical && is_unusable(&it.instance)) => {
                     "none healthy whose address is an IP address or a host name"
                 }
                 true => "none passing",
@@ -270,12 +267,6 @@ fn answer_no_instance<'a>(
     answer_nxdomain(query, context, out);
 }
 
-/// Whether a tag ends in a dot and `other`.
-pub(super) fn is_tag_below(tag: &str, other: &str) -> bool {
-    let before = tag.len().checked_sub(other.len()).and_then(|start| tag.as_bytes().split_at_checked(start));
-    before.is_some_and(|(head, tail)| head.ends_with(b".") && tail.eq_ignore_ascii_case(other.as_bytes()))
-}
-
 /// The tags of a service, separated by commas.
 struct TagList<'e>(&'e ServiceEntry);
 
@@ -296,7 +287,6 @@ pub(super) struct InstanceSelector<'s> {
     rendered_service: &'s RenderedService,
     visible: Option<&'s VisibleInstances>,
     filter: InstanceFilter<'s>,
-    is_any: bool,
     policy: &'s DnsPolicy,
 }
 
@@ -307,22 +297,26 @@ impl<'s> InstanceSelector<'s> {
         filter: InstanceFilter<'s>,
         context: &AnswerContext<'s>,
     ) -> Self {
-        let is_any = matches!(filter, InstanceFilter { tags: TagFilter::Any, port_name: None, label: None });
-        Self { rendered_service, visible, filter, is_any, policy: &context.config.policy }
+        Self { rendered_service, visible, filter, policy: &context.config.policy }
     }
 
     /// Selects the healthy instances into `picker.order`.
     fn select_healthy(&self, picker: &mut InstancePicker) {
-        picker.order.clear();
-        self.rendered_service.add_healthy(self.policy, &mut picker.order);
-        if !self.is_any || self.visible.is_some() {
-            picker.order.retain(|index| self.rendered_service.get(*index).is_some_and(|it| self.health(it).is_some()));
+        let (service, order) = (self.rendered_service, &mut picker.order);
+        order.clear();
+        if let Some((labels, label)) = self.filter.label.and_then(|label| Some((service.labels()?, label))) {
+            let is_healthy = |index: &u32| service.get(*index).and_then(|it| self.health(it)) == Some(true);
+            return order.extend(labels.instances_with(label).filter(is_healthy));
+        }
+        service.add_healthy(self.policy, self.filter.tags, order);
+        if self.filter.port_name.is_some() || self.visible.is_some() {
+            order.retain(|index| service.get(*index).is_some_and(|it| self.may_return(it) && self.has_port(it)));
         }
     }
 
     /// Whether an instance is healthy; `None` if the name does not stand for it.
     pub(super) fn health(&self, rendered: RenderedInstance<'_>) -> Option<bool> {
-        let is_selected = self.may_return(rendered) && (self.is_any || self.is_match(rendered));
+        let is_selected = self.may_return(rendered) && self.is_match(rendered);
         is_selected.then_some(!rendered.is_critical && (rendered.passing || !self.policy.only_passing))
     }
 
@@ -336,8 +330,10 @@ impl<'s> InstanceSelector<'s> {
         if labels.is_some_and(|(labels, label)| !labels.matches(rendered.index, label)) {
             return false;
         }
-        let service = &rendered.instance.service;
-        filter.tags.matches(service.tags.iter().map(String::as_str))
-            && filter.port_name.is_none_or(|port| service.port_named(port).is_some())
+        filter.tags.matches(rendered.instance.service.tags.iter().map(String::as_str)) && self.has_port(rendered)
+    }
+
+    fn has_port(&self, rendered: RenderedInstance<'_>) -> bool {
+        self.filter.port_name.is_none_or(|port| rendered.instance.service.port_named(port).is_some())
     }
 }
