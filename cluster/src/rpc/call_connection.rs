@@ -29,10 +29,9 @@ use usher_net::transport::{
 use super::{
     RpcHandler, chunked_response,
     message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+    shared_updates::{OutgoingUpdate, SharedUpdates},
     subscribers::{SubscriberGuard, SubscriberRegistry},
-    wire::{
-        self, ANSWER, ANSWER_LIMIT, CALL, CHANGES, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE, failure_frame,
-    },
+    wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, failure_frame},
 };
 
 /// Open calls and subscriptions on one connection.
@@ -49,8 +48,6 @@ const REQUESTS_KIB: usize = 64 * 1024;
 const OUTBOX: usize = 64;
 /// Time without a frame after which the connection is closed. Callers ping far more often.
 const SILENCE: Duration = Duration::from_secs(60);
-/// An update with more nodes or instances is encoded on a blocking thread.
-const MAX_INLINE_ITEMS: usize = 16;
 /// The largest window of updates granted to a subscriber.
 const MAX_WINDOW: u32 = 64;
 
@@ -70,6 +67,7 @@ pub(super) struct SharedLimits {
     pub(crate) subscriptions: Arc<Semaphore>,
     pub(crate) requests: MemoryBudget,
     pub(super) subscribers: SubscriberRegistry,
+    pub(super) updates: SharedUpdates,
 }
 
 impl Default for SharedLimits {
@@ -80,6 +78,7 @@ impl Default for SharedLimits {
             subscriptions: Arc::new(Semaphore::new(SUBSCRIPTIONS_IN_ALL)),
             requests: MemoryBudget::of_kib(REQUESTS_KIB),
             subscribers: SubscriberRegistry::default(),
+            updates: SharedUpdates::default(),
         }
     }
 }
@@ -247,8 +246,9 @@ impl CallConnection {
         let is_own_datacenter = request.datacenter.is_empty();
         let subscriber =
             is_own_datacenter.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
+        let (outbox, shared_updates) = (self.outbox.clone(), self.capacity.updates.clone());
         let publisher =
-            SubscriptionPublisher { subscriber, id, request, credit, outbox: self.outbox.clone(), _permit: permit };
+            SubscriptionPublisher { subscriber, id, request, credit, outbox, shared_updates, _permit: permit };
         let (handler, open) = (self.handler.clone(), self.exchanges.clone());
         self.tasks.spawn(
             async move {
@@ -323,7 +323,7 @@ impl FrameOutbox {
             Ok(response) => response,
             Err(refusal) => return Some(failure_frame(id, &refusal)),
         };
-        let large = matches!(&response, RpcResponse::View(update) if is_large(update));
+        let large = matches!(&response, RpcResponse::View(update) if update.is_large());
         Some(match wire::encode_offloaded(response, large, self.limit()).await {
             Ok(body) => RpcFrame::new(ANSWER, id, body),
             Err(reason) => failure_frame(id, &reason.into()),
@@ -355,6 +355,7 @@ struct SubscriptionPublisher {
     subscriber: Option<SubscriberGuard>,
     credit: Arc<Semaphore>,
     outbox: FrameOutbox,
+    shared_updates: SharedUpdates,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -384,26 +385,25 @@ impl SubscriptionPublisher {
             credit.forget();
             let changes = last_sent.as_ref().and_then(|last| update.content.changes_since(last));
             last_sent = (takes_changes && update.content.is_base_for_changes()).then(|| update.content.clone());
-            let items = changes.as_ref().map_or(&update.content, |(changed, _)| changed).item_count();
-            let (large, limit) = (items > MAX_INLINE_ITEMS, self.outbox.limit());
-            let (kind, encoded) = match changes {
-                Some((content, removed)) => (
-                    CHANGES,
-                    wire::encode_offloaded((SubscriptionUpdate { content, ..update }, removed), large, limit).await,
-                ),
-                None => (UPDATE, wire::encode_offloaded(update, large, limit).await),
+            let (update, removed) = match changes {
+                Some((content, removed)) => (SubscriptionUpdate { content, ..update }, Some(removed)),
+                None => (update, None),
             };
-            let (frame, is_end) = match encoded {
-                Ok(body) => (RpcFrame::new(kind, self.id, body), false),
-                Err(reason) => (failure_frame(self.id, &reason.into()), true),
+            let items = update.content.item_count();
+            // It is held through the pause, in which the other subscribers get their turn.
+            let shared = self.shared_updates.share(OutgoingUpdate { update, removed, limit: self.outbox.limit() });
+            let frame = match shared.frame(self.id).await {
+                Ok(frame) => frame,
+                Err(reason) => {
+                    let _ = self.outbox.send(failure_frame(self.id, &reason)).await;
+                    return;
+                }
             };
-            let pause = pause_after(items, frame.body.len());
-            if self.outbox.send(frame).await.is_none() || is_end {
+            let pause = pause_after(items.max(1), frame.body.len());
+            if self.outbox.send(frame).await.is_none() {
                 return;
             }
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
+            tokio::time::sleep(pause).await;
         }
     }
 }
@@ -411,11 +411,6 @@ impl SubscriptionPublisher {
 fn pause_after(items: usize, bytes: usize) -> Duration {
     let times = |pause: Duration, count: usize| pause.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
     times(PAUSE_FOR_ITEM, items).min(MAX_PAUSE_FOR_ITEMS).max(times(PAUSE_FOR_MIB, bytes >> 20))
-}
-
-/// Whether encoding an update may take long.
-fn is_large(update: &SubscriptionUpdate) -> bool {
-    update.content.item_count() > MAX_INLINE_ITEMS
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {

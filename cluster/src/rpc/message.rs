@@ -48,6 +48,12 @@ pub(crate) enum LeaderPresence {
 }
 
 impl SubscriptionUpdate {
+    /// Whether encoding it may take so long that a blocking thread has to do it.
+    pub(super) fn is_large(&self) -> bool {
+        const MAX_INLINE_ITEMS: usize = 16;
+        self.content.item_count() > MAX_INLINE_ITEMS
+    }
+
     /// Whether the server has a leader; `None` if it does not say.
     pub(crate) fn leader_presence(&self) -> Option<LeaderPresence> {
         self.since_leader_contact.map(|silence| match silence {

@@ -15,7 +15,7 @@
 //! - `usher_net::transport` has the handshake, the frames and the client side of connections.
 //! - `wire`: encoding of calls. `client`: calls and subscriptions over those connections.
 //! - `released`: errors for agents that know them only by their text.
-//! - `server`, `call_connection`: the server side. `subscribers`: the open subscriptions there.
+//! - `server`, `call_connection`: the server side. `subscribers`, `shared_updates`: the open subscriptions there.
 //! - `admission`: how hosts join and prove which agent they are.
 //! - `snapshot_rpc`, `certificate_rpc`, `chunked_response`: both sides of a snapshot for a user, of a client agent's
 //!   certificate, and of large HTTP API responses.
@@ -32,6 +32,7 @@ pub(crate) mod fuzzing;
 pub mod message;
 pub(crate) mod released;
 mod server;
+mod shared_updates;
 pub(crate) mod snapshot_rpc;
 mod subscribers;
 #[cfg(test)]

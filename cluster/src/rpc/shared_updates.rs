@@ -1,0 +1,105 @@
+//! Encodes an update once for all subscribers that are sent it at about the same time.
+//!
+//! Subscribers differ in their permissions and in what they got last, so each one's update is made on its own, from parts of
+//! the catalog that it shares with the others. Equal updates then share their bytes. Nothing is kept for later ones.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Serialize, Serializer};
+use tokio::sync::OnceCell;
+use usher_catalog::{RemovedItems, proposal::ClusterError};
+use usher_net::transport::frame::RpcFrame;
+
+use super::{
+    message::SubscriptionUpdate,
+    wire::{self, CHANGES, UPDATE},
+};
+
+/// Updates with which a new one is compared. One entry of the log changes few subscriptions that many agents have.
+const MAX_RECENT: usize = 16;
+
+/// The latest updates that are being sent. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct SharedUpdates(Arc<Mutex<VecDeque<Weak<SharedUpdate>>>>);
+
+/// All that decides the bytes of an update.
+#[derive(PartialEq)]
+pub(super) struct OutgoingUpdate {
+    pub(super) update: SubscriptionUpdate,
+    /// Set if the update has only changes.
+    pub(super) removed: Option<RemovedItems>,
+    /// The largest message that the subscriber accepts, in bytes.
+    pub(super) limit: usize,
+}
+
+/// An update that others can share while it is held.
+pub(super) struct SharedUpdate {
+    outgoing: OutgoingUpdate,
+    body: OnceCell<Result<Bytes, ClusterError>>,
+}
+
+impl SharedUpdates {
+    pub(super) fn share(&self, outgoing: OutgoingUpdate) -> Arc<SharedUpdate> {
+        let mut recent = self.0.lock();
+        if let Some(equal) = recent.iter().filter_map(Weak::upgrade).find(|other| other.outgoing == outgoing) {
+            return equal;
+        }
+        let new = Arc::new(SharedUpdate { outgoing, body: OnceCell::new() });
+        recent.truncate(MAX_RECENT - 1);
+        recent.push_front(Arc::downgrade(&new));
+        new
+    }
+}
+
+impl SharedUpdate {
+    /// The frame for the subscription `id`.
+    pub(super) async fn frame(self: &Arc<Self>, id: u64) -> Result<RpcFrame, ClusterError> {
+        let OutgoingUpdate { update, removed, limit } = &self.outgoing;
+        let encode = async || Ok(wire::encode_offloaded(self.clone(), update.is_large(), *limit).await?);
+        let body = self.body.get_or_init(encode).await.clone()?;
+        Ok(RpcFrame::new(if removed.is_some() { CHANGES } else { UPDATE }, id, body))
+    }
+}
+
+impl Serialize for SharedUpdate {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.outgoing {
+            OutgoingUpdate { update, removed: Some(removed), .. } => (update, removed).serialize(serializer),
+            OutgoingUpdate { update, removed: None, .. } => update.serialize(serializer),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
+
+    use super::*;
+
+    fn list(names: &[&str], limit: usize) -> OutgoingUpdate {
+        let content = SubscriptionSnapshot::Services(names.iter().map(|name| (*name).to_owned()).collect());
+        let key = SubscriptionKey::Services;
+        let update = SubscriptionUpdate { key, applied_index: 7, restored: 0, since_leader_contact: None, content };
+        OutgoingUpdate { update, removed: None, limit }
+    }
+
+    #[tokio::test]
+    async fn only_equal_updates_share_their_bytes() {
+        let shared = SharedUpdates::default();
+        let [first, filtered, too_large, second] =
+            [list(&["db", "web"], 999), list(&["web"], 999), list(&["db", "web"], 9), list(&["db", "web"], 999)]
+                .map(|outgoing| shared.share(outgoing));
+        let (one, other) = (first.frame(1).await.unwrap(), second.frame(2).await.unwrap());
+        assert_eq!((one.id, other.id, one.body.as_ptr()), (1, 2, other.body.as_ptr()));
+        let decoded: SubscriptionUpdate = wire::decode(&filtered.frame(3).await.unwrap().body).unwrap();
+        assert_eq!(decoded, list(&["web"], 0).update);
+        assert!(too_large.frame(4).await.is_err());
+        drop((first, filtered, too_large, second));
+        assert!(shared.0.lock().iter().all(|update| update.strong_count() == 0));
+    }
+}
