@@ -61,7 +61,8 @@ mod tests {
             let index = TagIndex::new(instances.iter().map(Vec::as_slice));
             for filter in [TagFilter::One(&name), TagFilter::All(&name), TagFilter::Any] {
                 for (at, tags) in instances.iter().enumerate() {
-                    prop_assert_eq!(index.select(filter) >> at & 1 == 1, filter.matches(tags.iter().map(String::as_str)));
+                    let is_selected = index.select(filter) >> at & 1 == 1;
+                    prop_assert_eq!(is_selected, filter.matches(tags.iter().map(String::as_str)));
                 }
             }
             let is_below = |tag: &String| tag.to_ascii_lowercase().ends_with(&format!(".{name}"));

@@ -1,4 +1,4 @@
-//! Frequent answers in wire format: a query for one of them takes one lookup, and a copy of its records in a new random order.
+//! Frequent answers in wire format: a query for one takes one lookup, and a copy of its records in a new random order.
 //!
 //! The cache has no rules of its own. `answer` says which answers are just instances in any order, and `truncation` how
 //! many of them are sent. An answer is used only while the catalog has the very entry that it was made from, with the same
