@@ -110,6 +110,8 @@ impl ChangeLog {
         thin_flapping(known, MAX_SERVICE_CHANGES, MIN_INSTANCE_CHANGES);
         let surplus = known.len().saturating_sub(MAX_SERVICE_CHANGES);
         known.drain(..surplus);
+        // Most services have one or two changes, and spare room would take more than these.
+        known.shrink_to_fit();
         self.count = self.count + known.len() - before;
         if self.count > MAX_CHANGES {
             self.sweep(now);
