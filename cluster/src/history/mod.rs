@@ -5,6 +5,7 @@
 //!   catalog ─► journal: changed services ─► transition: compares the two states ─► a log, kept in memory
 //! ```
 
+mod packed;
 mod transition;
 
 use std::{
@@ -18,6 +19,7 @@ use tokio::time::MissedTickBehavior;
 use usher_catalog::Catalog;
 use usher_platform::clock;
 
+use self::packed::PackedTransition;
 pub use self::transition::InstanceTransition;
 
 /// Interval at which changes are read. Shorter changes may be missed.
@@ -93,7 +95,7 @@ const MIN_INSTANCE_CHANGES: usize = 2;
 /// Changes kept in memory.
 #[derive(Debug, Default)]
 struct ChangeLog {
-    by_service: HashMap<Arc<str>, VecDeque<InstanceTransition>>,
+    by_service: HashMap<Arc<str>, VecDeque<PackedTransition>>,
     count: usize,
 }
 
@@ -105,13 +107,13 @@ impl ChangeLog {
         }
         let known = self.by_service.entry(service.clone()).or_default();
         let before = known.len();
-        known.retain(|change| is_fresh(change, now));
-        known.extend(changes.into_iter().rev().take(MAX_SERVICE_CHANGES).rev());
+        let added = changes.iter().rev().take(MAX_SERVICE_CHANGES).rev();
+        // Most services have one or two changes, and spare room would take more than these.
+        known.reserve_exact(added.len());
+        known.extend(added.map(PackedTransition::new));
         thin_flapping(known, MAX_SERVICE_CHANGES, MIN_INSTANCE_CHANGES);
         let surplus = known.len().saturating_sub(MAX_SERVICE_CHANGES);
         known.drain(..surplus);
-        // Most services have one or two changes, and spare room would take more than these.
-        known.shrink_to_fit();
         self.count = self.count + known.len() - before;
         if self.count > MAX_CHANGES {
             self.sweep(now);
@@ -121,13 +123,14 @@ impl ChangeLog {
     /// Changes of a service in the last hour, the newest first.
     fn of(&self, service: &str, now: SystemTime) -> Vec<InstanceTransition> {
         let known = self.by_service.get(service.to_ascii_lowercase().as_str());
-        known.into_iter().flatten().rev().filter(|change| is_fresh(change, now)).cloned().collect()
+        known.into_iter().flatten().rev().filter(|change| is_fresh(change, now)).map(PackedTransition::unpack).collect()
     }
 
     /// Drops changes older than an hour.
     fn expire(&mut self, now: SystemTime) {
         self.by_service.retain(|_, changes| {
             changes.retain(|change| is_fresh(change, now));
+            changes.shrink_to(2 * changes.len());
             !changes.is_empty()
         });
         self.by_service.shrink_to(2 * self.by_service.len());
@@ -140,6 +143,7 @@ impl ChangeLog {
         self.expire(now);
         for changes in self.by_service.values_mut() {
             thin_flapping(changes, THINNED_SERVICE_CHANGES, THINNED_INSTANCE_CHANGES);
+            changes.shrink_to(2 * changes.len());
         }
         let mut by_age: Vec<(SystemTime, Arc<str>, usize)> = self
             .by_service
@@ -160,13 +164,13 @@ impl ChangeLog {
 
 /// Drops changes of the instances that flap most, until `max` changes are left. An instance keeps at least `kept`: its
 /// first change and its newest ones. It loses them in pairs, so that its states still follow each other.
-fn thin_flapping(changes: &mut VecDeque<InstanceTransition>, max: usize, kept: usize) {
+fn thin_flapping(changes: &mut VecDeque<PackedTransition>, max: usize, kept: usize) {
     if changes.len() <= max {
         return;
     }
     let mut by_instance: BTreeMap<(&str, &str), VecDeque<usize>> = BTreeMap::new();
-    for (at, change) in changes.iter().enumerate().filter(|(_, change)| change.is_state_change()) {
-        by_instance.entry((&change.node, &change.id)).or_default().push_back(at);
+    for (at, instance) in changes.iter().enumerate().filter_map(|(at, it)| Some((at, it.instance_with_new_state()?))) {
+        by_instance.entry(instance).or_default().push_back(at);
     }
     let mut dropped = BTreeSet::new();
     while changes.len() - dropped.len() > max
@@ -175,11 +179,12 @@ fn thin_flapping(changes: &mut VecDeque<InstanceTransition>, max: usize, kept: u
     {
         dropped.extend(flaps.drain(1..3));
     }
-    let numbered = std::mem::take(changes).into_iter().enumerate();
-    *changes = numbered.filter(|(at, _)| !dropped.contains(at)).map(|(_, change)| change).collect();
+    for at in dropped.into_iter().rev() {
+        changes.remove(at);
+    }
 }
 
-fn is_fresh(change: &InstanceTransition, now: SystemTime) -> bool {
+fn is_fresh(change: &PackedTransition, now: SystemTime) -> bool {
     now.duration_since(change.at).is_ok_and(|age| age < HOUR) || change.at > now
 }
 

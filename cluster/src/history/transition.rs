@@ -1,6 +1,6 @@
 //! Compares two states of the catalog for changes of a service's instances. Pure.
 
-use std::{collections::HashSet, sync::Arc, time::SystemTime};
+use std::{collections::HashSet, fmt::Display, sync::Arc, time::SystemTime};
 
 use usher_catalog::{CatalogState, ServiceInstance};
 use usher_model::{Check, HealthStatus};
@@ -25,11 +25,6 @@ impl InstanceTransition {
     /// Whether DNS may return the instance after this change.
     pub fn is_answered(&self) -> bool {
         !self.after.is_empty() && self.after != HealthStatus::Critical.as_str()
-    }
-
-    /// Whether an instance that stays registered has changed its state, as one with a flapping check does.
-    pub(super) fn is_state_change(&self) -> bool {
-        !self.before.is_empty() && !self.after.is_empty() && self.before != self.after
     }
 
     #[cfg(test)]
@@ -93,18 +88,16 @@ fn address_of(instance: &ServiceInstance) -> &str {
 
 /// Describes the changes of the fields that decide which records DNS has for an instance.
 fn record_changes(old: &ServiceInstance, new: &ServiceInstance) -> Vec<String> {
-    let fields = |instance: &ServiceInstance| {
-        let service = &instance.service;
-        [
-            ("address", address_of(instance).to_owned()),
-            ("port", service.port.to_string()),
-            ("priority", service.srv_priority().to_string()),
-            ("weight", service.weights.passing.to_string()),
-        ]
-    };
-    let changed = fields(old).into_iter().zip(fields(new)).filter(|(old, new)| old != new);
-    let mut changes: Vec<String> =
-        changed.map(|((field, old), (_, new))| format!("{field} changed from {old} to {new}")).collect();
+    fn changed<T: PartialEq + Display>(field: &str, old: T, new: T) -> Option<String> {
+        (old != new).then(|| format!("{field} changed from {old} to {new}"))
+    }
+    let fields = [
+        changed("address", address_of(old), address_of(new)),
+        changed("port", old.service.port, new.service.port),
+        changed("priority", old.service.srv_priority(), new.service.srv_priority()),
+        changed("weight", old.service.weights.passing, new.service.weights.passing),
+    ];
+    let mut changes: Vec<String> = fields.into_iter().flatten().collect();
     let (old, new) = (&old.service.tags, &new.service.tags);
     if old != new {
         changes.extend(describe_tags("added", new, old).into_iter().chain(describe_tags("removed", old, new)));
