@@ -13,7 +13,8 @@ use usher_model::api::{ClientStats, MINUTES, NameStats, QueryOutcome, QueryStats
 use super::{QuerySamples, samples::QuerySample};
 use crate::wire::name::display_name;
 
-/// Maximum numbers of existing and of missing names. A full table drops its least queried quarter.
+/// Maximum numbers of existing and of missing names. A full table drops its least queried quarter; of names with
+/// as many queries, those asked longest ago.
 const NAMES_MAX: usize = 1_000;
 const MISSING_MAX: usize = 250;
 /// Maximum number of clients kept for a name. A new one replaces the one with the fewest queries.
@@ -85,13 +86,14 @@ fn add(table: &mut NameTable, max: usize, other: &mut NameTable, name: &[u8], sa
         return entry.add(sample);
     }
     if table.len() >= max {
-        let mut by_use: Vec<u64> = table.values_mut().map(|entry| entry.queries_at(sample.at)).collect();
-        let (_, least, _) = by_use.select_nth_unstable(max / 4);
+        let usage = |entry: &mut NameEntry| (entry.queries_at(sample.at), entry.last);
+        let mut by_use: Vec<(u64, u32)> = table.values_mut().map(usage).collect();
+        let (_, least, _) = by_use.select_nth_unstable(max / 4 - 1);
         let least = *least;
         // Entries equal to the threshold go only until the quarter is reached.
         let mut left = max / 4;
         table.retain(|_, entry| {
-            let is_dropped = left > 0 && entry.queries_at(sample.at) <= least;
+            let is_dropped = left > 0 && usage(entry) <= least;
             left -= usize::from(is_dropped);
             !is_dropped
         });
@@ -308,6 +310,16 @@ mod tests {
         let stats = table.stats_at(time(HOUR));
         assert_eq!(names(&stats.missing)[0], ("typo.", 3));
         assert!(stats.missing.len() <= MISSING_MAX, "{}", stats.missing.len());
+    }
+
+    #[test]
+    fn of_equally_rare_names_the_newest_are_kept() {
+        let table = QueryStatsTable::default();
+        for second in 0..1_000 {
+            ask(&table, HOUR + second, &format!("random{second}"), 1, Missing);
+        }
+        let stats = table.stats_at(time(HOUR + 1_000));
+        assert!(stats.missing.iter().all(|name| name.last >= time(HOUR + 1_000 - MISSING_MAX as u32)));
     }
 
     #[test]
