@@ -21,7 +21,8 @@ use tokio::{
 pub(super) trait ClientSocket: Send + Sync + 'static {
     fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>>;
     fn poll_writable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>>;
-    fn read(&self, into: &mut [u8]) -> io::Result<usize>;
+    /// Appends to the buffer, whose free part may be uninitialised.
+    fn read(&self, into: &mut ReadBuf<'_>) -> io::Result<()>;
     fn write(&self, buffers: &[io::IoSlice<'_>]) -> io::Result<usize>;
     fn close_writing(&self) -> io::Result<()>;
     /// Number of bytes available without consuming them, at most 1; 0 at the end of the stream.
@@ -40,8 +41,8 @@ macro_rules! socket {
                 self.poll_write_ready(context)
             }
 
-            fn read(&self, into: &mut [u8]) -> io::Result<usize> {
-                self.try_read(into)
+            fn read(&self, into: &mut ReadBuf<'_>) -> io::Result<()> {
+                self.try_read_buf(into).map(drop)
             }
 
             fn write(&self, buffers: &[io::IoSlice<'_>]) -> io::Result<usize> {
@@ -116,13 +117,9 @@ impl<S: ClientSocket> AsyncRead for SharedSocket<S> {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         loop {
             ready!(self.0.poll_readable(context))?;
-            match self.0.read(buffer.initialize_unfilled()) {
-                Ok(length) => {
-                    buffer.advance(length);
-                    return Poll::Ready(Ok(()));
-                }
+            match self.0.read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Poll::Ready(Err(error)),
+                read => return Poll::Ready(read),
             }
         }
     }
