@@ -4,7 +4,7 @@
 //! the longest match wins, and paths are cleaned first (`//` and `..` cause a redirect). Percent-encoded characters are
 //! not cleaned: they belong to the names between the slashes, so that any name can be requested.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::HashMap, sync::OnceLock};
 
 use RouteHandler::{Agent, Datacenter};
 use usher_catalog::{
@@ -28,6 +28,9 @@ use crate::{
         prepared, session, snapshot, status, txn,
     },
 };
+
+/// No pattern is longer, so a look-up in a path with many slashes tries only the first ones.
+const MAX_PATTERN_BYTES: usize = 64;
 
 /// All routes. As a `static` it would have every handler compiled for `tests/fuzz`, which calls none.
 pub(crate) const ROUTES: &[Route] = &[
@@ -279,8 +282,18 @@ pub(crate) fn methods(route: &Route) -> Vec<&'static str> {
 }
 
 fn siblings(route: &Route) -> impl Iterator<Item = &'static Route> {
-    let pattern = route.pattern;
-    ROUTES.iter().filter(move |route| route.pattern == pattern)
+    with_pattern(route.pattern).iter().copied()
+}
+
+/// The routes with this pattern, in the order of the table.
+fn with_pattern(pattern: &str) -> &'static [&'static Route] {
+    static BY_PATTERN: OnceLock<HashMap<&str, Vec<&Route>>> = OnceLock::new();
+    let by_pattern = BY_PATTERN.get_or_init(|| {
+        let mut by_pattern = HashMap::<_, Vec<_>>::new();
+        ROUTES.iter().for_each(|route| by_pattern.entry(route.pattern).or_default().push(route));
+        by_pattern
+    });
+    by_pattern.get(pattern).map_or(&[], Vec::as_slice)
 }
 
 /// Result of a look-up.
@@ -303,7 +316,7 @@ pub(crate) fn find<'a>(path: &'a str, method: &str) -> RouteMatch<'a> {
         return RouteMatch::Route(route, tail);
     }
     let below = format!("{path}/");
-    if ROUTES.iter().any(|route| route.pattern == below) {
+    if !with_pattern(&below).is_empty() {
         return RouteMatch::Redirect(below);
     }
     RouteMatch::NotFound
@@ -312,35 +325,33 @@ pub(crate) fn find<'a>(path: &'a str, method: &str) -> RouteMatch<'a> {
 /// Returns the route with the longest pattern that matches a clean path, and the decoded rest.
 fn longest_match<'a>(path: &'a str, method: &str) -> Option<(&'static Route, Cow<'a, str>)> {
     if !path.contains('%') {
-        return longest_pattern(|pattern| strip_pattern(path, pattern))
-            .map(|(route, rest)| (route, Cow::Borrowed(rest)));
+        return match_text(path).map(|(route, rest)| (route, Cow::Borrowed(rest)));
     }
     let parts: Vec<Cow<'_, str>> = path.split('/').map(params::decode_path).collect::<Option<_>>()?;
-    let by_parts = longest_pattern(|pattern| strip_pattern_segments(&parts, pattern));
+    let matching = ROUTES.iter().filter_map(|route| Some((route, strip_pattern_segments(&parts, route.pattern)?)));
+    let by_parts = matching.max_by_key(|(route, _)| route.pattern.len());
     if by_parts.as_ref().is_some_and(|(route, _)| for_method(route, method).is_some()) {
         return by_parts.map(|(route, rest)| (route, Cow::Owned(rest)));
     }
     // Some clients escape the slashes of the pattern, too.
     let whole = parts.join("/");
-    let by_text = longest_pattern(|pattern| strip_pattern(&whole, pattern).map(str::to_owned));
+    let by_text = match_text(&whole).map(|(route, rest)| (route, rest.to_owned()));
     let accepts_method = by_text.as_ref().is_some_and(|(route, _)| for_method(route, method).is_some());
     let found = if accepts_method { by_text } else { by_parts.or(by_text) };
     found.map(|(route, rest)| (route, Cow::Owned(rest)))
 }
 
-/// Returns the route with the longest pattern for which `rest` returns a value.
-fn longest_pattern<T>(rest: impl Fn(&str) -> Option<T>) -> Option<(&'static Route, T)> {
-    let matching = ROUTES.iter().filter_map(|route| Some((route, rest(route.pattern)?)));
-    matching.max_by_key(|(route, _)| route.pattern.len())
+/// Returns the route with the longest pattern that is the whole path or its start up to a slash, and the rest.
+fn match_text(path: &str) -> Option<(&'static Route, &str)> {
+    let starts = path.get(..path.floor_char_boundary(MAX_PATTERN_BYTES))?.rmatch_indices('/').map(|(at, _)| at + 1);
+    std::iter::once(path.len()).chain(starts).find_map(|length| {
+        let (pattern, rest) = path.split_at_checked(length)?;
+        Some((*with_pattern(pattern).last()?, rest))
+    })
 }
 
-/// The part of a path after the pattern. `None` if the pattern does not match; without a final slash it must match the
-/// whole path.
-fn strip_pattern<'a>(path: &'a str, pattern: &str) -> Option<&'a str> {
-    path.strip_prefix(pattern).filter(|rest| rest.is_empty() || pattern.ends_with('/'))
-}
-
-/// Like [`strip_pattern`], for a path that was split at its slashes and then decoded.
+/// The part after the pattern of a path that was split at its slashes and then decoded. `None` if the pattern does not
+/// match; without a final slash it must match the whole path.
 fn strip_pattern_segments(parts: &[Cow<'_, str>], pattern: &str) -> Option<String> {
     let (fixed, has_rest) = pattern.strip_suffix('/').map_or((pattern, false), |fixed| (fixed, true));
     let mut rest = parts.iter();
@@ -476,6 +487,7 @@ mod tests {
                 "{}",
                 route.pattern
             );
+            assert!(route.pattern.len() <= super::MAX_PATTERN_BYTES, "{}", route.pattern);
             assert!(seen.insert((route.pattern, route.method)), "{} {} twice", route.method, route.pattern);
         }
     }
