@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashMap,
+    fmt::Display,
     time::{Duration, Instant},
 };
 
@@ -54,13 +55,13 @@ impl RequestLimiter {
     pub(crate) fn take(
         &self,
         rates: &RateLimits,
-        client: &str,
+        client: impl Display,
         reads: bool,
         leader_only: bool,
         now: Instant,
     ) -> Result<(), ApiError> {
         let (rate, interval) = if reads { (&self.reads, rates.read) } else { (&self.writes, rates.write) };
-        if interval.is_zero() || rate.lock().try_take(client, interval, now) {
+        if interval.is_zero() || rate.lock().try_take(&client.to_string(), interval, now) {
             return Ok(());
         }
         let operation = if reads { "read" } else { "write" };

@@ -15,6 +15,7 @@ mod request_log;
 mod route_lookup;
 
 use std::{
+    fmt,
     panic::AssertUnwindSafe,
     sync::{Arc, atomic::Ordering},
     time::Instant,
@@ -223,7 +224,7 @@ async fn prepare<B>(
     let cx = RequestContext {
         options: Arc::clone(options),
         source_node: match peer {
-            RequestSource::Agent => header(&head.headers, forward::SOURCE_NODE_HEADER.as_str()).to_owned(),
+            RequestSource::Agent => header(&head.headers, forward::SOURCE_NODE_HEADER).to_owned(),
             RequestSource::Tcp(_) | RequestSource::Unix => api.agent.options().node_name.clone(),
         },
         client_ip: client_ip(peer, &head.headers),
@@ -232,11 +233,11 @@ async fn prepare<B>(
         access,
         authorizer,
         filtered_by_acls: Arc::default(),
-        wants_text: wants_text(header(&head.headers, ACCEPT.as_str())),
+        wants_text: wants_text(header(&head.headers, ACCEPT)),
         wants_json: eureka::wants_json(&head.headers),
         login,
-        has_https_origin: header(&head.headers, ORIGIN.as_str()).starts_with("https://"),
-        cache_control: header(&head.headers, CACHE_CONTROL.as_str()).to_owned(),
+        has_https_origin: header(&head.headers, ORIGIN).starts_with("https://"),
+        cache_control: header(&head.headers, CACHE_CONTROL).to_owned(),
         params,
         path_param: tail,
         body: Bytes::new(),
@@ -355,10 +356,10 @@ async fn forward_or_run(
 async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
     if api.agent.is_server() && is_limited(route) {
         let (reads, leader_only) = (route.method == "GET", matches!(route.answered_by, AnsweredBy::Leader));
-        api.request_limiter.take(&cx.options.rate_limits, &client_name(&cx), reads, leader_only, Instant::now())?;
+        api.request_limiter.take(&cx.options.rate_limits, client_name(&cx), reads, leader_only, Instant::now())?;
     } else if route.method != "GET" && is_limited(route) {
         // The server that gets the write counts it.
-        let client = client_name(&cx);
+        let client = client_name(&cx).to_string();
         cx.datacenter = cx.datacenter.map(|datacenter| datacenter.for_client(&client));
     }
     let (filtered, authorizer, access) = (cx.filtered_by_acls.clone(), cx.authorizer.clone(), cx.access.clone());
@@ -401,8 +402,11 @@ fn is_limited(route: &Route) -> bool {
 }
 
 /// The client as rate limits tell it from others: its address, at the agent that it uses.
-fn client_name(cx: &RequestContext) -> String {
-    cx.client_ip.map_or_else(|| cx.source_node.clone(), |address| format!("{} {address}", cx.source_node))
+fn client_name(cx: &RequestContext) -> impl fmt::Display {
+    fmt::from_fn(|text| match cx.client_ip {
+        Some(address) => write!(text, "{} {address}", cx.source_node),
+        None => text.write_str(&cx.source_node),
+    })
 }
 
 /// Checks the permission that a route requires. `node` is the name of this agent's node.

@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
-use http::{HeaderMap, header::AUTHORIZATION};
+use http::{
+    HeaderMap,
+    header::{AUTHORIZATION, AsHeaderName},
+};
 
 use crate::handler::{forward, params::QueryParams, reply::RequestSource};
 
@@ -24,15 +27,14 @@ pub(super) fn client_ip(peer: RequestSource, headers: &HeaderMap) -> Option<IpAd
 /// The request's token: `?token=`, `X-Consul-Token`, or a bearer token.
 pub(super) fn request_token<'a>(params: &'a QueryParams, headers: &'a HeaderMap) -> &'a str {
     let bearer = || {
-        let (scheme, token) = header(headers, AUTHORIZATION.as_str()).trim().split_once(' ')?;
+        let (scheme, token) = header(headers, AUTHORIZATION).trim().split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     };
-    let candidates =
-        [params.value("token"), header(headers, forward::TOKEN_HEADER.as_str()), bearer().unwrap_or_default()];
+    let candidates = [params.value("token"), header(headers, forward::TOKEN_HEADER), bearer().unwrap_or_default()];
     candidates.into_iter().find(|token| !token.is_empty()).unwrap_or_default()
 }
 
-pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
