@@ -116,7 +116,7 @@ impl Consensus {
         let is_current = is_own || self.log.shared().disk.stalled_for().is_zero();
         let applied = metrics.last_applied.map_or(0, |applied| applied.index);
         Leadership {
-            is_known: is_current && self.leader_from(&metrics).is_some(),
+            is_known: is_current && self.followed_leader(&metrics).is_some(),
             is_leader: is_own,
             misses_entries: !is_current && self.leader_contact.commit_index() > applied,
             last_contact: if is_own { Some(Duration::ZERO) } else { self.since_leader_contact() },
@@ -216,11 +216,16 @@ impl Consensus {
     }
 
     pub(super) fn leader_from(&self, metrics: &RaftMetrics) -> Option<(u64, SocketAddr)> {
-        let id = metrics.current_leader?;
-        let membership = metrics.membership_config.membership();
+        let id = self.followed_leader(metrics)?;
+        let listed = metrics.membership_config.membership().get_node(&id)?;
         // The configured address may be another server's by now.
-        let listed = membership.get_node(&id)?;
-        let address = self.addresses.address_of(id).unwrap_or_else(|| listed.address.clone()).parse().ok()?;
+        Some((id, self.addresses.address_of(id).unwrap_or_else(|| listed.address.clone()).parse().ok()?))
+    }
+
+    /// Raft id of the leader, on the terms of [`Consensus::leader`].
+    fn followed_leader(&self, metrics: &RaftMetrics) -> Option<u64> {
+        let membership = metrics.membership_config.membership();
+        let id = metrics.current_leader.filter(|id| membership.get_node(id).is_some())?;
         let is_fresh = match id == self.raft_id {
             true => {
                 let is_alone = membership.voter_ids().all(|voter| voter == id);
@@ -228,7 +233,7 @@ impl Consensus {
             }
             false => self.leader_contact.elapsed().is_some_and(|age| age < self.lease),
         };
-        is_fresh.then_some((id, address))
+        is_fresh.then_some(id)
     }
 
     /// Address of the leader for a redirect; `None` instead of this server's own.
