@@ -51,6 +51,15 @@ impl AgentHoldings {
         Ok(Self { name: host.name.clone(), figures })
     }
 
+    /// Each figure's median in readings of one agent.
+    pub(super) fn median(mut readings: Vec<&Self>) -> Self {
+        let figures = std::array::from_fn(|column| {
+            readings.sort_by(|one, other| one.figures[column].total_cmp(&other.figures[column]));
+            readings[readings.len() / 2].figures[column]
+        });
+        Self { name: readings[0].name.clone(), figures }
+    }
+
     pub(super) fn print(&self, minute: usize, rounds: u32) {
         let cells = self.figures.iter().zip(COLUMNS).map(|(figure, (_, places))| format!("{figure:12.places$}"));
         println!("{minute:6} {rounds:6} {:>5}{}", self.name, cells.collect::<String>());

@@ -1,4 +1,4 @@
-//! Lets a cluster run under a light load in which every name is new and all that is added is removed again:
+//! Lets a cluster run under a load in which every name is new and all that is added is removed again:
 //!
 //!     cargo run --release -p usher-tests --example measure -- soak target/release/usher
 //!
@@ -6,9 +6,9 @@
 //! prints what every agent holds, and at the end the change since minute ten. `MEASURE_MINUTES` is the length,
 //! 120 by default.
 //!
-//! Some tables grow beyond minute ten by design, up to a limit: the history of instances and the reports of queries for an
-//! hour, the Raft log until its snapshots, the catalog's tombstones up to 4,096 names of each kind, and members that have
-//! left up to 2,048. Most of that is over after an hour, so the end is also compared with minute seventy.
+//! The load is such that the tables of removed things reach their limits within ten minutes: the history of instances, the
+//! catalog's tombstones, the statistics of queries and the Raft log. Whatever grows later is a leak, except for members
+//! that have left, which stay listed up to 2,048.
 
 mod holdings;
 mod names;
@@ -38,8 +38,10 @@ const MANAGEMENT_TOKEN: &str = "5f0c1d7e-3b7a-4c59-9a41-6d2e8b0f7c13";
 /// Time from one round of new names to the next. A busy machine makes fewer rounds.
 const ROUND: Duration = Duration::from_millis(1500);
 const ROUNDS_OF_A_VISITOR: u32 = 14;
-/// The minutes with which the end is compared.
-const BASELINES: [usize; 2] = [10, 70];
+/// The minute with which the end is compared.
+const BASELINE: usize = 10;
+/// Readings whose median is compared. A single one varies with the moment at which memory was last given back.
+const READINGS: usize = 5;
 
 /// Runs the soak and prints its figures.
 pub(crate) fn run(binaries: &[String]) -> Result<()> {
@@ -66,9 +68,13 @@ pub(crate) fn run(binaries: &[String]) -> Result<()> {
         sample.iter().for_each(|agent| agent.print(minute, round));
         samples.push(sample);
     }
-    for baseline in BASELINES.into_iter().filter(|baseline| *baseline < minutes) {
-        println!("\nminute {minutes} less minute {baseline}");
-        samples[minutes - 1].iter().zip(&samples[baseline - 1]).for_each(|(end, then)| end.print_change(then));
+    if let (Some(then), Some(end)) =
+        (samples.get(BASELINE - 1..BASELINE - 1 + READINGS), samples.last_chunk::<READINGS>())
+    {
+        println!("\nthe median of the last {READINGS} minutes, less that of the {READINGS} from minute {BASELINE} on");
+        let median =
+            |minutes: &[Vec<_>], agent| AgentHoldings::median(minutes.iter().map(|minute| &minute[agent]).collect());
+        (0..RESIDENTS).for_each(|agent| median(end, agent).print_change(&median(then, agent)));
     }
     Ok(())
 }

@@ -13,6 +13,8 @@ use usher_tests::{cluster::ClusterHost, dns, poll::within};
 
 /// The number of rounds whose objects exist at a time.
 const POPULATION: usize = 30;
+/// External nodes and keys of a round that nobody asks for. So many fill the servers' tables within ten minutes.
+const BULK: u32 = 20;
 
 #[derive(Default)]
 pub(super) struct NameChurn {
@@ -36,6 +38,7 @@ impl NameChurn {
         let result = round.add_token(host).and_then(|token| {
             round.add_services(host, &token)?;
             round.add_keys(host, &token)?;
+            round.add_bulk(host)?;
             round
                 .wait_for_changes(other, &token)
                 .map_err(|error| format!("{}: blocking query: {error}", other.name))?;
@@ -134,6 +137,21 @@ impl RoundObjects {
         self.remove_later("PUT", format!("/v1/session/destroy/{session}"));
         host.try_put(&format!("/v1/kv/{folder}/lock?acquire={session}&token={token}"), &json!(folder))?;
         host.try_put(&format!("/v1/event/fire/{}", self.name("event")), &json!(folder))
+    }
+
+    /// Adds [`BULK`] external nodes with a service each, and as many keys.
+    fn add_bulk(&mut self, host: &ClusterHost) -> Result<(), String> {
+        (0..BULK).try_for_each(|at| {
+            let name = self.name(&format!("bulk-{at}"));
+            let address = Ipv4Addr::from_bits(Ipv4Addr::new(10, 128, 0, 1).to_bits() + self.number * BULK + at);
+            self.removals.push(("PUT", "/v1/catalog/deregister".to_owned(), json!({"Node": name})));
+            host.try_put(
+                "/v1/catalog/register",
+                &json!({"Node": name, "Address": address, "Service": {"Service": name}}),
+            )?;
+            self.remove_later("DELETE", format!("/v1/kv/{name}"));
+            host.try_put(&format!("/v1/kv/{name}"), &json!(name))
+        })
     }
 
     fn wait_for_changes(&mut self, host: &ClusterHost, token: &str) -> std::io::Result<()> {
