@@ -16,9 +16,9 @@
 //! failed, since a partition makes living ones look so. Without such addresses it bootstraps before gossip runs, and this
 //! module has nothing to do.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_gossip::{
@@ -93,7 +93,8 @@ impl Bootstrap {
             // Errors are ignored here: the retry-join task reports them.
             let joined = tokio::time::timeout(ASK_TIME, join_targets.join(gossip, *port));
             let asked = async {
-                self.is_cluster_among(join_targets.with_server_addresses(Vec::new(), *server_port).await).await
+                self.is_cluster_among(join_targets.with_server_addresses(Vec::new(), *server_port).await, ASK_TIME)
+                    .await
             };
             if let (_, Ok(true)) = tokio::join!(joined, tokio::time::timeout(ASK_TIME, asked)) {
                 return tracing::info!(target: "agent.server", "{WAITING_TO_BE_ADDED}");
@@ -165,7 +166,7 @@ impl Bootstrap {
             ));
         }
         let failed = self.servers(MemberStatus::Failed).into_iter().map(|server| server.address).collect();
-        if alone && self.is_cluster_among(failed).await {
+        if alone && self.is_cluster_among(failed, ANSWER_TIME).await {
             return CLUSTER_EXISTS;
         }
         self.bootstrap_cluster(pick_initial_servers(found, expect)).await
@@ -178,13 +179,14 @@ impl Bootstrap {
         servers.filter(|server| server.status == status && server.datacenter == self.datacenter).collect()
     }
 
-    /// Whether a server at one of these addresses responds, and is in a cluster.
-    async fn is_cluster_among(&self, addresses: Vec<SocketAddr>) -> bool {
-        let calls =
-            addresses.into_iter().map(|address| self.connections.call(address, &RpcRequest::Identify, ANSWER_TIME));
-        join_all(calls).await.into_iter().any(|response| {
-            matches!(response, Ok(RpcResponse::Identity(it)) if !it.pristine && it.datacenter == self.datacenter)
-        })
+    /// Whether a server at one of these addresses responds within `time`, and is in a cluster.
+    async fn is_cluster_among(&self, addresses: Vec<SocketAddr>, time: Duration) -> bool {
+        let calls = addresses.into_iter().map(|address| self.connections.call(address, &RpcRequest::Identify, time));
+        let is_in_cluster = |response| match response {
+            Ok(RpcResponse::Identity(identity)) => !identity.pristine && identity.datacenter == self.datacenter,
+            _ => false,
+        };
+        calls.collect::<FuturesUnordered<_>>().any(|response| ready(is_in_cluster(response))).await
     }
 
     async fn identify(&self, server: &ServerMember) -> Result<Identity, String> {

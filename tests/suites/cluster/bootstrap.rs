@@ -1,6 +1,6 @@
 //! Bootstrap: it happens once, with the expected number of servers. Later servers join.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::json;
 use usher_tests::{
@@ -88,14 +88,19 @@ fn one_server_grows_to_three() {
     eventually("a write without the server that bootstrapped", || cluster[&leader].try_register_external("after"));
 }
 
-/// The first server of a cluster keeps `bootstrap_expect = 1`, and comes back with an empty disk and a wrong key.
+/// The first server of a cluster keeps `bootstrap_expect = 1`, and comes back with an empty disk and a wrong key. The
+/// server that it asks is slow to respond.
 #[test]
 fn a_server_whose_join_is_refused_does_not_found_another_cluster() {
     let mut cluster = TestCluster::loopback().servers(1);
     cluster.wait_until_formed();
-    let second =
-        cluster.add("s2", HostRole::Server { bootstrap_expect: 1 }, json!({"encrypt": "AAECAwQFBgcICQoLDA0ODw=="}));
-    let has_founded = eventually("a decision", || match second.log() {
+    cluster["s1"].freeze();
+    cluster.add("s2", HostRole::Server { bootstrap_expect: 1 }, json!({"encrypt": "AAECAwQFBgcICQoLDA0ODw=="}));
+    eventually("it asks", || cluster["s2"].log().contains("whether there is a cluster").then_some(()).ok_or("not yet"));
+    // The fault lasts longer than an ordinary call between servers may take.
+    std::thread::sleep(Duration::from_millis(2500));
+    cluster["s1"].thaw();
+    let has_founded = eventually("a decision", || match cluster["s2"].log() {
         log if log.contains("bootstrapped the cluster") => Ok(true),
         log if log.contains("there is a cluster already") => Ok(false),
         log => Err(log),
