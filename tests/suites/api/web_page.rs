@@ -149,6 +149,11 @@ fn each_service_shows_its_last_hour() {
         let is_counted = queries(&web) >= Some(3) && web.contains("Queries by minute") && queries(&db) == Some(0);
         if is_counted { Ok(()) } else { Err(web + &db) }
     });
+    // The history reads the catalog's changes ten times a second.
+    eventually("the registration in the history", || match page(&agent, "/ui/dc1/services/web") {
+        page if page.contains("registered") => Ok(()),
+        page => Err(page),
+    });
     let instances_history_and_clients = ["1 instance", "registered", "<h2>Clients</h2>", "Queries by minute"];
     has(&page(&agent, "/ui/dc1/services/web"), &instances_history_and_clients);
     agent.put_ok("/v1/agent/service/deregister/web", &json!(null));
