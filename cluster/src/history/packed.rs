@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use super::InstanceTransition;
 
-/// An [`InstanceTransition`] with its texts in one allocation, which takes a third of the memory.
+/// An [`InstanceTransition`] with its texts in one allocation instead of six.
 #[derive(Debug)]
 pub(super) struct PackedTransition {
     pub(super) at: SystemTime,

@@ -7,8 +7,8 @@
 //! 120 by default.
 //!
 //! The load is such that the tables of removed things reach their limits within ten minutes: the history of instances, the
-//! catalog's tombstones, the statistics of queries and the Raft log. Whatever grows later is a leak, except for members
-//! that have left, which stay listed up to 2,048.
+//! catalog's tombstones, the statistics of queries and the Raft log. What grows later is a leak or is kept by the
+//! allocator, except for members that have left, which stay listed up to 2,048.
 
 mod holdings;
 mod names;
