@@ -56,7 +56,7 @@ impl TestCluster {
         self.all_applied(&leader)?;
         // A membership change has two steps. The second follows once a quorum has the first.
         match self[&leader].try_json("/v1/operator/raft/configuration")? {
-            again if again == configuration => Ok(()),
+            again if again["Index"] == configuration["Index"] => Ok(()),
             _ => Err("the voters are about to change".to_owned()),
         }
     }
