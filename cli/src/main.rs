@@ -14,6 +14,7 @@ fn main() -> ExitCode {
     if cfg!(target_feature = "crt-static") {
         usher_platform::host::use_builtin_name_sources();
     }
+    usher_platform::host::limit_free_memory();
     // TLS libraries use the process's default crypto provider. Only the first installation succeeds.
     let _already_installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
     usher_platform::process::with_main_stack(|| commands::run(std::env::args_os()))

@@ -31,6 +31,20 @@ pub fn kernel_report(name: &str) -> io::Result<PathBuf> {
     if IS_LINUX { Ok(PathBuf::from("/proc").join(name)) } else { Err(unavailable("this report of the kernel")) }
 }
 
+/// Keeps all freed memory within reach of [`release_free_memory`]. Must be called before other threads allocate.
+///
+/// glibc shortens the heap of a thread only if its free end exceeds a threshold, whatever `malloc_trim` asks for. Unless
+/// the threshold is set, it rises for good to twice the largest block ever freed, up to 64 MiB for each thread.
+pub fn limit_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: the calls take the allocator's own lock, and change only two numbers, for which any value is valid.
+    unsafe {
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 256 << 10);
+        // This one stops rising, too. It is above the size of a key's value, so that these need no mapping each.
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 1 << 20);
+    }
+}
+
 /// Gives the memory that the process has freed back to the system. The allocator of glibc keeps it unless it is told to;
 /// those of other systems need no call.
 pub fn release_free_memory() {
