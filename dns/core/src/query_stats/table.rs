@@ -30,7 +30,8 @@ struct StatsByName {
     missing: NameTable,
 }
 
-type NameTable = HashMap<Box<[u8]>, NameEntry>;
+/// Entries are boxed: they have half a KiB, and a table has up to four slots for each.
+type NameTable = HashMap<Box<[u8]>, Box<NameEntry>>;
 
 #[derive(Clone, Debug)]
 struct NameEntry {
@@ -86,7 +87,7 @@ fn add(table: &mut NameTable, max: usize, other: &mut NameTable, name: &[u8], sa
         return entry.add(sample);
     }
     if table.len() >= max {
-        let usage = |entry: &mut NameEntry| (entry.queries_at(sample.at), entry.last);
+        let usage = |entry: &mut Box<NameEntry>| (entry.queries_at(sample.at), entry.last);
         let mut by_use: Vec<(u64, u32)> = table.values_mut().map(usage).collect();
         let (_, least, _) = by_use.select_nth_unstable(max / 4 - 1);
         let least = *least;
@@ -98,7 +99,7 @@ fn add(table: &mut NameTable, max: usize, other: &mut NameTable, name: &[u8], sa
             !is_dropped
         });
     }
-    let mut entry = other.remove(name).unwrap_or_else(|| NameEntry::new(sample));
+    let mut entry = other.remove(name).unwrap_or_else(|| Box::new(NameEntry::new(sample)));
     entry.add(sample);
     table.insert(name.into(), entry);
 }
