@@ -120,7 +120,7 @@ impl Inner {
         let max_bytes = limits::report_bytes(self.node.servers.agent_count());
         request.report = request.report.without_invalid_names().limited_to(max_bytes);
         if let Some(table) = &self.query_reporting.table {
-            table.insert(NodeReport::new(request.node.clone(), request.report.clone(), clock::now()));
+            table.insert(NodeReport::new(request.node.clone(), &request.report, clock::now()));
         }
         if request.is_relayed {
             return;

@@ -9,6 +9,8 @@
 //! all that is here is pure.
 
 pub(crate) mod limits;
+mod node_report;
+mod packed;
 mod report;
 mod summary;
 mod table;
@@ -17,7 +19,7 @@ mod tests;
 
 pub(crate) use self::report::QueryReport;
 pub use self::{
-    report::NodeReport,
+    node_report::NodeReport,
     summary::{QuerySubject, QuerySummary},
     table::QueryReportTable,
 };

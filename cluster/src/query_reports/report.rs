@@ -1,9 +1,6 @@
-//! One node's queries of the last hour, as they are sent and kept. Times are ages, so the clocks of hosts need not agree.
+//! One node's queries of the last hour, as they are sent. Times are ages, so the clocks of hosts need not agree.
 
-use std::{
-    cmp::Reverse,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{cmp::Reverse, time::SystemTime};
 
 use serde::{Deserialize, Serialize};
 use usher_model::api::{ClientStats, NameStats, QueryOutcome, QueryStats};
@@ -34,8 +31,8 @@ pub(super) struct ReportedName {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ReportedClient {
-    pub(super) address: String,
+pub(super) struct ReportedClient<Address = String> {
+    pub(super) address: Address,
     pub(super) queries: u64,
     pub(super) failed: u64,
     /// Seconds from its last query to the report, and from the last one that failed.
@@ -111,35 +108,10 @@ impl ReportedName {
     }
 }
 
-/// A report with its origin.
-#[derive(Debug)]
-pub struct NodeReport {
-    pub(super) node: String,
-    /// The time that its ages refer to, by this host's clock, in seconds since 1970.
-    pub(super) received: u64,
-    pub(super) report: QueryReport,
-}
-
-impl NodeReport {
-    pub(crate) fn new(node: String, report: QueryReport, now: SystemTime) -> Self {
-        Self { node, received: since_1970(now).as_secs(), report }
-    }
-
-    /// All of this agent's own statistics, which were read at `now`.
-    pub fn own(node: &str, stats: QueryStats, now: SystemTime) -> Self {
-        Self::new(node.to_owned(), QueryReport::new(stats, now), now)
-    }
-
-    pub fn node(&self) -> &str {
-        &self.node
-    }
-
-    /// The time that an age in this report stands for.
-    pub(super) fn time_of(&self, age: u32) -> SystemTime {
-        UNIX_EPOCH + Duration::from_secs(self.received.saturating_sub(age.into()))
-    }
-
-    pub(super) fn age_at(&self, now: SystemTime) -> Duration {
-        now.duration_since(self.time_of(0)).unwrap_or_default()
+impl<Address> ReportedClient<Address> {
+    /// The same with its address in another form.
+    pub(super) fn with_address<Other>(&self, address: Other) -> ReportedClient<Other> {
+        let Self { queries, failed, age, failed_age, .. } = *self;
+        ReportedClient { address, queries, failed, age, failed_age }
     }
 }

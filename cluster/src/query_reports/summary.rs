@@ -12,10 +12,7 @@ use usher_model::api::{
 };
 use usher_platform::clock::since_1970;
 
-use super::{
-    limits,
-    report::{NodeReport, ReportedName},
-};
+use super::{limits, node_report::NodeReport, packed::NameRef};
 
 /// Clients that are listed for each of the top names, and for a single name or service.
 const MAX_TOP_CLIENTS: usize = 16;
@@ -50,7 +47,7 @@ impl QuerySummary<'_> {
     /// Up to `limit` names that exist, and as many that do not.
     pub fn top_names(&self, limit: usize) -> TopNamesView {
         let mut by_name: HashMap<&str, Vec<NameAtNode<'_>>> = HashMap::new();
-        self.entries(|_| true).for_each(|entry| by_name.entry(&entry.name.name).or_default().push(entry));
+        self.entries(|_| true).for_each(|entry| by_name.entry(entry.name.text()).or_default().push(entry));
         let (mut missing, mut names): (Vec<_>, Vec<_>) =
             by_name.into_iter().map(NameTotal::new).partition(|total| total.is_missing);
         let [names, missing] = [&mut names, &mut missing].map(|totals| {
@@ -64,16 +61,16 @@ impl QuerySummary<'_> {
     pub fn clients_of(&self, subject: QuerySubject<'_>) -> ClientsView {
         let entries: Vec<NameAtNode<'_>> = self
             .entries(|name| match subject {
-                QuerySubject::Name(wanted) => name.name == wanted,
-                QuerySubject::Service(wanted) => !wanted.is_empty() && name.service.eq_ignore_ascii_case(wanted),
+                QuerySubject::Name(wanted) => name.text() == wanted,
+                QuerySubject::Service(wanted) => !wanted.is_empty() && name.service().eq_ignore_ascii_case(wanted),
             })
             .collect();
         let (mut minutes, mut failed_minutes) = ([0; MINUTES], [0; MINUTES]);
         let mut by_name: HashMap<&str, u64> = HashMap::new();
         for entry in &entries {
-            entry.add_to(&mut minutes, &entry.name.minutes);
-            entry.add_to(&mut failed_minutes, &entry.name.failed_minutes);
-            *by_name.entry(&entry.name.name).or_default() += entry.queries();
+            entry.add_to(&mut minutes, entry.name.minutes());
+            entry.add_to(&mut failed_minutes, entry.name.failed_minutes());
+            *by_name.entry(entry.name.text()).or_default() += entry.queries();
         }
         let mut names: Vec<(&str, u64)> = by_name.into_iter().collect();
         names.sort_unstable_by_key(|(name, queries)| (Reverse(*queries), *name));
@@ -93,22 +90,22 @@ impl QuerySummary<'_> {
     /// Queries per minute, the oldest first, by the name of the service in lower case.
     pub fn minutes_by_service(&self) -> HashMap<String, [u32; MINUTES]> {
         let mut by_service: HashMap<&str, [u32; MINUTES]> = HashMap::new();
-        for entry in self.entries(|name| !name.service.is_empty()) {
-            entry.add_to(by_service.entry(&entry.name.service).or_insert([0; MINUTES]), &entry.name.minutes);
+        for entry in self.entries(|name| !name.service().is_empty()) {
+            entry.add_to(by_service.entry(entry.name.service()).or_insert([0; MINUTES]), entry.name.minutes());
         }
         by_service.into_iter().map(|(service, minutes)| (service.to_owned(), minutes)).collect()
     }
 
     /// The wanted names of all reports that the caller may read, if they were queried in the last hour.
-    fn entries(&self, is_wanted: impl Fn(&ReportedName) -> bool) -> impl Iterator<Item = NameAtNode<'_>> {
+    fn entries(&self, is_wanted: impl Fn(NameRef<'_>) -> bool) -> impl Iterator<Item = NameAtNode<'_>> {
         let minute = since_1970(self.now).as_secs() / 60;
         let all = self.reports.iter().flat_map(move |report| {
             let minutes_ago = usize::try_from(minute.saturating_sub(report.received / 60)).unwrap_or(MINUTES);
-            report.report.names.iter().map(move |name| NameAtNode { report, name, minutes_ago })
+            report.names.iter().map(move |name| NameAtNode { report, name, minutes_ago })
         });
         let mut readable: HashMap<&str, bool> = HashMap::from([("", true)]);
         all.filter(move |entry| {
-            let service = entry.name.service.as_str();
+            let service = entry.name.service();
             is_wanted(entry.name)
                 && entry.queries() > 0
                 && *readable.entry(service).or_insert_with(|| (self.may_read_service)(service))
@@ -119,7 +116,7 @@ impl QuerySummary<'_> {
         let (askers, clients) = self.clients(&total.entries, MAX_TOP_CLIENTS);
         NameStatsView {
             name: total.name.to_owned(),
-            service: total.entries.iter().map(|entry| &entry.name.service).max().cloned().unwrap_or_default(),
+            service: total.entries.iter().map(|entry| entry.name.service()).max().unwrap_or_default().to_owned(),
             questions: total.queries,
             failed: total.entries.iter().map(NameAtNode::failed).sum(),
             failing: total.is_failing,
@@ -135,9 +132,9 @@ impl QuerySummary<'_> {
         let is_in_hour = |at: &SystemTime| self.now.duration_since(*at).unwrap_or_default() < HOUR;
         let mut totals: HashMap<(&str, &str), ClientTotal> = HashMap::new();
         for entry in entries {
-            for client in &entry.name.clients {
+            for client in entry.name.clients() {
                 let Some(last) = Some(entry.report.time_of(client.age)).filter(is_in_hour) else { continue };
-                let total = totals.entry((&entry.report.node, &client.address)).or_default();
+                let total = totals.entry((&entry.report.node, client.address)).or_default();
                 // The name's numbers shrink as the report ages.
                 total.queries += client.queries.min(entry.queries());
                 total.last = total.last.max(Some(last));
@@ -169,7 +166,7 @@ impl QuerySummary<'_> {
             cluster: self.expected_nodes.is_some(),
             error: String::new(),
             nodes: self.reports.len(),
-            partial: self.reports.iter().filter(|report| report.report.is_partial).count(),
+            partial: self.reports.iter().filter(|report| report.is_partial).count(),
             silent: expected.filter(|node| !current.contains(&node.to_ascii_lowercase())).cloned().collect(),
         }
     }
@@ -178,22 +175,22 @@ impl QuerySummary<'_> {
 /// The queries for one name at one node.
 struct NameAtNode<'r> {
     report: &'r NodeReport,
-    name: &'r ReportedName,
+    name: NameRef<'r>,
     /// Minutes that have begun since the report.
     minutes_ago: usize,
 }
 
 impl NameAtNode<'_> {
     fn queries(&self) -> u64 {
-        self.sum(&self.name.minutes)
+        self.sum(self.name.minutes())
     }
 
     fn failed(&self) -> u64 {
-        self.sum(&self.name.failed_minutes)
+        self.sum(self.name.failed_minutes())
     }
 
     fn last(&self) -> SystemTime {
-        self.report.time_of(self.name.age)
+        self.report.time_of(self.name.age())
     }
 
     /// The sum of those reported minutes that are still in the last hour.
@@ -222,7 +219,7 @@ struct NameTotal<'r> {
 impl<'r> NameTotal<'r> {
     fn new((name, entries): (&'r str, Vec<NameAtNode<'r>>)) -> Self {
         let last = entries.iter().map(NameAtNode::last).max();
-        let outcomes = || entries.iter().map(|entry| (entry.last(), entry.name.last_outcome));
+        let outcomes = || entries.iter().map(|entry| (entry.last(), entry.name.last_outcome()));
         let is_failing = outcomes().any(|(at, outcome)| Some(at) == last && outcome != QueryOutcome::Answered);
         let exists =
             outcomes().any(|(at, outcome)| Some(at + EXISTENCE_TIME) >= last && outcome != QueryOutcome::Missing);

@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{limits::MAX_TABLE_BYTES, report::NodeReport};
+use super::{limits::MAX_TABLE_BYTES, node_report::NodeReport};
 
 /// Time for which a report is kept. That of a host that has left or failed still shows who was hit.
 const KEEP_TIME: Duration = Duration::from_secs(3600);
@@ -20,7 +20,7 @@ pub struct QueryReportTable(Mutex<BTreeMap<String, (Arc<NodeReport>, usize)>>);
 impl QueryReportTable {
     /// Replaces the report of a node with one that has just been received.
     pub(crate) fn insert(&self, report: NodeReport) {
-        let (now, bytes) = (report.time_of(0), size_of::<NodeReport>() + report.report.bytes());
+        let (now, bytes) = (report.time_of(0), size_of::<NodeReport>() + report.names.bytes());
         let mut reports = self.0.lock();
         reports.insert(report.node.to_ascii_lowercase(), (Arc::new(report), bytes));
         reports.retain(|_, (report, _)| report.age_at(now) < KEEP_TIME);

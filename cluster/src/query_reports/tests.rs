@@ -43,7 +43,7 @@ fn report_of(names: &[(&str, u32, QueryOutcome)], at: SystemTime) -> QueryReport
 }
 
 fn insert(table: &QueryReportTable, node: &str, names: &[(&str, u32, QueryOutcome)], at: SystemTime) {
-    table.insert(NodeReport::new(node.to_owned(), report_of(names, at), at));
+    table.insert(NodeReport::new(node.to_owned(), &report_of(names, at), at));
 }
 
 fn summary(table: &QueryReportTable, now: SystemTime) -> QuerySummary<'static> {
@@ -100,7 +100,7 @@ fn the_report_of_a_host_that_is_gone_ends_after_an_hour() {
 #[test]
 fn the_clock_of_the_reporting_host_does_not_matter() {
     let table = QueryReportTable::default();
-    table.insert(NodeReport::new("a".into(), report_of(&[("web", 2, Answered)], minute(500)), minute(0)));
+    table.insert(NodeReport::new("a".into(), &report_of(&[("web", 2, Answered)], minute(500)), minute(0)));
     let top = summary(&table, minute(0)).top_names(1);
     assert_eq!(top.names[0].last, usher_model::api::format_time(minute(0)));
 }
