@@ -13,6 +13,7 @@
 use std::{
     fs::File,
     io,
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -29,6 +30,8 @@ use super::{
 
 /// Bytes that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;
+/// Bytes of a segment that are written for the first time together.
+const ZEROED_BYTES: usize = 64 * 1024;
 /// Disk space that the log leaves to the small files beside it.
 const SPARE_BYTES: u64 = 2 * 1024 * 1024;
 /// Name of the next segment until it is complete.
@@ -257,13 +260,28 @@ impl Segment {
     pub(super) fn append(&mut self, buffer: &mut BatchBuffer, sequence: u64, space: &DiskSpace) -> io::Result<usize> {
         let batch = buffer.finish(self.salt, sequence)?;
         let start = self.end;
+        let end = start + batch.len();
+        let zeros = vec![0; zeros_after(start..end, self.length)];
         space.retry_while_full(|| {
             self.file.write_all_at(batch, start as u64)?;
+            self.file.write_all_at(&zeros, end as u64)?;
             self.file.sync_data()
         })?;
-        self.end += batch.len();
+        self.end = end;
         Ok(start)
     }
+}
+
+/// Number of zeros to write after a batch, in a segment of that length.
+///
+/// The first write to an allocated block changes the file's metadata, which the sync must write, too. So a small batch that
+/// begins a stretch of [`ZEROED_BYTES`] fills all of it, and the next ones only overwrite.
+fn zeros_after(batch: Range<usize>, length: usize) -> usize {
+    let begins_stretch = batch.end > batch.start.next_multiple_of(ZEROED_BYTES);
+    if !begins_stretch || batch.len() >= ZEROED_BYTES {
+        return 0;
+    }
+    batch.end.next_multiple_of(ZEROED_BYTES).min(length).saturating_sub(batch.end)
 }
 
 /// Creates the next segment in `folder` with its disk space allocated. An existing unfinished file is reused with the
@@ -293,4 +311,19 @@ pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
 /// Number of the segment with that file name.
 pub(super) fn number(name: &str) -> Option<u64> {
     u64::from_str_radix(name, 16).ok().filter(|number| format!("{number:016x}") == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeros_fill_each_stretch_once_and_stay_within_the_file() {
+        // In KiB, in a file of 200.
+        for (start, end, zeros) in
+            [(60, 64, 0), (64, 65, 63), (63, 66, 62), (65, 70, 0), (1, 130, 0), (191, 193, 7), (191, 200, 0)]
+        {
+            assert_eq!(zeros_after(start << 10..end << 10, 200 << 10), zeros << 10, "{start} to {end}");
+        }
+    }
 }
