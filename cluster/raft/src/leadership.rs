@@ -6,7 +6,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use openraft::{
     Instant as _, ReadPolicy,
     async_runtime::watch::WatchReceiver as _,
-    errors::{ClientWriteError, LinearizableReadError, RaftError},
+    errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError},
 };
 use tokio::time::{Instant, timeout_at};
 use usher_catalog::{
@@ -62,16 +62,16 @@ impl Consensus {
             return Err(ClusterError::Refused(reason));
         }
         let (kind, began) = (telemetry::command_histogram(&command), Instant::now());
-        match self.raft.client_write(Proposal::new(command)).await {
-            Ok(response) => {
+        match self.proposals.write(Proposal::new(command)).await {
+            Some(Ok(response)) => {
                 telemetry::record_commit(kind, began.elapsed());
                 Ok(AppliedCommand { index: response.log_id.index, outcome: response.data.0.unwrap_or(Ok(Vec::new())) })
             }
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
+            Some(Err(ClientWriteError::ForwardToLeader(to))) => {
                 Err(ClusterError::NotLeader(self.redirect_address(to.leader_id)))
             }
-            Err(RaftError::APIError(_)) => Err(ClusterError::OutcomeUnknown),
-            Err(RaftError::Fatal(fatal)) => Err(ClusterError::Stopped(self.stop_reason(&fatal))),
+            Some(Err(_)) => Err(ClusterError::OutcomeUnknown),
+            None => Err(ClusterError::Stopped(self.stop_reason(&Fatal::Stopped))),
         }
     }
 

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! - `types`: the types openraft is instantiated with. `codec`: records on disk. `openraft_config`, `tick_gate`:
-//!   timing.
+//!   timing. `proposal_queue`: batches of writes.
 //! - `directory`, `commit_mark`, `segment`, `disk_space`, `entry_locations`, `wal`: the log on disk.
 //! - `log_store`, `wal_writer`, `shared_log`, `log_cache`: the log as openraft sees it.
 //! - `state_machine`, `snapshot`, `snapshot_format`, `compaction`: the catalog's side.
@@ -41,6 +41,7 @@ mod log_cache;
 mod log_store;
 mod network;
 mod openraft_config;
+mod proposal_queue;
 mod quorum_recovery;
 mod segment;
 mod server_lookup;
@@ -84,6 +85,7 @@ use self::{
     failure::FailureReport,
     leader_contact::LeaderContact,
     log_store::LogStore,
+    proposal_queue::ProposalQueue,
     server_lookup::ServerLookup,
     snapshot::SnapshotStore,
     snapshot_transfer::SnapshotReceiver,
@@ -196,6 +198,7 @@ type MetricsReceiver = openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics>
 #[derive(Clone)]
 pub struct Consensus {
     raft: Raft,
+    proposals: ProposalQueue,
     raft_id: u64,
     transport: AgentTransport,
     addresses: ServerLookup,

@@ -24,6 +24,7 @@ use super::{
     log_store::LogStore,
     network::RaftNetwork,
     openraft_config,
+    proposal_queue::ProposalQueue,
     quorum_recovery::{self, RecoveryContext},
     server_lookup::ServerLookup,
     snapshot::SnapshotStore,
@@ -82,6 +83,7 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
         configuration.get_node(&raft_id).filter(|listed| own_node.match_with(listed).is_other_server()).cloned();
     join_elections(&raft, raft_id, own_node, other, log.cache().last()).await?;
     Ok(Consensus {
+        proposals: ProposalQueue::start(raft.clone()),
         raft,
         raft_id,
         transport,

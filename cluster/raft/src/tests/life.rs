@@ -144,6 +144,27 @@ async fn writers_at_once_are_all_answered_with_indexes_of_their_own() {
     server.consensus.shutdown().await;
 }
 
+#[tokio::test]
+async fn a_stop_answers_all_queued_proposals_and_keeps_those_acknowledged() {
+    const PROPOSALS: u64 = 3 * proposal_queue::MAX_QUEUED as u64;
+    let directory = tempfile::tempdir().unwrap();
+    let start = || Server::start(Options::for_tests(Some(directory.path())));
+    let server = start().await.unwrap();
+    let mut proposals = Vec::from_iter((0..PROPOSALS).map(|it| server.consensus.try_propose(registration(it)).boxed()));
+    // This thread runs Raft, too, so the queue is full before the first proposal leaves it.
+    assert!(proposals.iter_mut().all(|proposal| tokio::task::unconstrained(proposal).now_or_never().is_none()));
+    until("a batch is applied", || !server.registered().is_empty()).await;
+    server.consensus.shutdown().await;
+    let results = tokio::time::timeout(HOLD, futures_util::future::join_all(proposals)).await.unwrap();
+    let acknowledged = results.iter().take_while(|result| result.is_ok()).count();
+    assert!((1..=proposal_queue::MAX_QUEUED).contains(&acknowledged), "{acknowledged}");
+    assert!(results[acknowledged..].iter().all(|result| matches!(result, Err(ClusterError::Stopped(_)))));
+
+    let server = start().await.unwrap();
+    assert!(server.registered().starts_with(&Vec::from_iter(0..acknowledged as u64)));
+    server.consensus.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_large_entries_is_compacted_by_its_size() {
     let server = Server::start(Options::for_tests(None)).await.unwrap();

@@ -1,0 +1,64 @@
+//! Passes proposals to openraft in batches.
+//!
+//! Much of a write's cost is that of its batch: a round of openraft's core, a sync, a new version of the catalog. But the
+//! runtime runs a task as soon as it is woken, so the core would get each proposal alone, while other requests wait to be
+//! read. This queue lets those run first. It has no timer, and passes a lone proposal on at once.
+
+use std::sync::{Arc, Weak};
+
+use openraft::{impls::ProgressResponder, raft::ClientWriteResult};
+use tokio::sync::mpsc;
+use usher_platform::tasks;
+
+use super::{
+    Raft,
+    types::{Proposal, TypeConfig},
+};
+
+/// Capacity of the queue, and so the size of the largest batch. At the limit proposers wait.
+pub(super) const MAX_QUEUED: usize = 1024;
+
+type WriteResult = ClientWriteResult<TypeConfig>;
+
+/// The proposers' end of the queue. Its task ends when the last clone is dropped.
+#[derive(Clone)]
+pub(super) struct ProposalQueue(mpsc::Sender<QueuedProposal>);
+
+struct QueuedProposal {
+    proposal: Proposal,
+    responder: ProgressResponder<TypeConfig, WriteResult>,
+    /// Alive while the proposer waits for the result.
+    proposer: Weak<()>,
+}
+
+impl ProposalQueue {
+    pub(super) fn start(raft: Raft) -> Self {
+        let (sender, queue) = mpsc::channel(MAX_QUEUED);
+        tasks::spawn(submit_batches(raft, queue));
+        Self(sender)
+    }
+
+    /// Waits until the proposal is applied or refused; `None` if Raft stops first.
+    pub(super) async fn write(&self, proposal: Proposal) -> Option<WriteResult> {
+        let (responder, result) = ProgressResponder::complete_only();
+        let waiting = Arc::new(());
+        self.0.send(QueuedProposal { proposal, responder, proposer: Arc::downgrade(&waiting) }).await.ok()?;
+        result.await.ok()
+    }
+}
+
+async fn submit_batches(raft: Raft, mut queue: mpsc::Receiver<QueuedProposal>) {
+    let mut last_proposer = Weak::new();
+    while let Some(first) = queue.recv().await {
+        if last_proposer.strong_count() > 0 {
+            tokio::task::yield_now().await;
+        }
+        // openraft joins the proposals that it finds waiting.
+        let others = (0..queue.len()).map_while(|_| queue.try_recv().ok());
+        for QueuedProposal { proposal, responder, proposer } in std::iter::once(first).chain(others) {
+            last_proposer = proposer;
+            // On an error the responder is dropped, which tells the proposer.
+            let _stopped = raft.client_write_ff(proposal, Some(responder)).await;
+        }
+    }
+}
