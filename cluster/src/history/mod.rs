@@ -9,7 +9,7 @@ mod packed;
 mod transition;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -95,7 +95,8 @@ const MIN_INSTANCE_CHANGES: usize = 2;
 /// Changes kept in memory.
 #[derive(Debug, Default)]
 struct ChangeLog {
-    by_service: HashMap<Arc<str>, VecDeque<PackedTransition>>,
+    /// A tree, since a hash table doubles under ever new names although their number stays the same.
+    by_service: BTreeMap<Arc<str>, VecDeque<PackedTransition>>,
     count: usize,
 }
 
@@ -133,7 +134,6 @@ impl ChangeLog {
             changes.shrink_to(2 * changes.len());
             !changes.is_empty()
         });
-        self.by_service.shrink_to(2 * self.by_service.len());
         self.count = self.by_service.values().map(VecDeque::len).sum();
     }
 
