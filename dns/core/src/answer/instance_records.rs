@@ -87,6 +87,11 @@ impl<'a> ServiceLookup<'a, '_> {
         if repeats {
             picker.seen.clear();
         }
+        let limits = [self.records_max, limit].into_iter().filter(|limit| *limit > 0);
+        let wanted = limits.fold(picker.order.len().min(self.query.answers_max), usize::min);
+        if wanted >= self.rendered_service.len / 2 {
+            self.rendered_service.preload_addresses(family);
+        }
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker) else { break };
             let address = match rendered.address(family) {

@@ -2,6 +2,7 @@
 //! changed are rendered again, and only their chunks are put together again.
 
 use std::{
+    hint::black_box,
     ops::Deref,
     sync::{Arc, OnceLock},
 };
@@ -193,6 +194,14 @@ impl RenderedService {
     pub(super) fn iter(&self) -> impl Iterator<Item = RenderedInstance<'_>> + Clone {
         let numbered = self.chunks.iter().flat_map(|(first, chunk)| (*first..).zip(&chunk.instances));
         numbered.map(|(index, rendering)| RenderedInstance { index, rendering })
+    }
+
+    /// Brings all addresses into the processor's cache. In a large catalog each instance that is picked at random waits for
+    /// memory. Read in their order, they wait together.
+    pub(super) fn preload_addresses(&self, family: AddressFamily) {
+        for rendering in self.chunks.iter().flat_map(|(_, chunk)| &chunk.instances) {
+            black_box((rendering.address(family), rendering.record_keys.get(family as usize).copied()));
+        }
     }
 
     /// The instances that are not critical.
