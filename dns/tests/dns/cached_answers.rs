@@ -127,6 +127,27 @@ fn repeated_queries_follow_every_change_at_once() {
     }
 }
 
+/// The catalog keeps the instances of such a service in several chunks. The twin is in another one than its original.
+#[test]
+fn repeated_queries_for_a_large_service_have_each_address_once() {
+    for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
+        let (mut fixture, mut responder) = (fixture(policy), Responder::new(1));
+        for (from, size) in [(40, 90), (90, 200), (200, 300)] {
+            for number in from..size {
+                let address = format!("10.2.{}.{}", number / 256, number % 256);
+                fixture.add(&format!("m{number}"), &address, service("many", "", 80));
+            }
+            compare(&mut responder, &fixture, &format!("{size} instances"), true);
+            fixture.add("twin", "10.2.0.0", service("many", "", 80));
+            for _ in 0..OFTEN {
+                let reply = ask(&mut responder, &fixture, &fixture.state, "many.service.consul A tcp");
+                assert_eq!(reply.answers.len(), size);
+            }
+            fixture.remove("twin");
+        }
+    }
+}
+
 #[test]
 fn repeated_queries_keep_the_chance_of_each_instance() {
     let mut fixture = DnsFixture::new(DnsPolicy::default());

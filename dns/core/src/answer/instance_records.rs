@@ -50,9 +50,7 @@ pub(super) struct ServiceLookup<'a, 'v> {
 impl<'a> ServiceLookup<'a, '_> {
     /// Whether records of this kind may occur more than once.
     fn may_repeat(&self, kind: usize) -> bool {
-        self.may_be_critical
-            || self.fails_open
-            || self.rendered_service.may_have_duplicates.get(kind).copied().unwrap_or(true)
+        self.may_be_critical || self.fails_open || self.rendered_service.may_have_duplicates(kind)
     }
 
     /// Whether the `selected` instances, if they are in a uniform random order, make an answer of

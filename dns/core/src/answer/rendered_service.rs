@@ -20,6 +20,10 @@ use super::{
 };
 use crate::{policy::DnsPolicy, query_target::TagFilter};
 
+/// The largest service that is searched for equal records after each change. Answers from larger ones drop these as they go,
+/// and are not cached.
+const SEARCHED_MAX: usize = 256;
+
 /// An instance of a rendered service.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RenderedInstance<'a> {
@@ -101,16 +105,6 @@ impl RenderedChunk {
             _ => self.tags().map_or(0, |tags| tags.select(filter)),
         }
     }
-
-    /// Whether answerable instances have the same record, for each of their `record_keys`.
-    fn has_duplicates(&self) -> [bool; 4] {
-        std::array::from_fn(|kind| {
-            let mut keys: Vec<_> =
-                self.instances.iter().filter(|it| !it.is_critical).map(|it| it.record_keys.get(kind)).collect();
-            keys.sort_unstable();
-            keys.array_windows().any(|[one, next]| one == next)
-        })
-    }
 }
 
 fn extremes<T: Copy + Ord>(values: impl Iterator<Item = T>) -> Option<[T; 2]> {
@@ -123,9 +117,9 @@ pub(super) struct RenderedService {
     /// Each with the index of its first instance.
     chunks: Box<[(u32, Arc<RenderedChunk>)]>,
     pub(super) len: usize,
-    /// Whether a record may occur more than once, for each of the `record_keys`. This and the next three fields describe only
-    /// the instances that are not critical.
-    pub(super) may_have_duplicates: [bool; 4],
+    /// Whether a record occurs more than once, for each of the `record_keys`, found on first use. This and the next three
+    /// fields describe only the instances that are not critical.
+    has_duplicates: [OnceLock<bool>; 4],
     /// Whether all have the same priority and weight.
     pub(super) is_uniform: bool,
     pub(super) draining: bool,
@@ -169,7 +163,7 @@ impl RenderedService {
         let ranks = extremes(chunks.iter().filter_map(|(_, chunk)| chunk.ranks).flatten());
         Self {
             len,
-            may_have_duplicates: if let [(_, only)] = chunks.as_slice() { only.has_duplicates() } else { [true; 4] },
+            has_duplicates: Default::default(),
             is_uniform: ranks.is_none_or(|[low, high]| low == high),
             draining: chunks.iter().any(|(_, chunk)| chunk.draining),
             has_only_ips: chunks.iter().all(|(_, chunk)| chunk.has_only_ips),
@@ -194,6 +188,16 @@ impl RenderedService {
     pub(super) fn iter(&self) -> impl Iterator<Item = RenderedInstance<'_>> + Clone {
         let numbered = self.chunks.iter().flat_map(|(first, chunk)| (*first..).zip(&chunk.instances));
         numbered.map(|(index, rendering)| RenderedInstance { index, rendering })
+    }
+
+    /// Whether answerable instances may have the same record, of this `kind` among their `record_keys`.
+    pub(super) fn may_have_duplicates(&self, kind: usize) -> bool {
+        let search = || {
+            let mut keys: Vec<u64> = self.answerable().filter_map(|it| it.record_keys.get(kind).copied()).collect();
+            keys.sort_unstable();
+            keys.array_windows().any(|[one, next]| one == next)
+        };
+        self.len > SEARCHED_MAX || self.has_duplicates.get(kind).and_then(|it| get_or_set(it, search)) != Some(&false)
     }
 
     /// Brings all addresses into the processor's cache. In a large catalog each instance that is picked at random waits for
