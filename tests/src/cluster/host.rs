@@ -330,6 +330,11 @@ impl ClusterHost {
         self.try_put("/v1/catalog/register", &body)
     }
 
+    /// The same, repeated until it is acknowledged: on a busy machine an election can outlast a short `rpc_hold_timeout`.
+    pub fn register_external(&self, service: &str) {
+        eventually("a registration", || self.try_register_external(service));
+    }
+
     /// Sends a query to its DNS server. `Err` without a response in time.
     pub fn try_dns(&self, question: &str) -> Result<Message, String> {
         dns::ask_at(self.dns_address(), question, &dns::QuestionOptions::default(), Duration::from_secs(3))

@@ -219,7 +219,11 @@ fn a_server_may_be_set_back() {
     cluster[&server].start();
     all_there(&cluster, &acknowledged);
     cluster.wait_until_formed();
-    assert_eq!(cluster.wait_for_leader(), leader, "it never ended");
+    acknowledged.extend(write(&cluster[&server], "last"));
+    all_there(&cluster, &acknowledged);
+    for host in cluster.hosts_mut() {
+        assert_eq!(host.exit_status(), None, "{} has ended", host.name);
+    }
 }
 
 /// Machines made from one image, whose agent had already run: no cluster is bootstrapped with a duplicate Raft id, and

@@ -58,7 +58,7 @@ fn says_how_old(host: &ClusterHost) {
 fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
     let mut cluster = three_servers();
     let cut = cluster.wait_for_follower();
-    cluster["s1"].try_register_external("web").unwrap();
+    cluster["s1"].register_external("web");
     client_of(&mut cluster, &cut);
     let rest = others(&cluster, &cut);
     cluster.network().partition(&[cluster.address(&cut)], &rest);
@@ -83,7 +83,7 @@ fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
 fn who_reaches_only_a_server_that_is_cut_off_is_told_so() {
     let mut cluster = three_servers();
     let cut = cluster.wait_for_follower();
-    cluster["s1"].try_register_external("web").unwrap();
+    cluster["s1"].register_external("web");
     client_of(&mut cluster, &cut);
     let rest = others(&cluster, &cut);
     cluster.network().partition(&[cluster.address(&cut), cluster.address("c1")], &rest);
@@ -134,7 +134,7 @@ fn the_serial_of_a_client_is_that_of_its_servers() {
     let begun = Instant::now();
     for count in 0.. {
         let last = begun.elapsed() > Duration::from_secs(3);
-        cluster["s1"].try_register_external(&format!("web{count}")).unwrap();
+        cluster["s1"].register_external(&format!("web{count}"));
         eventually("the same serial", || {
             let [server, client] = ["s1", "c1"].map(|name| cluster[name].answers("consul SOA"));
             if server.is_ok() && server == client { Ok(()) } else { Err((server, client)) }

@@ -43,7 +43,7 @@ fn a_server_cut_off_comes_back() {
     let cluster = cluster.with(settings).servers(3).clients(1);
     cluster.wait_until_formed();
     let cut = cluster.wait_for_leader();
-    cluster[&cut].try_register_external("before").unwrap();
+    cluster[&cut].register_external("before");
     cluster.network().isolate(cluster.address(&cut));
     let rest: Vec<String> = cluster.running_servers().into_iter().filter(|name| *name != cut).collect();
     eventually("a write without it", || cluster[&rest[0]].try_register_external("during"));

@@ -75,7 +75,7 @@ fn servers_that_wait_for_others_deny_nothing() {
 fn a_new_server_denies_nothing_nor_does_its_client() {
     let mut cluster = TestCluster::loopback().with(settings()).servers(1);
     cluster.wait_until_formed();
-    cluster["s1"].try_register_external("web").unwrap();
+    cluster["s1"].register_external("web");
     cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({"retry_join": null}));
     let only = json!({"retry_join": [cluster.address("s2").to_string()]});
     cluster.add("c1", HostRole::Client, only);
@@ -99,9 +99,9 @@ fn a_server_that_lost_its_disk_denies_nothing() {
     let wiped = cluster.wait_for_follower();
     let leader = cluster.wait_for_leader();
     for number in 0..200 {
-        cluster[&leader].try_register_external(&format!("web{number}")).unwrap();
+        cluster[&leader].register_external(&format!("web{number}"));
     }
-    cluster[&leader].try_register_external("web").unwrap();
+    cluster[&leader].register_external("web");
     cluster.wait_for_answer_everywhere(QUESTION, &["10.9.9.9"]);
     cluster[&wiped].kill();
     cluster[&wiped].wipe();
@@ -118,7 +118,7 @@ fn a_server_that_comes_back_alone_answers_what_it_knew() {
     cluster.wait_until_formed();
     // The commit index is stored with the entries that follow.
     for name in ["web", "second", "third", "last"] {
-        cluster["s1"].try_register_external(name).unwrap();
+        cluster["s1"].register_external(name);
     }
     cluster.wait_for_answer_everywhere("last.service.consul A", &["10.9.9.9"]);
     cluster.hosts_mut().iter_mut().for_each(ClusterHost::kill);

@@ -129,7 +129,7 @@ fn without_a_quorum_reads_that_allow_it_are_answered() {
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
     let last = cluster.wait_for_follower();
-    cluster[&last].try_register_external("web").unwrap();
+    cluster[&last].register_external("web");
     cluster[&last].wait_for_answer("web.service.consul A", &["10.9.9.9"]);
     for name in cluster.running_servers().into_iter().filter(|name| *name != last) {
         cluster[&name].kill();
