@@ -69,7 +69,9 @@ fn beside_writes(what: &str, agent: &Agent, arguments: &[&str]) -> Result<Vec<Fi
             let (mut client, mut milliseconds) = (agent.client()?, Vec::new());
             while !is_over.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                client.request("PUT", "/v1/kv/meanwhile", &milliseconds.len().to_string())?;
+                let mut write = || client.request("PUT", "/v1/kv/meanwhile", &milliseconds.len().to_string());
+                // Consul fails the write that a restore overtakes. The second attempt counts towards its time.
+                write().or_else(|_| write())?;
                 milliseconds.push(began.elapsed().as_secs_f64() * 1000.0);
                 thread::sleep(PAUSE);
             }
