@@ -2,7 +2,7 @@
 
 use std::{
     io::{BufReader, Write},
-    net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket},
+    net::{Ipv4Addr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket},
     path::Path,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU64, Ordering},
@@ -63,16 +63,16 @@ impl Agent {
         self.process.id()
     }
 
-    /// Registers `services` services of three instances each, on nodes other than the agent's own.
-    pub(crate) fn register_services(&self, services: usize) -> Result<()> {
+    /// Registers `services` services of `instances` instances each, on nodes other than the agent's own.
+    pub(crate) fn register_services(&self, services: usize, instances: usize) -> Result<()> {
         let mut connection = Client::connect(("127.0.0.1", self.http))?;
-        for instance in 0..services * 3 {
-            let (service, at) = (instance / 3, instance % 3);
+        for instance in 0..services * instances {
+            let (service, at) = (instance / instances, instance % instances);
             let body = serde_json::json!({
                 "Node": format!("host{}", service % 50), "Address": "127.0.0.1",
                 "Service": {
                     "ID": format!("svc{service}-{at}"), "Service": format!("svc{service}"), "Port": 8000 + at,
-                    "Address": format!("10.0.{}.{}", instance / 256, instance % 256),
+                    "Address": Ipv4Addr::from_bits((10 << 24) + u32::try_from(instance)?),
                 },
             });
             let reply = connection.request("PUT", "/v1/catalog/register", &body.to_string())?;
@@ -86,12 +86,9 @@ impl Agent {
         Client::connect(("127.0.0.1", self.http))
     }
 
-    /// CPU time used so far by all of its threads (proc(5), fields 14 and 15 of `stat`).
+    /// CPU time used so far by all of its threads.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
-        let (_, fields) = stat.rsplit_once(')').context("an odd stat line")?;
-        let ticks: f64 = fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse().unwrap_or(0.0)).sum();
-        Ok(Duration::from_secs_f64(ticks / rustix::param::clock_ticks_per_second() as f64))
+        processor_time(self.id())
     }
 
     /// The index of the last entry of its Raft log.
@@ -195,6 +192,14 @@ impl Client {
         ensure!(answer.status == 200, "{}: {}", answer.status, answer.text());
         Ok(answer.text())
     }
+}
+
+/// CPU time used so far by all threads of a process (proc(5), fields 14 and 15 of `stat`).
+pub(crate) fn processor_time(process: u32) -> Result<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+    let (_, fields) = stat.rsplit_once(')').context("an odd stat line")?;
+    let ticks: f64 = fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse().unwrap_or(0.0)).sum();
+    Ok(Duration::from_secs_f64(ticks / rustix::param::clock_ticks_per_second() as f64))
 }
 
 /// Ports that are free for both TCP and UDP.

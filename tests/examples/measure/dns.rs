@@ -3,27 +3,22 @@
 //! every datagram: the lower bound for a server that replies to one datagram with one.
 
 use std::{
-    fmt::Write as _,
     net::{Ipv4Addr, SocketAddrV4},
-    path::Path,
     process::{Child, Command, Stdio},
 };
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, bind, recvfrom, sendto, socket, sockopt};
 
 use crate::{
     agent::{Agent, free_ports},
+    dnsperf::{self, ROUNDS, SERVICES},
     median,
 };
 
 /// The flag that runs this program as the echo server.
 pub(crate) const ECHO: &str = "--echo";
 
-const SERVICES: usize = 1_000;
-const QUESTIONS: usize = 20_000;
-const ROUNDS: usize = 3;
-const SECONDS: &str = "4";
 /// Threads of the echo server, each with its own socket.
 const ECHO_THREADS: usize = 2;
 
@@ -64,18 +59,16 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
         std::fs::create_dir(&home)?;
         let agent = Agent::spawn(binary, &home, &["-dev"])?;
         agent.wait_for_leader()?;
-        agent.register_services(SERVICES)?;
+        agent.register_services(SERVICES, 3)?;
         servers.push(Server { name: binary.clone(), port: agent.dns, process: agent.id(), _hold: Hold::Agent(agent) });
     }
     for kind in ["A", "SRV"] {
-        let questions = folder.path().join(kind);
-        std::fs::write(&questions, questions_of(kind))?;
         let mut samples = vec![(Vec::new(), Vec::new()); servers.len()];
         for _ in 0..ROUNDS {
             for (server, (cpu, rate)) in servers.iter().zip(&mut samples) {
-                let (microseconds, per_second) = server.ask(&questions)?;
-                cpu.push(microseconds);
-                rate.push(per_second);
+                let cost = dnsperf::run(server.process, server.port, kind, &[])?;
+                cpu.push(cost.microseconds);
+                rate.push(cost.per_second);
             }
         }
         let floor = samples.first().map_or(f64::NAN, |(cpu, _)| median(cpu));
@@ -91,14 +84,6 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Queries for all services, evenly spread, in an order unfavourable to caches.
-fn questions_of(kind: &str) -> String {
-    (0..QUESTIONS).fold(String::new(), |mut text, at| {
-        let _ = writeln!(text, "svc{}.service.consul {kind}", at * 7_919 % SERVICES);
-        text
-    })
 }
 
 struct Server {
@@ -128,31 +113,5 @@ impl Server {
         let [port] = free_ports()?;
         let child = Command::new(std::env::current_exe()?).args([ECHO, &port.to_string()]).spawn()?;
         Ok(Self { name: "UDP echo".to_owned(), port, process: child.id(), _hold: Hold::Echo(child) })
-    }
-
-    /// CPU time per query in microseconds, and queries per second.
-    fn ask(&self, questions: &Path) -> Result<(f64, f64)> {
-        let before = self.ticks()?;
-        let output = Command::new("dnsperf")
-            .args(["-s", "127.0.0.1", "-p", &self.port.to_string(), "-l", SECONDS])
-            .args(["-c", "16", "-T", "2", "-q", "200", "-d"])
-            .arg(questions)
-            .output()
-            .context("running dnsperf")?;
-        let used = self.ticks()? - before;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let figure = |label: &str| -> Result<f64> {
-            let line = text.lines().find(|line| line.contains(label)).with_context(|| format!("no {label}: {text}"))?;
-            line.split_whitespace().find_map(|word| word.parse().ok()).context("no figure")
-        };
-        let per_tick = 1e6 / rustix::param::clock_ticks_per_second() as f64;
-        Ok((used * per_tick / figure("Queries completed:")?, figure("Queries per second:")?))
-    }
-
-    /// CPU time used by the process, in clock ticks (proc(5), fields 14 and 15 of `stat`).
-    fn ticks(&self) -> Result<f64> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process))?;
-        let (_, fields) = stat.rsplit_once(')').context("an odd stat line")?;
-        Ok(fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse().unwrap_or(0.0)).sum())
     }
 }

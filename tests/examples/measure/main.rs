@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `cluster`, `datacenters`, `deploy`, `forward`, `health`, `keys`, `many`, `page` and `soak` before the
-//! binaries select other measurements, described in their modules.
+//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `forward`, `health`, `keys`, `many`, `page` and `soak`
+//! before the binaries select other measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -14,6 +14,8 @@
 #[cfg(target_os = "linux")]
 mod agent;
 #[cfg(target_os = "linux")]
+mod answers;
+#[cfg(target_os = "linux")]
 mod cluster;
 #[cfg(target_os = "linux")]
 mod datacenters;
@@ -21,6 +23,8 @@ mod datacenters;
 mod deploy;
 #[cfg(target_os = "linux")]
 mod dns;
+#[cfg(target_os = "linux")]
+mod dnsperf;
 #[cfg(target_os = "linux")]
 mod figures;
 #[cfg(target_os = "linux")]
@@ -59,7 +63,8 @@ const ROUNDS: usize = 5;
 type Comparison = fn(&[String]) -> Result<()>;
 
 #[cfg(target_os = "linux")]
-const PARTS: [(&str, Comparison); 9] = [
+const PARTS: [(&str, Comparison); 10] = [
+    (answers::PART, answers::compare),
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
     (deploy::PART, deploy::compare),

@@ -99,7 +99,7 @@ pub(super) fn false_alarms(binary: &Path) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// CPU time and traffic of an idle client agent in a cluster of 30.
+/// CPU time and traffic of an idle client agent in a cluster of 30, and the CPU time of a follower.
 pub(super) fn idle(binary: &Path) -> Result<Vec<Figure>> {
     let (cluster, counted) = match TestCluster::try_namespaces() {
         Ok(cluster) => (cluster, true),
@@ -114,11 +114,17 @@ pub(super) fn idle(binary: &Path) -> Result<Vec<Figure>> {
     std::thread::sleep(SETTLING);
     let address = cluster.address("c1");
     let bytes = || if counted { cluster.network().traffic(address) } else { 0 };
+    let follower = &cluster[&cluster.wait_for_follower()];
+    let follower_time = follower.processor_time();
     let (time, received, began) = (cluster["c1"].processor_time(), bytes(), Instant::now());
     std::thread::sleep(RESTING);
     let seconds = began.elapsed().as_secs_f64();
-    let processor = (cluster["c1"].processor_time() - time).as_secs_f64() * 1000.0 / seconds;
-    let mut figures = vec![figure("an idle agent among 30: processor time a second", "ms", processor)];
+    let [processor, of_follower] = [cluster["c1"].processor_time() - time, follower.processor_time() - follower_time]
+        .map(|used| used.as_secs_f64() * 1000.0 / seconds);
+    let mut figures = vec![
+        figure("an idle follower among 30: processor time a second", "ms", of_follower),
+        figure("an idle agent among 30: processor time a second", "ms", processor),
+    ];
     if counted {
         figures.push(figure(
             "an idle agent among 30: received and sent a second",

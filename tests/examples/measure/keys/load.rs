@@ -3,12 +3,14 @@
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::Path,
+    process::Command,
     sync::atomic::{AtomicU64, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
+use serde_json::{Value, json};
 use usher_tests::cluster::TestCluster;
 
 use crate::{
@@ -60,13 +62,37 @@ pub(super) fn audited_puts(binary: &Path) -> Result<Vec<Figure>> {
 
 /// Durable writes per second with three servers and the clients spread over them.
 pub(super) fn puts_of_a_cluster(binary: &Path) -> Result<Vec<Figure>> {
-    let cluster = plain(TestCluster::loopback(), binary).servers(3);
+    puts_of_three(binary, "servers", json!({}))
+}
+
+/// The same with access control, TLS between the servers and encrypted gossip.
+pub(super) fn puts_of_a_secure_cluster(binary: &Path) -> Result<Vec<Figure>> {
+    let folder = tempfile::tempdir()?;
+    let run = |command: &str| {
+        let output = Command::new(binary).args(command.split(' ')).current_dir(&folder).output()?;
+        ensure!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?)
+    };
+    run("tls ca create")?;
+    run("tls cert create -server")?;
+    let [ca, certificate, key] = ["consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem"]
+        .map(|name| folder.path().join(name));
+    let settings = json!({
+        "acl": {"enabled": true, "default_policy": "deny", "tokens": {"master": "root", "default": "root"}},
+        "ca_file": ca, "cert_file": certificate, "key_file": key, "encrypt": run("keygen")?.trim(),
+        "verify_incoming": true, "verify_outgoing": true, "verify_server_hostname": true,
+    });
+    puts_of_three(binary, "secure servers", settings)
+}
+
+fn puts_of_three(binary: &Path, servers: &str, settings: Value) -> Result<Vec<Figure>> {
+    let cluster = plain(TestCluster::loopback(), binary).with(settings).servers(3);
     cluster.wait_until_formed();
     let names = cluster.running_servers();
     let at: Vec<SocketAddr> = names.iter().map(|name| SocketAddr::from((cluster.address(name), 8500))).collect();
     let mut figures = Vec::new();
     for clients in [1, MANY] {
-        figures.push(figure(format!("puts a second, 3 servers, {clients} clients"), "/s", put_for(&at, clients)?));
+        figures.push(figure(format!("puts a second, 3 {servers}, {clients} clients"), "/s", put_for(&at, clients)?));
     }
     Ok(figures)
 }

@@ -15,10 +15,11 @@ use crate::figures::{self, Measure};
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "keys";
 
-const PARTS: [(&str, Measure); 6] = [
+const PARTS: [(&str, Measure); 7] = [
     ("puts", load::puts),
     ("audit", load::audited_puts),
     ("puts-cluster", load::puts_of_a_cluster),
+    ("puts-secure", load::puts_of_a_secure_cluster),
     ("reads", load::reads),
     ("watchers", watchers::many),
     ("snapshots", snapshots::million),
