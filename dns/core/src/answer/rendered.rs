@@ -159,10 +159,14 @@ impl InstanceRendering {
     /// `translated` selects WAN addresses. `neighbour` is the instance before it in the service.
     pub(super) fn new(instance: &Arc<ServiceInstance>, translated: bool, neighbour: Option<&Self>) -> Self {
         let at_wan = translated.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
-        let (service, bytes) = (at_wan.as_ref().unwrap_or(&instance.service), &mut Vec::new());
-        let addresses = AddressFamily::ALL.map(|family| render_address(&instance.node, Some(service), family, bytes));
+        let (service, bytes) = (at_wan.as_ref().unwrap_or(&instance.service), &mut Vec::with_capacity(128));
+        let addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
+            [render_address(&instance.node, Some(service), AddressFamily::Any, bytes); 3]
+        } else {
+            AddressFamily::ALL.map(|family| render_address(&instance.node, Some(service), family, bytes))
+        };
         let node_name = render_name_head(bytes, &instance.node.name, "node");
-        let [.., any] = addresses;
+        let [v4, v6, any] = addresses;
         let srv_target = match any {
             RenderedAddress::Node(_) => node_name,
             RenderedAddress::Other(address) => render_name_head(bytes, &hex(address), "addr"),
@@ -180,11 +184,13 @@ impl InstanceRendering {
             _ => None,
         };
         let txt = render_txt_strings(&instance.service.meta, bytes);
-        let [v4_key, v6_key, any_key] = addresses.map(|address| match address {
+        let key_of = |address| match address {
             RenderedAddress::Node(address) | RenderedAddress::Other(address) => record_key(address),
             // At most one host name is returned, so all of them count as one.
             RenderedAddress::HostName(_) | RenderedAddress::Invalid => 0,
-        });
+        };
+        let any_key = key_of(any);
+        let [v4_key, v6_key] = [v4, v6].map(|address| if address == any { any_key } else { key_of(address) });
         let srv_key = record_key((
             &instance.node.name,
             service_address(&instance.service, AddressFamily::Any),
@@ -208,7 +214,8 @@ impl InstanceRendering {
             node_txt,
             txt,
             mongodb_txt: render_txt_strings(&txt::mongodb_options(&service.meta), bytes),
-            has_usable_address: is_usable_address(instance_address(&instance.node, service)),
+            has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
+                || is_usable_address(instance_address(&instance.node, service)),
             priority: instance.service.srv_priority(),
             weight: weight(instance, &instance.status),
             open_weight: match &instance.status {
@@ -409,7 +416,7 @@ fn render_host_name(name: &str, bytes: &mut Vec<u8>) -> RenderedAddress {
 /// The labels of `<name>.<word>`. The length with the domain is checked when the name is joined.
 fn render_name_head(bytes: &mut Vec<u8>, name: &str, word: &str) -> Option<ByteRange> {
     let start = bytes.len();
-    encode_name(&format!("{name}.{word}"), bytes).ok()?;
+    encode_name(&[name, word].join("."), bytes).ok()?;
     Some(byte_range(start, bytes.len()))
 }
 
