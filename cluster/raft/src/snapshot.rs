@@ -253,7 +253,8 @@ fn remove_older(directory: &Path, keep: usize) -> io::Result<bool> {
 fn write(path: &Path, meta: &SnapshotMeta, state: &CatalogState) -> io::Result<()> {
     let unfinished = path.with_extension(UNFINISHED);
     let written = create_file(&unfinished).and_then(|file| {
-        let file = write_to(BufWriter::new(file), meta, state)?;
+        let mut file = BufWriter::new(file);
+        write_to(&mut file, meta, state)?;
         sync_file(&file.into_inner().map_err(io::IntoInnerError::into_error)?)?;
         rename(&unfinished, path)
     });

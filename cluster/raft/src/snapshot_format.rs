@@ -62,7 +62,9 @@ impl From<CodecError> for SnapshotReadError {
 
 /// Encodes a snapshot as in a file.
 pub(super) fn to_bytes(meta: &SnapshotMeta, state: &CatalogState) -> io::Result<Vec<u8>> {
-    write_to(Vec::new(), meta, state)
+    let mut bytes = Vec::new();
+    write_to(&mut bytes, meta, state)?;
+    Ok(bytes)
 }
 
 /// Decodes a snapshot from the bytes of a file. It must match `meta`.
@@ -77,8 +79,8 @@ pub(super) fn from_bytes(meta: &SnapshotMeta, bytes: &[u8]) -> io::Result<Catalo
 }
 
 /// Writes a state without the data of this cluster's Raft log, for snapshots that users keep. `term` and `index` are
-/// those of its last change.
-pub fn write_portable_state<W: Write>(output: W, term: u64, index: u64, state: &CatalogState) -> io::Result<W> {
+/// those of its last change. Not generic: the caller's crate would compile the encoder again, optimised for size.
+pub fn write_portable_state(output: &mut dyn Write, term: u64, index: u64, state: &CatalogState) -> io::Result<()> {
     write_to(output, &SnapshotMeta { last_log_id: Some(log_id(term, index)), ..SnapshotMeta::default() }, state)
 }
 
@@ -110,7 +112,7 @@ pub fn is_portable_state(beginning: &[u8]) -> bool {
     beginning.starts_with(MAGIC)
 }
 
-pub(super) fn write_to<W: Write>(output: W, meta: &SnapshotMeta, state: &CatalogState) -> io::Result<W> {
+pub(super) fn write_to(output: &mut dyn Write, meta: &SnapshotMeta, state: &CatalogState) -> io::Result<()> {
     let mut out = SnapshotWriter { file: output, checksum: crc32fast::Hasher::new() };
     out.write(MAGIC)?;
     out.write(&FORMAT.to_le_bytes())?;
@@ -121,17 +123,16 @@ pub(super) fn write_to<W: Write>(output: W, meta: &SnapshotMeta, state: &Catalog
         records += 1;
     }
     let trailer = SnapshotTrailer { records, checksum: out.checksum.clone().finalize() };
-    out.frame(&codec::encode(RecordKind::SnapshotTrailer, &trailer)?)?;
-    Ok(out.file)
+    out.frame(&codec::encode(RecordKind::SnapshotTrailer, &trailer)?)
 }
 
 /// Writer of a snapshot, with the checksum of the bytes written so far.
-struct SnapshotWriter<W> {
-    file: W,
+struct SnapshotWriter<'a> {
+    file: &'a mut dyn Write,
     checksum: crc32fast::Hasher,
 }
 
-impl<W: Write> SnapshotWriter<W> {
+impl SnapshotWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.checksum.update(bytes);
         self.file.write_all(bytes)

@@ -77,7 +77,9 @@ impl Archive {
     /// Writes the archive. The state is serialised twice, first only to learn its length.
     pub fn write<W: Write>(&self, output: W) -> io::Result<W> {
         let (state, index) = (self.state.portable(), self.index());
-        let LengthCounter(size) = write_portable_state(LengthCounter(0), self.term, index, &state)?;
+        let mut counter = LengthCounter(0);
+        write_portable_state(&mut counter, self.term, index, &state)?;
+        let LengthCounter(size) = counter;
         let meta = serde_json::to_vec(&self.meta(index, size))?;
         let seconds = self.since_1970().as_secs();
 
@@ -89,7 +91,7 @@ impl Archive {
             let mut hashing = HashingWriter { output: &mut output, sum: Sha256::new() };
             match name {
                 META => hashing.write_all(&meta)?,
-                _ => drop(write_portable_state(&mut hashing, self.term, index, &state)?),
+                _ => write_portable_state(&mut hashing, self.term, index, &state)?,
             }
             let sum = hashing.sum.finalize();
             sums.extend(sum.iter().map(|byte| format!("{byte:02x}")));
