@@ -6,6 +6,7 @@ use std::{
     any::Any,
     collections::BTreeMap,
     hash::{BuildHasher, Hash, RandomState},
+    hint::black_box,
     net::IpAddr,
     sync::{Arc, LazyLock, OnceLock},
 };
@@ -156,6 +157,21 @@ impl InstanceRendering {
         if fails_open { self.open_weight } else { self.weight }
     }
 
+    /// Brings what [`Self::new`] reads into the processor's cache, so that instances wait for memory together.
+    pub(super) fn preload(instances: &[Arc<ServiceInstance>]) {
+        for instance in instances {
+            let ServiceInstance { node, service, .. } = &**instance;
+            black_box((Arc::strong_count(instance), service.port, service.weights.passing, service.draining));
+            black_box([
+                node.meta.len(),
+                node.tagged_addresses.len(),
+                service.meta.len(),
+                service.tagged_addresses.len(),
+            ]);
+            black_box([&node.name, &node.address, &service.address].map(|text| text.bytes().next()));
+        }
+    }
+
     /// `translated` selects WAN addresses. `neighbour` is the instance before it in the service.
     pub(super) fn new(instance: &Arc<ServiceInstance>, translated: bool, neighbour: Option<&Self>) -> Self {
         let at_wan = translated.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
@@ -174,7 +190,7 @@ impl InstanceRendering {
             RenderedAddress::Invalid => None,
         };
         let are_nodes =
-            [AddressFamily::V4, AddressFamily::V6].map(|family| service_address(service, family)) == [""; 2];
+            [AddressFamily::V4, AddressFamily::V6].iter().all(|family| service_address(service, *family).is_empty());
         let has_host_name = node_name.is_some() && are_host_labels(&instance.node.name);
         let rfc_target = match (ip_of_each_family(addresses), any) {
             // The node's own name has both addresses.
@@ -183,7 +199,12 @@ impl InstanceRendering {
             (_, RenderedAddress::Node(address)) if !has_host_name => render_name_head(bytes, &hex(address), "addr"),
             _ => None,
         };
-        let txt = render_txt_strings(&instance.service.meta, bytes);
+        let [txt, mongodb_txt] = match service.meta.is_empty() {
+            true => Default::default(),
+            false => {
+                [&service.meta, &txt::mongodb_options(&service.meta)].map(|pairs| render_txt_strings(pairs, bytes))
+            }
+        };
         let key_of = |address| match address {
             RenderedAddress::Node(address) | RenderedAddress::Other(address) => record_key(address),
             // At most one host name is returned, so all of them count as one.
@@ -213,7 +234,7 @@ impl InstanceRendering {
             node_name,
             node_txt,
             txt,
-            mongodb_txt: render_txt_strings(&txt::mongodb_options(&service.meta), bytes),
+            mongodb_txt,
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
                 || is_usable_address(instance_address(&instance.node, service)),
             priority: instance.service.srv_priority(),

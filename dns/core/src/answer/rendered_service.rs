@@ -66,6 +66,9 @@ impl RenderedChunk {
     fn new(chunk: &InstanceChunk, translated: bool) -> Self {
         let former = chunk.former_cache.as_deref().and_then(|it| it.downcast_ref::<RenderCache<Arc<Self>>>());
         let mut former = former.and_then(|cache| cache.cell(translated).get()).map_or(&[][..], |it| &it.instances);
+        if former.is_empty() {
+            InstanceRendering::preload(&chunk.instances);
+        }
         let mut instances = Vec::with_capacity(chunk.instances.len());
         for instance in &chunk.instances {
             // Both lists have the same order.
@@ -157,7 +160,7 @@ impl RenderedService {
     fn new(entry: &ServiceEntry, translated: bool) -> Self {
         let (mut chunks, mut len) = (Vec::with_capacity(entry.instances.chunks().len()), 0);
         for chunk in entry.instances.chunks().iter().filter_map(|chunk| RenderedChunk::of(chunk, translated)) {
-            chunks.push((u32::try_from(len).unwrap_or(u32::MAX), chunk.clone()));
+            chunks.push((u32::try_from(len).unwrap_or(u32::MAX), chunk));
             len += chunk.instances.len();
         }
         let ranks = extremes(chunks.iter().filter_map(|(_, chunk)| chunk.ranks).flatten());
@@ -168,7 +171,8 @@ impl RenderedService {
             draining: chunks.iter().any(|(_, chunk)| chunk.draining),
             has_only_ips: chunks.iter().all(|(_, chunk)| chunk.has_only_ips),
             is_mongodb: entry.tags().any(txt::is_mongodb_tag),
-            chunks: chunks.into(),
+            // Last, when all are in the processor's cache: counting a reference holds up the reads that follow it.
+            chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
             last_visible: ArcSwapOption::empty(),
             labels: OnceLock::new(),
             metadata_records: OnceLock::new(),
