@@ -141,6 +141,7 @@ fn a_reinstalled_host_takes_its_name_over_with_its_token() {
     cluster["c1"].kill();
     cluster["c1"].wipe();
     cluster["c1"].start();
+    cluster["c1"].wait_for_output("Usher agent running!");
     cluster["s1"].wait_for_service("old", &[]);
     cluster["c1"].register("new", 81);
     cluster["s1"].wait_for_service("new", &["c1"]);
