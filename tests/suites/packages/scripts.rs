@@ -42,9 +42,9 @@ pub(super) fn static_build() -> PathBuf {
     program
 }
 
-/// A longer time limit, since packing a large binary takes time.
+/// A longer time limit: a release compresses an unoptimised program several times, while other tests share the processors.
 pub(super) fn patient() -> RunOptions {
-    RunOptions { timeout: Some(MAX_WAIT), ..RunOptions::default() }
+    RunOptions { timeout: Some(2 * MAX_WAIT), ..RunOptions::default() }
 }
 
 /// Runs a command and returns its output. Panics if it fails.
