@@ -9,6 +9,8 @@
 //! errors have Go's wording. A flag may also follow an argument, where Go would read another argument. The command line
 //! of a program to run follows `--`, or a flag with the name of that argument (`-exec ./server -v`), and stays
 //! unchanged. Pure, and depends on nothing but clap's types.
+//!
+//! PowerShell passes `-address=10.0.0.1` as two arguments, `-address=10` and `.0.0.1`: see [`SplitValues`].
 
 use std::{ffi::OsString, iter::Peekable};
 
@@ -69,8 +71,26 @@ impl FlagError {
     }
 }
 
+/// The treatment of an argument that begins with a dot and follows `-flag=value`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SplitValues {
+    /// It is an argument of its own.
+    Keep,
+    /// It is the rest of the value, if PowerShell can have split it off.
+    Rejoin,
+}
+
+impl SplitValues {
+    /// The treatment on this system.
+    pub const NATIVE: Self = if cfg!(windows) { Self::Rejoin } else { Self::Keep };
+}
+
 /// Rewrites `argv`, which begins with the program's name, for the command `root`.
-pub fn normalise(root: &Command, argv: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, FlagError> {
+pub fn normalise(
+    root: &Command,
+    argv: impl IntoIterator<Item = OsString>,
+    split_values: SplitValues,
+) -> Result<Vec<String>, FlagError> {
     let mut tokens = Vec::new();
     for argument in argv {
         tokens.push(argument.into_string().map_err(FlagError::Encoding)?);
@@ -82,7 +102,13 @@ pub fn normalise(root: &Command, argv: impl IntoIterator<Item = OsString>) -> Re
         if token == "--" {
             walk.done.push(token);
             walk.done.extend(tokens.by_ref());
-        } else if let Some(flag) = walk.parse_flag(&token) {
+        } else if let Some(mut flag) = walk.parse_flag(&token) {
+            if split_values == SplitValues::Rejoin
+                && !walk.find(&flag.name).is_some_and(is_switch)
+                && let Some(value) = &mut flag.value
+            {
+                value.extend(tokens.next_if(|next| is_split_off(&token, next)));
+            }
             walk.flag(flag, &mut tokens)?;
         } else if walk.is_child_command(&token) {
             walk.done.extend(["--".into(), token]);
@@ -229,6 +255,16 @@ impl<'a> ArgvRewriter<'a> {
     }
 }
 
+/// Whether `next` is the rest of `flag`. PowerShell splits an argument with one dash at its first dot, unless a colon comes
+/// first. A relative path after a complete value, as in `-token=a .\web.json`, is an argument of its own.
+fn is_split_off(flag: &str, next: &str) -> bool {
+    const SEPARATORS: [char; 2] = ['/', '\\'];
+    let is_relative_path = matches!(next.split(SEPARATORS).next(), Some("." | ".."));
+    let can_precede_path = flag.ends_with('=') || flag.ends_with(SEPARATORS);
+    let can_be_split = !flag.starts_with("--") && !flag.contains(['.', ':']);
+    can_be_split && next.starts_with('.') && (can_precede_path || !is_relative_path)
+}
+
 /// Whether a flag may have no value.
 fn is_switch(argument: &Arg) -> bool {
     match argument.get_action() {
@@ -254,9 +290,48 @@ mod tests {
         Command::new("usher").subcommand(members).subcommand(Command::new("catalog").subcommand(nodes))
     }
 
-    fn rewritten(line: &str) -> Result<String, FlagError> {
+    fn rewritten_with(line: &str, split_values: SplitValues) -> Result<String, FlagError> {
         let argv = line.split(' ').map(OsString::from);
-        normalise(&root(), argv).map(|argv| argv.join(" "))
+        normalise(&root(), argv, split_values).map(|argv| argv.join(" "))
+    }
+
+    fn rewritten(line: &str) -> Result<String, FlagError> {
+        rewritten_with(line, SplitValues::Keep)
+    }
+
+    #[test]
+    fn values_that_powershell_splits_are_rejoined() {
+        let table = [
+            ("-status=10 .0.0.1 -tag=a .b x", "--status=10.0.0.1 --tag=a.b x"),
+            ("-status=10 .0.0.1:8500", "--status=10.0.0.1:8500"),
+            (r"-status= .\a.json", r"--status=.\a.json"),
+            (r"-status=a\ ..\b", r"--status=a\..\b"),
+            ("-status=a .b .c", "--status=a.b .c"),
+            ("-exec=web .exe -a=b .c", "-- web.exe -a=b .c"),
+            // PowerShell does not split these.
+            (r"-status=a .\web.json", r"--status=a .\web.json"),
+            ("-status=a ../web.json", "--status=a ../web.json"),
+            ("-status=a .", "--status=a ."),
+            ("-status=a.b .c", "--status=a.b .c"),
+            ("-status=a:1 .c", "--status=a:1 .c"),
+            ("--status=a .b", "--status=a .b"),
+            ("-status a .b", "--status=a .b"),
+            ("-wan=true .b", "--wan .b"),
+        ];
+        for (received, expected) in table {
+            let rewritten = rewritten_with(&format!("usher members {received}"), SplitValues::Rejoin);
+            assert_eq!(rewritten, Ok(format!("usher members {expected}")), "{received}");
+        }
+        assert_eq!(rewritten("usher members -status=a .b").unwrap(), "usher members --status=a .b");
+    }
+
+    #[test]
+    fn the_registration_of_the_readme_is_rejoined() {
+        let mut root = crate::commands::clap_command();
+        root.build();
+        let argv = "usher services register -name=web -port=80 -address=10 .0.0.1".split(' ').map(OsString::from);
+        let argv = normalise(&root, argv, SplitValues::Rejoin).unwrap();
+        assert_eq!(argv.join(" "), "usher services register --name=web --port=80 --address=10.0.0.1");
     }
 
     #[test]

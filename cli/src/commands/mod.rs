@@ -167,7 +167,8 @@ fn parse(argv: Vec<OsString>) -> Result<Command, UsageMessage> {
     if let Some(message) = UsageMessage::for_missing_command(&argv) {
         return Err(message);
     }
-    let argv = argv::normalise(&description, argv).map_err(|error| UsageMessage::from_flag_error(&error))?;
+    let argv = argv::normalise(&description, argv, argv::SplitValues::NATIVE)
+        .map_err(|error| UsageMessage::from_flag_error(&error))?;
     let message = |error: clap::Error| UsageMessage::from_clap_error(&error, &clap_command(), &argv);
     let matches = description.try_get_matches_from_mut(&argv).map_err(message)?;
     let line = Cli::from_arg_matches(&matches).map_err(message)?;

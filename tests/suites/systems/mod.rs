@@ -35,6 +35,14 @@ fn the_steps_of_the_readme() {
 }
 
 #[test]
+fn only_windows_rejoins_a_value_that_powershell_splits() {
+    let agent = AgentBuilder::dev().start();
+    let registered = agent.cli(&["services", "register", "-name=web", "-port=80", "-address=10", ".0.0.1"]);
+    let address = agent.get("/v1/agent/services").json()["web"]["Address"].take();
+    assert_eq!(address.as_str(), (system_of(&agent) == "windows").then_some("10.0.0.1"), "{registered:?}");
+}
+
+#[test]
 fn a_killed_server_loses_nothing() {
     let data = tempfile::tempdir().unwrap();
     // With snapshots in between, so that files are replaced and removed, too.
