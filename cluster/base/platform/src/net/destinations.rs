@@ -9,6 +9,7 @@ use std::{
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
 };
+use socket2::SockRef;
 use tokio::{io::Interest, net::UdpSocket};
 
 /// A socket whose replies leave from the address that the client sent to, also if it listens on all.
@@ -48,6 +49,10 @@ impl ReplyingSocket {
 
     /// Sends a reply. Does not wait: without room in the socket it is an error.
     pub fn reply(&self, datagram: &[u8], from: SocketAddr, to: SocketAddr) -> io::Result<()> {
+        // macOS leaves a socket bound to all addresses after a datagram with a source address of its own.
+        if !self.address.ip().is_unspecified() {
+            return SockRef::from(&self.socket).send_to(datagram, &to.into()).map(drop);
+        }
         let (parts, client) = ([IoSlice::new(datagram)], SockaddrStorage::from(to));
         let send = |source| sendmsg(self.socket.as_raw_fd(), &parts, &[source], MsgFlags::empty(), Some(&client));
         let (ipv4, ipv6);
@@ -90,5 +95,21 @@ fn local_address(control: &ControlMessageOwned, port: u16) -> Option<SocketAddr>
             Some(SocketAddrV6::new(address, port, 0, scope).into())
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_at_one_address_names_no_source() {
+        let [socket, client] = [(); 2].map(|()| net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        let address = socket.local_addr().unwrap();
+        let other = SocketAddr::from(([127, 0, 0, 2], address.port()));
+        let socket = ReplyingSocket::new(socket).unwrap();
+        socket.reply(b"x", other, client.local_addr().unwrap()).unwrap();
+        assert_eq!(client.recv_from(&mut [0]).unwrap(), (1, address));
+        assert_eq!(socket.socket.local_addr().unwrap(), address);
     }
 }
