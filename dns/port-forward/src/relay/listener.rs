@@ -7,7 +7,10 @@ use std::{
 
 use socket2::{SockRef, Socket};
 use tokio::net::TcpListener;
-use usher_platform::net::local::{self, LocalListener};
+use usher_platform::net::{
+    local::{self, LocalListener},
+    reset_accepted_on_close,
+};
 
 use super::{
     keepalive::enable_keepalive,
@@ -39,6 +42,9 @@ impl ClientListener {
         match self {
             Self::Tcp(listener) => {
                 let (stream, client) = listener.accept().await?;
+                // Fails only if the client has reset the connection already.
+                reset_accepted_on_close(&SockRef::from(&stream))
+                    .map_err(|error| io::Error::new(io::ErrorKind::ConnectionAborted, error))?;
                 Ok((RelaySocket::Tcp(stream), Some(SocketAddr::new(client.ip().to_canonical(), client.port()))))
             }
             Self::Unix(listener) => Ok((RelaySocket::Unix(listener.accept().await?.0), None)),

@@ -5,7 +5,6 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use socket2::{SockRef, Socket};
@@ -13,7 +12,7 @@ use tokio::{
     io::{AsyncWrite as _, Interest},
     net::TcpStream,
 };
-use usher_platform::net::local::LocalStream;
+use usher_platform::net::{local::LocalStream, reset_on_close};
 
 /// One side of a connection. Over TCP it is reset when it is closed, unless [`Self::close_gracefully`] was called.
 pub(crate) enum RelaySocket {
@@ -36,7 +35,7 @@ pub(super) fn prepare_tcp(socket: &Socket) -> io::Result<()> {
     // Bytes that are relayed are complete: they must not wait for more.
     socket.set_tcp_nodelay(true)?;
     // Set from the start, so that the system also resets the connection if this process is killed.
-    socket.set_linger(Some(Duration::ZERO))
+    reset_on_close(socket)
 }
 
 impl RelaySocket {

@@ -7,6 +7,7 @@ mod destinations;
 #[cfg(not(linux))]
 mod fallback;
 mod interface;
+mod linger;
 #[cfg(linux)]
 mod linux;
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
@@ -39,6 +40,7 @@ use self::windows as system;
 pub use self::{
     between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp},
     interface::{HostInterface, InterfaceFlags},
+    linger::{reset_accepted_on_close, reset_on_close},
     system::local,
 };
 
