@@ -19,6 +19,7 @@ use usher_net::{
     dial::{HostPort, TimeLimit},
     error_text,
 };
+use usher_platform::net::receive_datagram;
 
 use super::{CheckOutcome, ProbeError, ProbeRunner, critical, error_outcome, passing};
 
@@ -50,7 +51,7 @@ impl ProbeRunner for UdpProbe {
             let exchange = async {
                 let socket = connected(address).await?;
                 socket.send(&[]).await?;
-                socket.recv(&mut [0]).await
+                receive_datagram(&socket, &mut [0]).await
             };
             // Without the local port, which differs every time: a changed output would count as a change of the check.
             let left = limit.deadline.saturating_duration_since(Instant::now());

@@ -7,8 +7,9 @@ use std::{
     time::Duration,
 };
 
+use socket2::SockRef;
 use tokio::{net::TcpStream, sync::Semaphore, task::spawn_blocking, time::timeout};
-use usher_platform::net::explain_connect_error;
+use usher_platform::net::{allow_large_datagrams, explain_connect_error};
 
 use crate::{Instance, listen_address::destination, relay::RelaySocket};
 
@@ -70,6 +71,7 @@ pub(crate) async fn resolve(instance: &Instance, time: Duration) -> io::Result<C
 pub(crate) fn connect_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
+    allow_large_datagrams(&SockRef::from(&socket));
     socket.connect(address)?;
     Ok(socket)
 }

@@ -14,6 +14,7 @@ use usher_net::{
     dial::{DialError, TimeLimit},
     error_text,
 };
+use usher_platform::net::receive_datagram;
 
 use super::DnsProbe;
 use crate::udp::connected;
@@ -90,7 +91,7 @@ async fn over_udp(address: SocketAddr, query: &Message, packet: &[u8]) -> io::Re
         socket.send(packet).await?;
         let received = timeout(RESEND_INTERVAL, async {
             loop {
-                let length = socket.recv(&mut buffer).await?;
+                let length = receive_datagram(&socket, &mut buffer).await?;
                 let response = Message::from_vec(buffer.get(..length).unwrap_or_default());
                 if let Ok(response) = response
                     && is_response_to(&response, query)
