@@ -42,7 +42,7 @@ impl Connector {
                 Ok(Box::new(usher_platform::net::local::connect(path).await.map_err(unreachable)?))
             }
             ApiAddress::Tcp { host, port, .. } => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(unreachable)?;
+                let stream = usher_platform::net::connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
                 stream.set_nodelay(true).map_err(unreachable)?;
                 match &self.tls {
                     Some(configuration) => self.secure(stream, host, configuration).await,

@@ -8,8 +8,8 @@ use std::{
 };
 
 use socket2::SockRef;
-use tokio::{net::TcpStream, sync::Semaphore, task::spawn_blocking, time::timeout};
-use usher_platform::net::{allow_large_datagrams, explain_connect_error};
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use usher_platform::net::{allow_large_datagrams, connect_tcp, explain_connect_error};
 
 use crate::{Instance, listen_address::destination, relay::RelaySocket};
 
@@ -28,7 +28,7 @@ pub(crate) async fn connect(
     for address in addresses.iter().copied() {
         let connecting = async {
             check(address)?;
-            let stream = TcpStream::connect(address).await.map_err(|error| explain_connect_error(error, address))?;
+            let stream = connect_tcp(address).await.map_err(|error| explain_connect_error(error, address))?;
             let own = stream.local_addr()?;
             let socket = RelaySocket::connected(stream)?;
             check_distinct_ends(own, address).map(|()| socket)

@@ -183,14 +183,15 @@ async fn connect_in_turn(addresses: &[SocketAddr], deadline: Instant) -> Result<
     for (tried, address) in addresses.iter().enumerate() {
         let left = deadline.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
-        let error = match timeout(share.max(MIN_ADDRESS_TIME).min(left), TcpStream::connect(*address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => {
-                let source = usher_platform::net::explain_connect_error(error, *address);
-                DialError::Connect { network: "tcp", address: *address, source }
-            }
-            Err(_) => DialError::Timeout { network: "tcp", address: *address },
-        };
+        let error =
+            match timeout(share.max(MIN_ADDRESS_TIME).min(left), usher_platform::net::connect_tcp(*address)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(error)) => {
+                    let source = usher_platform::net::explain_connect_error(error, *address);
+                    DialError::Connect { network: "tcp", address: *address, source }
+                }
+                Err(_) => DialError::Timeout { network: "tcp", address: *address },
+            };
         first_error.get_or_insert(error);
     }
     Err(first_error)

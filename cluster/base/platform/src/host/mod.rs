@@ -20,6 +20,8 @@ pub use self::linux::{group_id, process_usage, user_id};
 #[cfg(unix)]
 pub use self::unix::{hosts_file, kernel_version, name, resolver_settings, use_builtin_name_sources};
 #[cfg(windows)]
+pub(crate) use self::windows::version as windows_version;
+#[cfg(windows)]
 pub use self::windows::{
     group_id, hosts_file, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
 };

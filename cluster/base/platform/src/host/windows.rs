@@ -28,10 +28,15 @@ pub fn name() -> String {
     String::from_utf16_lossy(name.get(..length as usize).filter(|_| is_known).unwrap_or_default())
 }
 
-pub fn kernel_version() -> String {
+pub(crate) fn version() -> OSVERSIONINFOW {
     let mut version = OSVERSIONINFOW { dwOSVersionInfoSize: size_of::<OSVERSIONINFOW>() as u32, ..Default::default() };
     // SAFETY: the call writes to `version`, which has its own size.
     unsafe { RtlGetVersion(&raw mut version) };
+    version
+}
+
+pub fn kernel_version() -> String {
+    let version = version();
     format!("{}.{}.{}", version.dwMajorVersion, version.dwMinorVersion, version.dwBuildNumber)
 }
 

@@ -5,7 +5,9 @@ use std::{io, os::windows::io::AsRawSocket as _, ptr};
 use if_addrs::{IfAddr, Interface, get_if_addrs};
 use ipnet::IpNet;
 use socket2::Socket;
-use windows_sys::Win32::Networking::WinSock::{SIO_UDP_CONNRESET, SOCKET, WSAIoctl};
+use windows_sys::Win32::Networking::WinSock::{
+    SIO_TCP_INITIAL_RTO, SIO_UDP_CONNRESET, SOCKET, TCP_INITIAL_RTO_PARAMETERS, WSAIoctl,
+};
 
 use super::interface::{HostInterface, InterfaceFlags};
 
@@ -59,6 +61,39 @@ pub(super) fn prepare_udp(socket: &Socket) {
     unsafe {
         WSAIoctl(socket, SIO_UDP_CONNRESET, input, 4, ptr::null_mut(), 0, &raw mut returned, ptr::null_mut(), None)
     };
+}
+
+/// Without this, a connection that is refused is attempted again for 2 s. Only for addresses of this host, where no packet
+/// is lost.
+pub(super) fn disable_syn_retransmission(socket: &Socket) {
+    /// Windows 10, version 1709, is the first that knows [`NO_RETRANSMISSIONS`].
+    const FIRST_BUILD: u32 = 16_299;
+    const UNSPECIFIED_RTT: u16 = u16::MAX;
+    const NO_RETRANSMISSIONS: u8 = 0xFE;
+
+    if crate::host::windows_version().dwBuildNumber < FIRST_BUILD {
+        return;
+    }
+    let parameters = TCP_INITIAL_RTO_PARAMETERS { Rtt: UNSPECIFIED_RTT, MaxSynRetransmissions: NO_RETRANSMISSIONS };
+    let mut returned = 0;
+    // SAFETY: the call reads `parameters`, whose size it is given, and writes to `returned`.
+    let result = unsafe {
+        WSAIoctl(
+            socket.as_raw_socket() as SOCKET,
+            SIO_TCP_INITIAL_RTO,
+            (&raw const parameters).cast(),
+            size_of_val(&parameters) as u32,
+            ptr::null_mut(),
+            0,
+            &raw mut returned,
+            ptr::null_mut(),
+            None,
+        )
+    };
+    if result != 0 {
+        let error = io::Error::last_os_error();
+        tracing::trace!(target: "agent", %error, "Cannot disable the retransmission of SYN: a refusal takes 2 s");
+    }
 }
 
 /// The names of the interfaces in the system's order, and their addresses.
