@@ -6,7 +6,7 @@ use socket2::{Socket, Type};
 use usher_config::SocketPermissions;
 use usher_dns::serve::expand_wildcard;
 use usher_forward::{ForwardListener, ListenAddress};
-use usher_platform::net::{bind_tcp, bind_udp, local};
+use usher_platform::net::{bind_tcp, bind_udp, check_tcp_port, check_udp_port, local};
 
 use super::{
     listeners::{BindError, UnixSocketFile, bind_unix, own_socket_file},
@@ -82,8 +82,8 @@ impl ForwardSockets {
         for (kind, address) in bindings(&self.listen) {
             let socket = match inherited.take(|socket| is_bound_at(socket, (kind, address))) {
                 Some(socket) => socket,
-                None if kind == Type::DGRAM => bind_udp(address)?,
-                None => bind_tcp(address, BACKLOG)?,
+                None if kind == Type::DGRAM => check_udp_port(address).and_then(|()| bind_udp(address))?,
+                None => check_tcp_port(address).and_then(|()| bind_tcp(address, BACKLOG))?,
             };
             self.sockets.push(socket);
         }

@@ -92,6 +92,7 @@ pub(crate) fn open_http(config: &Config, tls: &TlsConfigurator) -> Result<HttpSo
 }
 
 fn open_tcp(address: SocketAddr) -> io::Result<ListenSocket> {
+    net::check_tcp_port(address)?;
     let listener = bind_tcp(address)?;
     listener.set_nonblocking(true)?;
     Ok(ListenSocket::Tcp(tokio::net::TcpListener::from_std(listener.into())?))

@@ -14,6 +14,7 @@ mod linger;
 mod linux;
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 mod one_destination;
+mod shared_ports;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -45,6 +46,7 @@ pub use self::{
     datagrams::{allow_large_datagrams, receive_datagram},
     interface::{HostInterface, InterfaceFlags},
     linger::{reset_accepted_on_close, reset_on_close},
+    shared_ports::{check_tcp_port, check_udp_port},
     system::local,
 };
 
