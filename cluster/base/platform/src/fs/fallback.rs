@@ -2,6 +2,8 @@
 
 use std::{fs, io, path::Path};
 
+use super::system::rename;
+
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system has no hard links. A crash may
 /// leave a third file, whose name ends as that of `temporary` does.
 pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
@@ -11,8 +13,8 @@ pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io::ErrorKind::Unsupported.into()),
         linked => linked?,
     }
-    fs::rename(temporary, path).inspect_err(|_| drop(fs::remove_file(&old)))?;
-    fs::rename(&old, temporary).inspect_err(|_| drop(fs::rename(&old, path)))
+    rename(temporary, path).inspect_err(|_| drop(fs::remove_file(&old)))?;
+    rename(&old, temporary).inspect_err(|_| drop(rename(&old, path)))
 }
 
 /// The sync does all the work.

@@ -3,13 +3,15 @@
 //! Permissions are Unix modes. On Windows a mode that denies others reading becomes an access list with the user, the
 //! administrators and the system; any other mode leaves the file to its folder's list.
 //!
-//! A sync is the standard library's: `fsync` on Linux, `F_FULLFSYNC` on macOS, `FlushFileBuffers` on Windows.
+//! A sync is `fsync` on Linux, `F_FULLFSYNC` on macOS, `FlushFileBuffers` on Windows.
 
 mod disk_usage;
 #[cfg(not(linux))]
 mod fallback;
 #[cfg(linux)]
 mod linux;
+#[cfg(any(windows, test))]
+mod retry;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]

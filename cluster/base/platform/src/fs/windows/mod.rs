@@ -12,10 +12,11 @@ use std::{
     },
     path::{self, Component, Path, Prefix},
     ptr,
+    time::Duration,
 };
 
 use windows_sys::Win32::{
-    Foundation::{GENERIC_WRITE, INVALID_HANDLE_VALUE},
+    Foundation::{ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION, GENERIC_WRITE, INVALID_HANDLE_VALUE},
     Storage::FileSystem::{
         CREATE_NEW, CreateDirectoryW, CreateFileW, FILE_ATTRIBUTE_NORMAL, FILE_FLAG_BACKUP_SEMANTICS,
         GetDiskFreeSpaceExW, MOVEFILE_REPLACE_EXISTING, MOVEFILE_WRITE_THROUGH, MoveFileExW,
@@ -23,13 +24,15 @@ use windows_sys::Win32::{
 };
 
 use self::access_list::PrivateAccess;
-use super::disk_usage::DiskUsage;
+use super::{disk_usage::DiskUsage, retry::retry_while};
 use crate::{error_codes::check, system::unavailable};
 
 /// The bit of a mode that lets everybody read.
 const PUBLIC: u32 = 0o004;
 /// Length of a path from which on calls need the prefix that lifts their limit.
 const LONG_PATH: usize = 240;
+/// Time for other processes to close a file that is to be renamed.
+const RENAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads and writes at an offset. Unlike on Unix they move the file's position.
 pub trait FileExt {
@@ -140,8 +143,19 @@ pub(crate) fn restrict_to_owner(path: &Path) -> io::Result<()> {
 }
 
 /// Renames a file or folder, replacing a file at `to`, and writes that through to the disk. A folder must have no open file.
+/// It waits briefly for other processes, such as virus scanners, that have one open.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-    let (old, new) = (wide(from.as_ref())?, wide(to.as_ref())?);
+    retry_while(may_be_open, RENAME_TIMEOUT, || rename_once(from.as_ref(), to.as_ref()))
+}
+
+/// Whether an open file can be the cause of an error. One in a folder causes the same error as missing permissions.
+fn may_be_open(error: &io::Error) -> bool {
+    matches!(error.raw_os_error().map(i32::cast_unsigned), Some(ERROR_ACCESS_DENIED | ERROR_SHARING_VIOLATION))
+}
+
+fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
+    let old = wide(from)?;
+    let new = wide(to)?;
     // SAFETY: both paths end with a zero.
     match check(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH) })
     {
@@ -171,4 +185,21 @@ pub fn disk_usage(path: &Path) -> io::Result<DiskUsage> {
     // SAFETY: the path ends with a zero, and the call writes to the three numbers alone.
     check(unsafe { GetDiskFreeSpaceExW(path.as_ptr(), &raw mut writable, &raw mut total, &raw mut free) })?;
     Ok(DiskUsage { total, used: total.saturating_sub(free), free: writable, writable, ..DiskUsage::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rename_succeeds_once_a_scanner_has_closed_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [from, to] = ["from", "to"].map(|name| folder.path().join(name));
+        fs::write(&from, "x").unwrap();
+        let mut scanner = Some(File::options().read(true).share_mode(0).open(&from).unwrap());
+        let attempt = || rename_once(&from, &to).inspect_err(|_| scanner = None);
+        retry_while(may_be_open, Duration::from_secs(60), attempt).unwrap();
+        assert!(scanner.is_none(), "the first attempt fails");
+        assert_eq!(fs::read(&to).unwrap(), b"x");
+    }
 }
