@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use usher_client::{ApiClient, ClientError, flags::HttpFlags, request_target::RequestTarget};
 use usher_model::api::AgentSelf;
-use usher_platform::fs::{IfExists, PRIVATE, create, create_private_folder};
+use usher_platform::fs::{IfExists, PRIVATE, create, create_private_folder, sync_all};
 use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
@@ -146,7 +146,7 @@ fn pack(folder: &Path, archive: &Path) -> Result<PathBuf, CommandError> {
         let file = create(archive, IfExists::Fail, PRIVATE)?;
         let mut builder = tar::Builder::new(GzEncoder::new(file, Compression::default()));
         builder.append_dir_all(folder.file_name().unwrap_or_default(), folder)?;
-        builder.into_inner()?.finish()?.sync_all()?;
+        sync_all(&builder.into_inner()?.finish()?)?;
         fs::remove_dir_all(folder)
     };
     packed().map_err(cannot_write(archive))?;

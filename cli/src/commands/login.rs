@@ -12,7 +12,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 use usher_model::api::TokenView;
 use usher_net::error_text;
-use usher_platform::fs::{IfExists, PRIVATE, create};
+use usher_platform::fs::{IfExists, PRIVATE, create, sync_all};
 
 use super::{
     CommandError, IgnoredArgs,
@@ -110,7 +110,7 @@ impl<'a> TokenSink<'a> {
 
     fn persist(mut self, secret: &str) -> io::Result<()> {
         self.file.write_all(secret.as_bytes())?;
-        self.file.as_file().sync_all()?;
+        sync_all(self.file.as_file())?;
         self.file.persist(self.path).map_err(|error| error.error)?;
         Ok(())
     }

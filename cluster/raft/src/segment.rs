@@ -228,7 +228,7 @@ impl Segment {
             }
             file.write_all_at(&head, 0)?;
             file.write_all_at(batch, SECTOR as u64)?;
-            file.sync_all()
+            fs::sync_all(&file)
         })?;
         space.retry_while_full(|| fs::rename(folder.join(UNFINISHED), path(folder, number)))?;
         space.retry_while_full(|| sync_directory(folder))?;
@@ -265,7 +265,7 @@ impl Segment {
         space.retry_while_full(|| {
             self.file.write_all_at(batch, start as u64)?;
             self.file.write_all_at(&zeros, end as u64)?;
-            self.file.sync_data()
+            fs::sync_data(&self.file)
         })?;
         self.end = end;
         Ok(start)

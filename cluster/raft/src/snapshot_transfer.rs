@@ -219,7 +219,9 @@ async fn receive_file<R: AsyncRead + Unpin>(frames: &mut FrameReader<R>, path: &
     let path = path.to_owned();
     let mut file = File::from_std(blocking::run(move || create_file(&path)).await??);
     receive_chunks(frames, &mut file, length).await?;
-    file.sync_all().await
+    file.flush().await?;
+    let file = file.into_std().await;
+    blocking::run(move || usher_platform::fs::sync_all(&file)).await?
 }
 
 async fn receive_state<R: AsyncRead + Unpin>(

@@ -13,7 +13,7 @@ use usher_cluster::archive;
 use usher_model::api::AgentSelf;
 use usher_platform::{
     datadir::{create_file, sync_directory},
-    fs::rename,
+    fs::{rename, sync_all},
 };
 
 use crate::{
@@ -98,7 +98,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         progress.add(bytes.len() as u64);
     }
     progress.finish();
-    unverified.file.sync_all().map_err(failed)?;
+    sync_all(&unverified.file).map_err(failed)?;
     let mut written = File::open(&unverified.path).map_err(failed)?;
     let info = archive::inspect(&mut written)
         .map_err(|error| CommandError::Other(format!("Error verifying snapshot file: {error}")))?;

@@ -35,7 +35,7 @@ pub(super) fn save(
 fn write_new(path: &str, text: &str, mode: u32) -> io::Result<()> {
     let mut file = fs::create(path.as_ref(), IfExists::Fail, mode)?;
     file.write_all(text.as_bytes())?;
-    file.sync_all()
+    fs::sync_all(&file)
 }
 
 impl From<IssueError> for CommandError {

@@ -266,7 +266,7 @@ pub fn sync_file(file: &File) -> io::Result<()> {
             return Ok(());
         }
     }
-    file.sync_all()
+    system::sync_all(file)
 }
 
 /// Whether a file is the leftover of a [`StagedFile`] after a crash.

@@ -12,6 +12,7 @@ mod fallback;
 mod linux;
 #[cfg(any(windows, test))]
 mod retry;
+mod sync;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -30,6 +31,7 @@ use self::unix as system;
 use self::windows as system;
 pub use self::{
     disk_usage::DiskUsage,
+    sync::{sync_all, sync_data},
     system::{
         FileExt, allocate, allocated_bytes, create_private_folder, disk_usage, file_identity, rename, set_mode,
         set_owner,
