@@ -130,6 +130,9 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
         Ok(user) => user,
         Err(error) => return fail(&error),
     };
+    if let Err(error) = keep_default_node_name(&config) {
+        return fail(&error);
+    }
     let audit_gaps = Arc::default();
     let log = match open_log(&config, &audit_gaps) {
         Ok(log) => log,
@@ -181,6 +184,16 @@ fn change_user(config: &Config) -> Result<Option<ProcessUser>, AgentError> {
     let folder = config.agent.data_dir.as_deref().or(config.agent.acl.tokens_dir.as_deref());
     let changed = user.assume(NeededFiles { folder, socket: None });
     Ok(changed.inspect_err(|error| print_error(&error.to_string())).ok())
+}
+
+fn keep_default_node_name(config: &Config) -> Result<(), AgentError> {
+    if config.has_default_node_name
+        && let Some(data_dir) = &config.agent.data_dir
+    {
+        usher_platform::datadir::keep_node_name(data_dir, &config.agent.node_name)
+            .map_err(usher_cluster::agent::AgentStartError::from)?;
+    }
+    Ok(())
 }
 
 fn fail(error: &AgentError) -> u8 {

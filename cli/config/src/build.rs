@@ -33,7 +33,8 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> 
 
     settings.datacenter = identity::datacenter(&settings.datacenter)?;
     let data_dir = data_dir(&settings.data_dir, dev, &mut warnings)?;
-    settings.node_name = identity::node_name(&settings.node_name, &mut warnings)?;
+    let has_default_node_name = settings.node_name.trim().is_empty();
+    settings.node_name = identity::node_name(&settings.node_name, data_dir.as_deref(), &mut warnings)?;
     // The node keeps this name while the agent runs, even if the host's name changes.
     value.insert("node_name".to_owned(), settings.node_name.as_str().into());
     identity::check_node_meta(&settings.node_meta)?;
@@ -64,6 +65,7 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> 
     let config = Config {
         dev,
         bootstrap,
+        has_default_node_name,
         forward: forward::forward_settings(
             &settings,
             part_options(&value, Default::default())?,

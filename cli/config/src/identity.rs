@@ -1,9 +1,9 @@
 //! Names and IDs: of the node, its datacenter, its metadata, and of users and groups on the host.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use usher_model::service::meta::{MetaOwner, validate_meta};
-use usher_platform::host;
+use usher_platform::{datadir::default_node_name, host};
 
 use super::{ConfigError, Warning};
 
@@ -31,11 +31,15 @@ fn datacenter_in(key: &str, name: &str) -> Result<String, ConfigError> {
     Ok(name)
 }
 
-/// The configured node name, or the host's name. A name that DNS cannot return causes a warning.
-pub(crate) fn node_name(given: &str, warnings: &mut Vec<Warning>) -> Result<String, ConfigError> {
+/// The configured node name, or the default one. A name that DNS cannot return causes a warning.
+pub(crate) fn node_name(
+    given: &str,
+    data_dir: Option<&Path>,
+    warnings: &mut Vec<Warning>,
+) -> Result<String, ConfigError> {
     let mut name = given.trim().to_owned();
     if name.is_empty() {
-        name = host::name();
+        name = default_node_name(data_dir)?;
     }
     if name.is_empty() {
         return Err(ConfigError::Invalid("node_name cannot be empty".into()));
@@ -118,12 +122,12 @@ mod tests {
     #[test]
     fn names_that_dns_cannot_return_cause_warnings() {
         let mut warnings = Vec::new();
-        assert_eq!(node_name(" n1 ", &mut warnings).unwrap(), "n1");
+        assert_eq!(node_name(" n1 ", None, &mut warnings).unwrap(), "n1");
         assert!(warnings.is_empty());
-        node_name("a b", &mut warnings).unwrap();
-        node_name(&"x".repeat(64), &mut warnings).unwrap();
+        node_name("a b", None, &mut warnings).unwrap();
+        node_name(&"x".repeat(64), None, &mut warnings).unwrap();
         assert!(warnings[0].0.contains("invalid characters") && warnings[1].0.contains("too long"));
-        assert!(!node_name("", &mut warnings).unwrap().is_empty());
+        assert!(!node_name("", None, &mut warnings).unwrap().is_empty());
     }
 
     #[test]

@@ -116,6 +116,9 @@ pub enum ConfigError {
     Format,
     #[error("{key}: {source}")]
     Address { key: &'static str, source: AddressError },
+    /// The node name in the data directory cannot be read.
+    #[error(transparent)]
+    DataDir(#[from] usher_platform::datadir::DataDirError),
     /// Services or checks cannot be registered. Each entry has the source and the reason.
     #[error("{}", .0.join("; "))]
     Refused(Vec<String>),
@@ -152,6 +155,8 @@ pub struct Config {
     pub dev: bool,
     /// Whether this server bootstraps a cluster alone (`bootstrap`, or `bootstrap_expect = 1`).
     pub bootstrap: bool,
+    /// Whether no setting names the node. `false` after a reload.
+    pub has_default_node_name: bool,
     /// Options of the agent: catalog, Raft, gossip, checks.
     pub agent: usher_cluster::agent::Options,
     pub dns: DnsSettings,

@@ -36,7 +36,7 @@ pub fn secure_settings(merged: &MergedConfig) -> Result<SecureSettings, ConfigEr
         secure: settings.secure,
         data_dir: path(&settings.data_dir),
         join_file: path(&settings.secure_join_file),
-        node_name: identity::node_name(&settings.node_name, &mut Vec::new())?,
+        node_name: identity::node_name(&settings.node_name, path(&settings.data_dir).as_deref(), &mut Vec::new())?,
         server: settings.server,
         datacenter: identity::datacenter(&settings.datacenter)?,
         domain: settings.domain.trim_matches('.').to_lowercase(),

@@ -3,6 +3,7 @@
 //! ```text
 //!   <data_dir>/lock       held by the one agent that uses the directory (flock; freed by the system when it dies)
 //!   <data_dir>/node-id    the node's UUID
+//!   <data_dir>/node-name  on macOS, the node's default name (see `node_name`)
 //!   <data_dir>/raft       Raft log and snapshots (see `usher_raft`)
 //!   <data_dir>/services   registrations of this agent (see `usher_local`)
 //!   <data_dir>/checks
@@ -11,6 +12,7 @@
 //! `space_monitor` measures the free space on its disk. Opening changes no existing file: any problem is an error that
 //! names the file. The content of other modules' files is not interpreted here.
 
+mod node_name;
 mod space_monitor;
 
 use std::{
@@ -22,6 +24,7 @@ use std::{
 
 use uuid::Uuid;
 
+pub use self::node_name::{default_node_name, keep_node_name};
 use crate::fs::{self as system, IfExists, PRIVATE};
 
 /// Files of a batch that are written before the first is synced, so that they share the cost. This many are open at
