@@ -29,7 +29,7 @@ impl ChildCommand {
             Self::Program(words) => {
                 let (program, arguments) =
                     words.split_first().map_or(("", &[][..]), |(first, rest)| (first.as_str(), rest));
-                let mut process = Process::new(program);
+                let mut process = usher_platform::process::command(program);
                 process.args(arguments);
                 (program.to_owned(), process)
             }

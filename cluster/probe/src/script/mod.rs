@@ -19,7 +19,7 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::{
-    process::{Child, Command},
+    process::Child,
     sync::Semaphore,
     task::spawn_blocking,
     time::{sleep, timeout, timeout_at},
@@ -139,7 +139,7 @@ struct StartedProgram {
 
 fn start(program: &str, args: &[String], tail: OutputTail) -> io::Result<StartedProgram> {
     let (pipe, writer) = OutputPipe::open()?;
-    let mut command = Command::new(program);
+    let mut command = usher_platform::process::command(program);
     let (child, group) =
         ProcessGroup::spawn(command.args(args).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer))?;
     Ok(StartedProgram { run: RunningProgram { group, pipe, tail, at_end: false }, child })

@@ -128,7 +128,7 @@ impl<'a> ConfigSection<'a> {
     /// The command of a credential plugin, such as `aws eks get-token`.
     fn plugin_command(self, name: &str, cluster: Self, authorities: &str) -> Command {
         let is_path = name.contains(std::path::is_separator);
-        let mut command = Command::new(if is_path { self.folder.join(name) } else { name.into() });
+        let mut command = usher_platform::process::command(if is_path { self.folder.join(name) } else { name.into() });
         command.args(self.list("args").filter_map(|argument| argument.settings.as_str()));
         command.envs(self.list("env").filter_map(|it| Some((it.text("name")?, it.text("value").unwrap_or_default()))));
         let cluster = self.is_true("provideClusterInfo").then(|| {

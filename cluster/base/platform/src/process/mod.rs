@@ -6,6 +6,7 @@
 mod guard;
 #[cfg(linux)]
 mod linux;
+mod program;
 mod signal;
 #[cfg(unix)]
 mod unix;
@@ -30,6 +31,7 @@ pub(crate) use self::windows::raise;
 #[cfg(windows)]
 use self::windows::{self as system, ParentTie};
 pub use self::{
+    program::command,
     signal::Signal,
     system::{
         OutputPipe, ProcessGroup, SignalListener, exit_signal, forget_variable, is_ignored, is_in_foreground,
