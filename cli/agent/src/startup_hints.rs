@@ -1,6 +1,6 @@
 //! Advice on errors at the start of an agent. It is shown with the error and names the setting to change.
 
-use std::{io, time::Duration};
+use std::{env, io, time::Duration};
 
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -26,11 +26,7 @@ pub(crate) fn listen_error_hint(endpoint: &str, error: &io::Error, config: &Conf
         io::ErrorKind::AddrInUse => {
             format!("the port is in use, maybe by another agent: set a different one with {other_port}")
         }
-        io::ErrorKind::PermissionDenied if port < FIRST_FREE_PORT => format!(
-            "ports below {FIRST_FREE_PORT} need the capability CAP_NET_BIND_SERVICE: \
-             AmbientCapabilities=CAP_NET_BIND_SERVICE in the systemd unit, or 'setcap cap_net_bind_service=+ep' on the \
-             program; or set a higher {other_port}"
-        ),
+        io::ErrorKind::PermissionDenied => permission_hint(env::consts::OS, port, &other_port)?,
         io::ErrorKind::AddrNotAvailable => {
             let address = if key.starts_with("ports.serf") || key == "ports.server" {
                 "bind_addr (-bind)"
@@ -42,6 +38,24 @@ pub(crate) fn listen_error_hint(endpoint: &str, error: &io::Error, config: &Conf
             format!("no interface of this host has this address: set another one with {address}")
         }
         _ => return None,
+    })
+}
+
+/// Advice if `system`, as Rust names it, denies the use of a port.
+fn permission_hint(system: &str, port: u16, other_port: &str) -> Option<String> {
+    Some(match system {
+        "windows" => format!(
+            "another process has the port to itself, or Windows reserves it: set a different one with {other_port}"
+        ),
+        _ if port >= FIRST_FREE_PORT => return None,
+        "linux" => format!(
+            "ports below {FIRST_FREE_PORT} need the capability CAP_NET_BIND_SERVICE: \
+             AmbientCapabilities=CAP_NET_BIND_SERVICE in the systemd unit, or 'setcap cap_net_bind_service=+ep' on the \
+             program; or set a higher {other_port}"
+        ),
+        _ => {
+            format!("ports below {FIRST_FREE_PORT} need root: start the agent with sudo, or set a higher {other_port}")
+        }
     })
 }
 
@@ -90,5 +104,19 @@ async fn repeat_until(is_over: impl Fn() -> bool, text: &str, stop: Cancellation
     while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() && !is_over() {
         error!(target: "agent", "{text}");
         pause = LEADERLESS_AGAIN;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denied_port_has_the_advice_of_its_system() {
+        for (system, port, advice) in [("linux", 53, "setcap"), ("macos", 53, "sudo"), ("windows", 8600, "reserves")] {
+            let hint = permission_hint(system, port, "ports.dns").unwrap();
+            assert!(hint.contains(advice) && hint.ends_with("ports.dns"), "{hint}");
+        }
+        assert_eq!(permission_hint("macos", 8600, "ports.dns"), None);
     }
 }
