@@ -339,9 +339,9 @@ fn a_certificate_that_cannot_be_served_with_is_refused_at_the_start() {
     std::fs::write(&old, OF_VERSION_1).unwrap();
     let cases = [
         (&old, &key, format!("certificate {}: it has X.509 version 1, which clients do not accept", old.display())),
-        (&missing, &key, format!("certificate {}: No such file", missing.display())),
+        (&missing, &key, format!("certificate {}: no such file", missing.display())),
         (&empty, &key, format!("certificate {}: it has no certificate", empty.display())),
-        (&certificate, &missing, format!("key {}: No such file", missing.display())),
+        (&certificate, &missing, format!("key {}: no such file", missing.display())),
         (&certificate, &certificate, format!("key {}: ", certificate.display())),
         (
             &certificate,

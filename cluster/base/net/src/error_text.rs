@@ -6,8 +6,12 @@ use rustls::{
     AlertDescription as Alert, CertificateError, Error, OtherError, PeerIncompatible::ServerDoesNotSupportTls12Or13,
 };
 
-/// An I/O error without Rust's `(os error N)`, and with a lower-case first letter as in C programs.
+/// An I/O error without Rust's `(os error N)`, and with a lower-case first letter as in C programs. Common errors have the
+/// same words on Windows.
 pub fn io_error(error: &io::Error) -> String {
+    if let Some(text) = usher_platform::error_codes::unix_wording(error) {
+        return text.to_owned();
+    }
     let text = error.to_string();
     let text = match (error.raw_os_error(), text.rfind(" (os error ")) {
         (Some(_), Some(end)) => text.get(..end).unwrap_or(&text),
@@ -102,14 +106,13 @@ fn in_words(variant: &impl std::fmt::Debug) -> String {
 }
 
 #[cfg(test)]
-#[cfg(unix)]
 mod tests {
     use super::*;
 
     #[test]
     fn errors_of_the_system_read_as_everywhere_else() {
         let system = |number| io_error(&io::Error::from_raw_os_error(number));
-        assert_eq!(system(13), "permission denied");
+        assert_eq!(system(if cfg!(windows) { 5 } else { 13 }), "permission denied");
         assert_eq!(system(2), "no such file or directory");
         assert_eq!(io_error(&io::Error::other("TLS is hard (os error 3)")), "TLS is hard (os error 3)");
     }

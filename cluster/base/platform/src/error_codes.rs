@@ -32,6 +32,27 @@ pub fn is_too_large(error: &io::Error) -> bool {
     error.raw_os_error() == Some(codes::TOO_LARGE)
 }
 
+/// The words of Unix for a common error of Windows, whose own are whole sentences in the user's language. `None` on Unix.
+pub fn unix_wording(error: &io::Error) -> Option<&'static str> {
+    if cfg!(unix) || error.raw_os_error().is_none() {
+        return None;
+    }
+    Some(match error.kind() {
+        io::ErrorKind::NotFound => "no such file or directory",
+        io::ErrorKind::PermissionDenied => "permission denied",
+        io::ErrorKind::ConnectionRefused => "connection refused",
+        io::ErrorKind::ConnectionReset => "connection reset by peer",
+        io::ErrorKind::ConnectionAborted => "software caused connection abort",
+        io::ErrorKind::TimedOut => "connection timed out",
+        io::ErrorKind::HostUnreachable => "no route to host",
+        io::ErrorKind::NetworkUnreachable => "network is unreachable",
+        io::ErrorKind::AddrInUse => "address already in use",
+        io::ErrorKind::AddrNotAvailable => "cannot assign requested address",
+        io::ErrorKind::BrokenPipe => "broken pipe",
+        _ => return None,
+    })
+}
+
 /// The system's own error for a full disk.
 pub fn disk_full() -> io::Error {
     io::Error::from_raw_os_error(codes::DISK_FULL)

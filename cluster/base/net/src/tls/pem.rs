@@ -29,8 +29,8 @@ const PKCS12_VERSION: &[u8] = &[0x02, 0x01, 0x03];
 /// The reason why a file gives no certificate or key.
 #[derive(Debug, thiserror::Error)]
 pub enum PemError {
-    #[error(transparent)]
-    Io(#[from] io::Error),
+    #[error("{}", crate::error_text::io_error(.0))]
+    Io(io::Error),
     #[error("it is larger than {MAX_FILE_BYTES} bytes")]
     TooLarge,
     #[error(
@@ -59,6 +59,12 @@ pub enum PemError {
     /// The file has no private key in PEM; it may be a certificate.
     #[error("it has no private key (PEM)")]
     NoKey,
+}
+
+impl From<io::Error> for PemError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
 }
 
 impl PemError {
