@@ -92,7 +92,7 @@ mod tests {
     fn texts_are_one_line() {
         let status = ClientError::Status { code: 500, text: "1 error occurred:\n\t* no\n\n".into() };
         assert_eq!(status.to_string(), "Unexpected response code: 500 (1 error occurred: * no)");
-        let source = io::Error::from_raw_os_error(111);
+        let source = io::ErrorKind::ConnectionRefused.into();
         let gone = ClientError::Unreachable { address: "http://127.0.0.1:1".into(), source };
         assert_eq!(
             gone.to_string(),

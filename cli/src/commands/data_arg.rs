@@ -60,7 +60,7 @@ mod tests {
             "{missing}"
         );
         let folder = load(&format!("@{}", folder.path().display())).unwrap_err().to_string();
-        assert!(folder.contains("directory"), "{folder}");
+        assert!(folder.ends_with(if cfg!(windows) { "permission denied" } else { "is a directory" }), "{folder}");
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! Input above a limit is refused with words that name the limit, by servers and through client agents.
 
 use serde_json::{Map, Value, json};
-use usher_tests::cluster::TestCluster;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    http::Request,
+};
 
 const AGENT: &str = "PUT /v1/agent/service/register";
 const CATALOG: &str = "PUT /v1/catalog/register";
@@ -48,34 +51,47 @@ fn refused_requests() -> Vec<(&'static str, Value, &'static str)> {
     ]
 }
 
+#[track_caller]
+fn assert_refused(agent: &TestAgent, request: &Request, words: &str) {
+    let response = agent.http().send(request).unwrap();
+    assert!(response.status != 200 && response.text().contains(words), "{words}: {}", response.text());
+}
+
 #[test]
 fn input_above_a_limit_is_refused() {
-    let cluster = TestCluster::loopback().servers(1).clients(1);
-    cluster.wait_until_formed();
-    let client = &cluster["c1"];
+    let data = tempfile::tempdir().unwrap();
+    let server = AgentBuilder::server(&data.path().join("s1")).flag("-node=s1").start();
+    let settings = json!({"node_name": "c1", "retry_join": [format!("127.0.0.1:{}", server.ports.serf_lan)]});
+    let client = AgentBuilder::server(&data.path().join("c1"))
+        .flag("-server=false")
+        .flag("-bootstrap-expect=0")
+        .config(settings)
+        .start();
     let checks = list(30, |name| json!({"Name": name, "ServiceID": "web"}));
-    client.put("/v1/catalog/register", &external(json!({"Service": "web"}), checks));
+    client.put_ok("/v1/catalog/register", &external(json!({"Service": "web"}), checks));
     let set = |name| json!({"Service": {"Verb": "set", "Node": "ext", "Service": {"ID": name, "Service": "db"}}});
-    client.put("/v1/txn", &list(127, set));
-    for host in [&cluster["s1"], client] {
-        host.put("/v1/agent/service/register", &json!({"Name": "web", "Checks": list(30, |_| json!({"TTL": "1h"}))}));
+    client.put_ok("/v1/txn", &list(127, set));
+    for agent in [&server, &client] {
+        agent.put_ok(
+            "/v1/agent/service/register",
+            &json!({"Name": "web", "Checks": list(30, |_| json!({"TTL": "1h"}))}),
+        );
         for (line, body, words) in refused_requests() {
-            let (method, target) = line.split_once(' ').unwrap();
-            let refusal = host.try_send(method, target, &body).map(drop).expect_err(words);
-            assert!(refusal.contains(words), "{words}: {refusal}");
+            assert_refused(agent, &Request::from_line(line).body(body.to_string()), words);
         }
     }
 
     // The limit is that of the product: twenty checks go with this tag, and one more does not.
     let twenty = list(20, |_| json!({"TTL": "1h"}));
     let tagged = json!({"Name": "web", "Tags": ["x".repeat(100_000)], "Checks": twenty});
-    client.put("/v1/agent/service/register?replace-existing-checks", &tagged);
-    let more = client.try_put("/v1/agent/check/register", &json!({"Name": "more", "ServiceID": "web", "TTL": "1h"}));
-    assert!(more.unwrap_err().contains("that its checks carry"));
+    client.put_ok("/v1/agent/service/register?replace-existing-checks", &tagged);
+    let more = json!({"Name": "more", "ServiceID": "web", "TTL": "1h"}).to_string();
+    assert_refused(&client, &Request::new("PUT", "/v1/agent/check/register").body(more), "that its checks carry");
 
     // Repetitions are as cheap as in Go.
-    client.send("POST", "/v1/query", &template("${match(1)}", r"^q-(\pL{1,63})-\w{0,1000}$"));
-    assert_eq!(client.json("/v1/query/q-db-1/execute")["Service"], "db");
-    let refusal = client.try_json(&format!("/v1/query/q-{}/execute", "x".repeat(1023))).unwrap_err();
-    assert!(refusal.contains("1025 bytes in its name"), "{refusal}");
+    let query = template("${match(1)}", r"^q-(\pL{1,63})-\w{0,1000}$").to_string();
+    assert_eq!(client.http().send(&Request::from_line(QUERY).body(query)).unwrap().status, 200);
+    assert_eq!(client.get("/v1/query/q-db-1/execute").json()["Service"], "db");
+    let long_name = Request::new("GET", &format!("/v1/query/q-{}/execute", "x".repeat(1023)));
+    assert_refused(&client, &long_name, "1025 bytes in its name");
 }

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::{HostRole, TestCluster},
     http::Request,
     poll::eventually,
     ports::free_port,
@@ -94,24 +93,31 @@ fn connections_stay_without_a_reason_or_a_better_instance() {
 
 #[test]
 fn connections_follow_a_failover_and_its_end() {
-    let (mut cluster, port, here, there) = (TestCluster::loopback(), free_port(), listen(), listen());
-    let server = HostRole::Server { bootstrap_expect: 1 };
+    let port = free_port();
+    let here = listen();
+    let there = listen();
     let settings = json!({
-        "retry_join": null, "dns_config": {"failover": {"db": ["dc2"]}},
+        "node_name": "s1", "dns_config": {"failover": {"db": ["dc2"]}},
         "forward": {port.to_string(): "db"}, "forward_config": {"close_failed_after": "1h"},
     });
-    let address = cluster.add("s1", server, settings).address;
-    cluster.add("t1", server, json!({"retry_join": null, "datacenter": "dc2", "retry_join_wan": [address]}));
-    for (host, port) in [("s1", here.1), ("t1", there.1)] {
+    let local = AgentBuilder::dev().config(settings).start();
+    let address = format!("127.0.0.1:{}", local.ports.serf_wan);
+    let remote = AgentBuilder::dev()
+        .config(json!({"node_name": "t1", "datacenter": "dc2", "retry_join_wan": [address]}))
+        .start();
+    for (agent, port) in [(&local, here.1), (&remote, there.1)] {
         let check = json!({"CheckID": "db", "TTL": "1h", "Status": "passing"});
         let db = json!({"Name": "db", "Address": "127.0.0.1", "Port": port, "Check": check});
-        eventually("the agent runs", || cluster[host].try_put("/v1/agent/service/register", &db));
+        agent.put_ok("/v1/agent/service/register", &db);
     }
-    cluster["s1"].wait_for_answer("db.service.dc2.consul A", &["127.0.0.1"]);
+    eventually("the other datacenter answers", || match local.dns_answers("db.service.dc2.consul A") {
+        answers if answers == ["db.service.dc2.consul. 0 A 127.0.0.1"] => Ok(()),
+        other => Err(other),
+    });
     for (instance, change) in [(&here, "fail"), (&there, "pass")] {
-        wait_for_state(&cluster["s1"].http(), instance.1, "ready");
+        wait_for_state(&local.http(), instance.1, "ready");
         let held = HeldConnection::open(([127, 0, 0, 1], port), &instance.0);
-        cluster["s1"].put(&format!("/v1/agent/check/{change}/db"), &Value::Null);
+        local.put_ok(&format!("/v1/agent/check/{change}/db"), &Value::Null);
         held.assert_reset();
     }
 }

@@ -519,25 +519,24 @@ fn values_that_consul_refuses() {
         let got = load_error(text);
         assert!(got.ends_with(expected), "{text}: {got}");
     }
+    let file = tempfile::NamedTempFile::new().unwrap();
     assert_eq!(
-        load_text("data_dir = \"/dev/null\"").unwrap_err().to_string(),
-        "data_dir \"/dev/null\" is not a directory"
+        load_text(&format!("data_dir = {}", json!(file.path()))).unwrap_err().to_string(),
+        format!("data_dir \"{}\" is not a directory", file.path().display())
     );
 }
 
 #[test]
 fn valid_values_apply() {
     let config = load_valid(
-        "server = true bootstrap_expect = 1 client_addr = \"127.0.0.1 ::1\" addresses { http = \"unix:///run/u.sock\" } \
-         ports { serf_wan = -1 dns = 53 } unix_sockets { mode = \"0660\" user = \"12\" } datacenter = \"DC2\" \
+        "server = true bootstrap_expect = 1 client_addr = \"127.0.0.1 ::1\" \
+         ports { serf_wan = -1 dns = 53 } datacenter = \"DC2\" \
          log_file = \"/var/log/x\" log_rotate_bytes = 5 log_rotate_max_files = -1",
     );
     assert!(config.bootstrap && config.agent.bootstrap_expect == 1);
     assert_eq!(config.agent.datacenter, "dc2");
     assert_eq!(config.dns.addrs, ["127.0.0.1:53".parse().unwrap(), "[::1]:53".parse().unwrap()]);
-    assert_eq!(config.http.addrs, [HttpListenAddr::Unix("/run/u.sock".into())]);
     assert_eq!(config.agent.serf_wan_port, None);
-    assert_eq!(config.http.sockets, SocketPermissions { mode: Some(0o660), user: Some(12), group: None });
     let file = config.log.file.unwrap();
     assert_eq!((file.max_bytes, file.max_files, file.max_age), (5, -1, Duration::from_secs(86_400)));
 
@@ -546,6 +545,14 @@ fn valid_values_apply() {
     assert!(config.dns.addrs.is_empty() && config.http.addrs.is_empty());
     assert!(config.warnings.iter().any(|warning| warning.0.contains("even number")));
     assert_eq!(load_valid("bind_addr = \"{{ GetInterfaceIP \\\"eth0\\\" }}\"").agent.advertise.to_string(), "10.0.0.5");
+}
+
+#[test]
+#[cfg(unix)]
+fn unix_sockets_apply() {
+    let config = load_valid(r#"addresses { http = "unix:///run/u.sock" } unix_sockets { mode = "0660" user = "12" }"#);
+    assert_eq!(config.http.addrs, [HttpListenAddr::Unix("/run/u.sock".into())]);
+    assert_eq!(config.http.sockets, SocketPermissions { mode: Some(0o660), user: Some(12), group: None });
 }
 
 #[test]

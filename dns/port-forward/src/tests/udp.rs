@@ -11,6 +11,7 @@ impl TestSocket {
     fn new() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
+        usher_platform::net::allow_large_datagrams(&socket2::SockRef::from(&socket));
         Self(socket)
     }
 
@@ -77,11 +78,14 @@ fn each_client_has_a_session_with_its_own_replies() {
     assert_eq!(fixture.open(), 2);
 }
 
+/// Windows has no forward of UDP on all addresses.
 #[test]
+#[cfg(unix)]
 fn replies_leave_from_the_address_that_the_client_sent_to() {
     let (server, client) = (TestSocket::new(), TestSocket::new());
     let fixture = forward("0.0.0.0:0", "log", options(), vec![server.instance(1)]);
-    for last in [2, 3] {
+    // The loopback interface of other systems has only 127.0.0.1.
+    for last in if cfg!(target_os = "linux") { 1..=3 } else { 1..=1 } {
         let address = SocketAddr::from(([127, 0, 0, last], fixture.address.port()));
         client.send(b"request", address);
         server.send(b"reply", server.expect(b"request"));
