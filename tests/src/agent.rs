@@ -17,6 +17,7 @@ use crate::{
     binary,
     command::{self, Finished, RunOptions},
     dns,
+    environment::{clean_command, run_in},
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, eventually, within},
     ports::{Ports, is_free},
@@ -133,15 +134,15 @@ impl AgentBuilder {
         fs::write(&path, config.to_string()).expect("a file can be written");
         let program = self.binary.as_deref().unwrap_or_else(|| binary::usher());
         let mut command = match self.open_files {
-            None => Command::new(program),
+            None => clean_command(program),
             Some(limit) => {
-                let mut shell = Command::new("/bin/sh");
+                let mut shell = clean_command("/bin/sh");
                 shell.args(["-c", "ulimit -Sn \"$0\" && exec \"$@\"", &limit.to_string()]).arg(program);
                 shell
             }
         };
         command.arg("agent").args(&self.flags).arg(format!("-config-file={}", path.display()));
-        set_environment(&mut command, folder.path());
+        run_in(&mut command, folder.path());
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
         (command, folder, ports)
     }
@@ -236,8 +237,8 @@ impl TestAgent {
 
     /// Runs a CLI command against this agent.
     pub fn cli(&self, words: &[&str]) -> Finished {
-        let mut command = Command::new(binary::usher());
-        set_environment(&mut command, self.folder.path());
+        let mut command = clean_command(binary::usher());
+        run_in(&mut command, self.folder.path());
         command.args(words).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.ports.http));
         command::run(&mut command, &RunOptions::default()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
@@ -338,11 +339,6 @@ impl Drop for TestAgent {
             eprintln!("the end of the output of agent {}:\n{tail}", self.id());
         }
     }
-}
-
-/// Clears the environment, so that the developer's own settings do not affect the command.
-pub(crate) fn set_environment(command: &mut Command, folder: &Path) {
-    command.current_dir(folder).env_clear().env("HOME", folder).env("LANG", "C.UTF-8");
 }
 
 /// Merges `over` into `base`, recursively for objects; `null` removes a key.

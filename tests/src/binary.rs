@@ -5,11 +5,10 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::Command,
     sync::OnceLock,
 };
 
-use crate::workspace;
+use crate::{environment::clean_command, workspace};
 
 /// Environment variable with the path of another binary.
 pub const USHER_BIN: &str = "USHER_BIN";
@@ -28,7 +27,7 @@ pub fn usher() -> &'static Path {
 pub fn is_ours() -> bool {
     static OURS: OnceLock<bool> = OnceLock::new();
     *OURS.get_or_init(|| {
-        let output = Command::new(usher()).arg("version").output().expect("the binary tells its version");
+        let output = clean_command(usher()).arg("version").output().expect("the binary tells its version");
         String::from_utf8_lossy(&output.stdout).starts_with("Usher")
     })
 }

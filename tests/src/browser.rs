@@ -1,12 +1,13 @@
 //! Drives headless Chromium over WebDriver, with a temporary profile.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
+    environment::clean_command,
     http::{HttpClient, Request},
     poll::{MAX_WAIT, eventually, within},
     ports::free_port,
@@ -35,7 +36,7 @@ impl Browser {
     pub fn start() -> Self {
         let profile = tempfile::Builder::new().prefix("usher-browser-").tempdir().expect("a folder can be made");
         let port = free_port();
-        let mut command = Command::new(find_program("chromedriver"));
+        let mut command = clean_command(find_program("chromedriver"));
         command.arg(format!("--port={port}")).env("HOME", profile.path());
         let driver = ChildProcess::spawn(&mut command, &profile.path().join("driver.log")).expect("chromedriver runs");
         let http = HttpClient::local(port);

@@ -7,7 +7,7 @@ use std::{
     ffi::OsString,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
-    process::{Command, ExitStatus},
+    process::ExitStatus,
     thread,
     time::Duration,
 };
@@ -17,8 +17,8 @@ use rand::RngExt as _;
 use tempfile::TempDir;
 
 use crate::{
-    agent::set_environment,
     dns::{self, QuestionOptions},
+    environment::{clean_command, run_in},
     poll::{MAX_WAIT, within},
     ports::{free_port, is_free},
     process::ChildProcess,
@@ -114,9 +114,9 @@ impl DnsFrontend {
     ) -> Result<Self, String> {
         let folder = tempfile::Builder::new().prefix("usher-front-").tempdir().expect("a folder can be made");
         let name = program.file_name().map_or_else(OsString::new, OsString::from).to_string_lossy().into_owned();
-        let mut command = Command::new(program);
+        let mut command = clean_command(program);
         command.args(arrange(&ProgramPlace { folder: folder.path(), address }));
-        set_environment(&mut command, folder.path());
+        run_in(&mut command, folder.path());
         let process = ChildProcess::spawn(&mut command, &folder.path().join("output"));
         let process = process.map_err(|error| format!("cannot run {name}: {error}"))?;
         let mut front = Self { process, address, folder, name };

@@ -9,7 +9,7 @@
 //! last line of `…` allows any further output. Without expected lines nothing is compared, except for `dig +short`.
 //! `cat FILE` of a missing file creates it with the lines shown. Commands that do not end (an agent, a watch) run in a
 //! terminal of their own; a new agent replaces the previous one. Read-only commands are repeated until their output
-//! matches, since earlier changes may take time to take effect.
+//! matches, since earlier changes may take time to take effect. `cargo run -q --` runs the binary under test.
 //!
 //! Four-digit ports from 8000 are replaced by free ones in commands, files and output, so that documents can run in
 //! parallel.
@@ -28,12 +28,12 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::{
-    agent::set_environment,
     binary, code_blocks,
+    environment::{clean_command, run_in},
     poll::{MAX_WAIT, eventually, within},
     ports::free_port,
     process::{ChildProcess, isolate, kill_group, write_script},
-    programs::find_program,
+    programs::{find_program, search_path},
 };
 
 /// Marks the end of a command's output.
@@ -98,7 +98,7 @@ fn is_whole(command: &str) -> bool {
     if command.trim_end().ends_with('\\') {
         return false;
     }
-    let judged = Command::new(find_program("bash")).args(["-n", "-c", command]).output().expect("bash can be run");
+    let judged = clean_command(find_program("bash")).args(["-n", "-c", command]).output().expect("bash can be run");
     !String::from_utf8_lossy(&judged.stderr).contains("unexpected end of file")
 }
 
@@ -132,11 +132,8 @@ impl Terminal {
         fs::create_dir(&bin).expect("a folder can be made");
         write_wrapper(&bin.join("usher"), &config);
         let output = File::create(folder.path().join("output")).expect("a file can be made");
-        let mut command = Command::new(find_program("bash"));
-        set_environment(&mut command, folder.path());
-        let path = std::env::var("PATH").unwrap_or_default();
-        command.env("PATH", format!("{}:{path}", bin.display()));
-        command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", ports[&8500]));
+        let mut command = clean_command(find_program("bash"));
+        surround(&mut command, folder.path(), ports[&8500]);
         let errors = output.try_clone().expect("a file can be shared");
         command.args(["--norc", "--noprofile"]).stdin(Stdio::piped()).stdout(output).stderr(errors);
         let mut shell = isolate(&mut command).spawn().expect("bash can be run");
@@ -153,7 +150,7 @@ impl Terminal {
 
     /// Runs one step and compares its output. Panics if it differs.
     pub fn type_in(&mut self, step: &DocStep) {
-        let command = self.real(&step.command);
+        let command = self.real(&step.command).replace("cargo run -q -- ", "usher ");
         let promised: Vec<String> = step.promised.iter().map(|line| plain(line)).filter(|it| !it.is_empty()).collect();
         let waits = !command.trim_end().ends_with('&');
         if command.starts_with("usher agent") && waits {
@@ -225,8 +222,8 @@ impl Terminal {
     /// Starts a command that does not end, and waits until it has printed the expected lines.
     fn another_terminal(&mut self, command: &str, promised: &[String]) -> ChildProcess {
         self.terminals += 1;
-        let mut shell = Command::new(find_program("bash"));
-        self.surround(&mut shell);
+        let mut shell = clean_command(find_program("bash"));
+        surround(&mut shell, self.folder.path(), self.ports[&8500]);
         shell.args(["--norc", "--noprofile", "-c", &format!("exec {command}")]);
         let output = self.folder.path().join(format!("output{}", self.terminals));
         let process = ChildProcess::spawn(&mut shell, &output).expect("bash can be run");
@@ -240,13 +237,6 @@ impl Terminal {
             }
         });
         process
-    }
-
-    fn surround(&self, command: &mut Command) {
-        set_environment(command, self.folder.path());
-        let path = std::env::var("PATH").unwrap_or_default();
-        command.env("PATH", format!("{}:{path}", self.folder.path().join("bin").display()));
-        command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.ports[&8500]));
     }
 
     fn real(&mut self, text: &str) -> String {
@@ -273,6 +263,12 @@ impl Drop for Terminal {
         kill_group(&self.shell);
         let _ = self.shell.wait();
     }
+}
+
+/// Has a shell run in `folder`, with `usher` in its path and the address of the page's agent.
+fn surround(shell: &mut Command, folder: &Path, http_port: u16) {
+    let path = format!("{}:{}", folder.join("bin").display(), search_path().display());
+    run_in(shell, folder).env("PATH", path).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http_port}"));
 }
 
 /// Writes a wrapper script that runs the binary under test, with free ports for agents.

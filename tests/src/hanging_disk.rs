@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::programs::require_root;
+use crate::{environment::clean_command, programs::require_root};
 
 /// Size of the disk in bytes.
 const SIZE: u64 = 128 * 1024 * 1024;
@@ -24,27 +24,27 @@ impl HangingDisk {
         let image = path.with_extension("ext4");
         fs::create_dir_all(path).expect("a folder can be made");
         File::create(&image).and_then(|file| file.set_len(SIZE)).expect("a file can be made");
-        run(Command::new("mkfs.ext4").arg("-q").arg(&image)).expect("a file system can be made");
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(path)).expect("this test needs a loop device");
+        run(clean_command("mkfs.ext4").arg("-q").arg(&image)).expect("a file system can be made");
+        run(clean_command("mount").args(["-o", "loop"]).arg(&image).arg(path)).expect("this test needs a loop device");
         Self(path.to_path_buf())
     }
 
     /// Lets every write from here on wait.
     pub fn freeze(&self) {
-        run(Command::new("fsfreeze").arg("--freeze").arg(&self.0)).expect("the disk can be frozen");
+        run(clean_command("fsfreeze").arg("--freeze").arg(&self.0)).expect("the disk can be frozen");
     }
 
     /// Lets the writes that wait go on.
     pub fn thaw(&self) {
-        run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.0)).expect("the disk can be thawed");
+        run(clean_command("fsfreeze").arg("--unfreeze").arg(&self.0)).expect("the disk can be thawed");
     }
 }
 
 impl Drop for HangingDisk {
     fn drop(&mut self) {
         // Fails if it is not frozen.
-        let _ = run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.0));
-        let _ = run(Command::new("umount").arg("--lazy").arg(&self.0));
+        let _ = run(clean_command("fsfreeze").arg("--unfreeze").arg(&self.0));
+        let _ = run(clean_command("umount").arg("--lazy").arg(&self.0));
     }
 }
 

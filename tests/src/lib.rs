@@ -8,6 +8,8 @@
 //! [`agent::TestAgent`] ends the process. [`conformance`] replays the recorded cases. [`cluster`] starts several
 //! agents, each on its own address. [`linearizability`] checks the responses that concurrent clients received.
 //!
+//! Every process starts from [`environment::clean_command`], and so inherits nothing from the developer's shell.
+//!
 //! Helpers panic if the environment fails them (no free port, a missing program): a panic is a failed test.
 
 pub mod agent;
@@ -21,10 +23,13 @@ pub mod conformance;
 pub mod dns;
 pub mod dns_frontend;
 pub mod doc_examples;
+pub mod environment;
 pub mod file_tree;
 #[cfg(target_os = "linux")]
 pub mod hanging_disk;
 pub mod http;
+#[cfg(unix)]
+mod inherited_state;
 pub mod linearizability;
 pub mod open_files;
 #[cfg(target_os = "linux")]

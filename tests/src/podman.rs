@@ -6,6 +6,7 @@ use std::{path::Path, process::Command};
 
 use crate::{
     command::{Finished, RunOptions, run},
+    environment::clean_command,
     programs::{find_program, require_root},
 };
 
@@ -27,7 +28,7 @@ impl<'a> Podman<'a> {
 
     /// A `podman` or `buildah` command with the flags that select the store.
     pub fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(find_program(program));
+        let mut command = clean_command(find_program(program));
         command.args(self.flags());
         if program == "podman" {
             command.args(RUNTIME);
@@ -64,7 +65,7 @@ impl Drop for Podman<'_> {
     fn drop(&mut self) {
         // Twice, because the first run leaves a container whose network another one uses.
         for _ in 0..2 {
-            let _gone = Command::new("podman")
+            let _gone = clean_command("podman")
                 .args(self.flags())
                 .args(RUNTIME)
                 .args(["rm", "--all", "--force", "--time", "0"])

@@ -38,11 +38,11 @@ static BASE_LINKS: std::sync::LazyLock<PathBuf> = std::sync::LazyLock::new(|| {
     folder
 });
 
-/// The `PATH` for processes of a test: the test's own, and [`BASE_PROGRAMS`].
+/// The `PATH` for processes of a test: [`BASE_PROGRAMS`], then the test's own for those that need more.
 pub fn search_path() -> OsString {
     let folders = own_path().into_iter();
     #[cfg(unix)]
-    let folders = folders.chain([BASE_LINKS.clone()]);
+    let folders = std::iter::once(BASE_LINKS.clone()).chain(folders);
     env::join_paths(folders).expect("no folder has a colon")
 }
 

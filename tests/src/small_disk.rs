@@ -6,10 +6,10 @@ use std::{
     fs::{self, File},
     io::{ErrorKind, Write as _},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
-use crate::programs::require_root;
+use crate::{environment::clean_command, programs::require_root};
 
 /// Prefix of the mounts' source names; the process id of the test follows.
 const PREFIX: &str = "usher-test-disk-";
@@ -27,7 +27,7 @@ impl SmallDisk {
         unmount_leftovers();
         fs::create_dir_all(path).expect("a folder can be made");
         let (name, size) = (format!("{PREFIX}{}", std::process::id()), format!("size={mebibytes}m"));
-        let mut command = Command::new("mount");
+        let mut command = clean_command("mount");
         command.args(["-t", "tmpfs", "-o", &size, &name]).arg(path).stdin(Stdio::null());
         let output = command.output().expect("mount runs");
         assert!(output.status.success(), "no disk to fill: {}", String::from_utf8_lossy(&output.stderr));
@@ -68,7 +68,7 @@ impl Drop for SmallDisk {
 
 /// Unmounts lazily: processes with open files there keep them.
 fn unmount(path: &Path) {
-    let _ = Command::new("umount").arg("-l").arg(path).stdin(Stdio::null()).output();
+    let _ = clean_command("umount").arg("-l").arg(path).stdin(Stdio::null()).output();
 }
 
 /// Unmounts the disks of tests whose process has ended.

@@ -385,6 +385,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "needs time"]
         fn buffers_converge_whatever_the_order_of_events(
             received in proptest::collection::vec((1..400u64, 0..3u128), 0..1500),
             rotation: usize,

@@ -163,7 +163,6 @@ mod tests {
     use std::{
         io::{self, Read as _},
         os::unix::process::CommandExt as _,
-        process::Command,
         thread,
         time::Duration,
     };
@@ -174,7 +173,7 @@ mod tests {
     fn a_server_that_is_down_refuses_while_another_thread_starts_a_process() {
         let server = silent();
         let (mut forked, notice) = io::pipe().unwrap();
-        let mut command = Command::new("/bin/sh");
+        let mut command = crate::environment::clean_command("/bin/sh");
         let linger = move || {
             rustix::io::write(&notice, b"x")?;
             // As on a busy machine.

@@ -81,7 +81,6 @@ impl CheckScript {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
 
     use super::*;
     use crate::process::isolate;
@@ -89,7 +88,7 @@ mod tests {
     #[test]
     fn does_what_it_is_told() {
         let script = CheckScript::new(PASS);
-        let run = || isolate(&mut Command::new(script.path())).output().unwrap();
+        let run = || isolate(&mut crate::environment::clean_command(script.path())).output().unwrap();
         let ended = run();
         assert_eq!((ended.status.code(), ended.stdout), (Some(0), b"all is well\n".to_vec()));
         script.set(WARN);

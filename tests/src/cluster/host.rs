@@ -12,10 +12,11 @@ use hickory_proto::op::Message;
 use serde_json::{Value, json};
 
 use crate::{
-    agent::{merge, set_environment},
+    agent::merge,
     binary,
     command::{self, Finished, RunOptions},
     dns,
+    environment::{clean_command, run_in},
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, eventually},
     process::{ChildProcess, Signal},
@@ -94,7 +95,7 @@ impl ClusterHost {
     fn command(&self) -> Command {
         let mut command = self.outside();
         command.arg("agent").arg("-config-file").arg(self.write_config());
-        set_environment(&mut command, &self.folder);
+        run_in(&mut command, &self.folder);
         command
     }
 
@@ -119,10 +120,10 @@ impl ClusterHost {
     fn outside(&self) -> Command {
         let program = self.binary.as_deref().unwrap_or_else(|| binary::usher());
         match &self.namespace {
-            None => Command::new(program),
+            None => clean_command(program),
             Some(namespace) => {
                 // `ip netns exec` would copy the mounts of all namespaces for each process.
-                let mut command = Command::new("nsenter");
+                let mut command = clean_command("nsenter");
                 command.arg(format!("--net=/run/netns/{namespace}")).arg(program);
                 command
             }
@@ -356,7 +357,7 @@ impl ClusterHost {
     /// The same with another time limit.
     pub fn cli_within(&self, limit: Duration, words: &[&str]) -> Finished {
         let mut command = self.outside();
-        set_environment(&mut command, &self.folder);
+        run_in(&mut command, &self.folder);
         command.args(words).env("CONSUL_HTTP_ADDR", format!("{}:{HTTP}", self.address));
         let options = RunOptions { timeout: Some(limit), ..RunOptions::default() };
         command::run(&mut command, &options).unwrap_or_else(|error| panic!("{words:?}: {error}"))

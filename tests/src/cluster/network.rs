@@ -13,7 +13,7 @@
 use std::{
     net::Ipv4Addr,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     sync::atomic::{AtomicU32, Ordering},
 };
 
@@ -21,7 +21,10 @@ use rand::RngExt as _;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tempfile::TempDir;
 
-use crate::poll::{MAX_WAIT, within};
+use crate::{
+    environment::clean_command,
+    poll::{MAX_WAIT, within},
+};
 
 /// Prefix of the names of namespaces and bridges.
 const PREFIX: &str = "ut";
@@ -124,7 +127,7 @@ impl NamespaceNetwork {
         let switch = switch.to_str().ok_or("a folder without a name")?;
         // Both programs end when their standard input closes, so they end with the test.
         let start = |program: &str, words: &[&str]| {
-            let mut command = Command::new(program);
+            let mut command = clean_command(program);
             command.args(words).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
             command.spawn().map_err(|error| format!("cannot run {program}: {error}"))
         };
@@ -287,7 +290,7 @@ pub(super) fn run(program: &str, words: &[&str]) -> Result<(), String> {
 }
 
 pub(super) fn output(program: &str, words: &[&str]) -> Result<String, String> {
-    let output = Command::new(program)
+    let output = clean_command(program)
         .args(words)
         .stdin(Stdio::null())
         .output()

@@ -4,7 +4,6 @@ use std::{
     collections::{BTreeMap, HashMap},
     fs,
     path::{Path, PathBuf},
-    process::Command,
     sync::atomic::{AtomicUsize, Ordering},
     time::{Duration, Instant},
 };
@@ -21,6 +20,7 @@ use super::{
 };
 use crate::{
     binary::is_ours,
+    environment::clean_command,
     http::{HttpClient, Request},
     poll::within,
     ports::free_port,
@@ -234,14 +234,14 @@ impl Sandbox {
     }
 
     fn launch(&mut self, case: &RecordedCase) -> anyhow::Result<()> {
-        let mut command = Command::new(&self.binary);
+        let mut command = clean_command(&self.binary);
         command.args(["agent", "-dev"]).arg(format!("-config-file={}", self.config_path().display()));
         if case.fixtures.dns_upstream.is_some() && is_ours() {
             // The recorded TTLs are those of the recursor. Cached records would have lower ones.
             command.args(["-hcl", "dns_config { recursor_cache_size = 0 }"]);
         }
         command.args(case.agent_args.iter().map(|flag| self.bindings.text(flag)));
-        command.current_dir(self.folder()).env_clear().envs(self.environment()).env_remove(ADDR);
+        command.current_dir(self.folder()).envs(self.environment()).env_remove(ADDR);
         let process = ChildProcess::spawn(&mut command, &self.folder().join("agent.log"));
         self.process = Some(process.with_context(|| format!("cannot run {}", self.binary.display()))?);
         Ok(())
@@ -353,9 +353,7 @@ impl Sandbox {
     /// The complete environment of a command.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         vec![
-            ("PATH", crate::programs::search_path().to_string_lossy().into_owned()),
             ("HOME", self.folder().display().to_string()),
-            ("LANG", "C.UTF-8".to_owned()),
             (ADDR, format!("127.0.0.1:{}", self.port("http"))),
             // The recordings are of Consul 1.8.
             ("USHER_COMPAT", "1.8".to_owned()),

@@ -13,13 +13,10 @@ use std::{
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process, kill_process_group};
 
-use crate::programs::search_path;
+use crate::environment::clean_command;
 
-/// Puts the command into its own process group. Unless it has a `PATH` of its own, it gets [`search_path`].
+/// Puts the command into its own process group.
 pub fn separate(command: &mut Command) -> &mut Command {
-    if !command.get_envs().any(|(name, _)| name == "PATH") {
-        command.env("PATH", search_path());
-    }
     command.process_group(0)
 }
 
@@ -61,7 +58,7 @@ pub fn is_running(id: u32) -> bool {
     if cfg!(target_os = "linux") {
         return fs::read_to_string(format!("/proc/{id}/stat")).is_ok_and(|status| !status.contains(") Z "));
     }
-    let listed = Command::new("/bin/ps").args(["-o", "stat=", "-p", &id.to_string()]).output().expect("ps runs");
+    let listed = clean_command("/bin/ps").args(["-o", "stat=", "-p", &id.to_string()]).output().expect("ps runs");
     listed.status.success() && !listed.stdout.trim_ascii().starts_with(b"Z")
 }
 

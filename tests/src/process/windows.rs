@@ -1,7 +1,6 @@
 //! In place of process groups and signals. Tests that send a signal are compiled here, and left out by `cfg(unix)`.
 
 use std::{
-    env,
     os::windows::io::AsRawHandle as _,
     path::Path,
     process::{Child, Command, ExitStatus},
@@ -24,10 +23,8 @@ pub enum Signal {
     USR2,
 }
 
-/// Gives the command the variables without which no program finds the system.
 pub fn separate(command: &mut Command) -> &mut Command {
     command
-        .envs(["SystemRoot", "COMSPEC", "PATH", "TEMP"].into_iter().filter_map(|name| Some((name, env::var_os(name)?))))
 }
 
 pub fn isolate(command: &mut Command) -> &mut Command {

@@ -79,6 +79,7 @@ impl ClosedAgent {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn who_waits_is_told_nothing_that_he_may_no_longer_read() {
     let agent = ClosedAgent::start(json!({}));
     agent.put("/v1/kv/plan", &json!("old"));

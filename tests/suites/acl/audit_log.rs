@@ -1,12 +1,13 @@
 //! The audit log and its settings: the file, its permissions, and changes by a reload.
 
-use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
+use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::PermissionsExt as _, path::Path};
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     command::{self, RunOptions},
+    environment::clean_command,
     http::Request,
     poll::eventually,
     ports::Ports,
@@ -146,7 +147,7 @@ fn dns_updates_are_recorded() {
     let update = "zone consul\nupdate add laptop.node.consul 60 A 10.77.0.20\nsend\n";
     let stdin = format!("server 127.0.0.1 {}\n{update}", agent.ports.dns).into_bytes();
     let ended =
-        command::run(Command::new(&nsupdate).arg("-v"), &RunOptions { stdin: stdin.clone(), ..RunOptions::default() })
+        command::run(clean_command(&nsupdate).arg("-v"), &RunOptions { stdin: stdin.clone(), ..RunOptions::default() })
             .unwrap();
     assert_eq!(ended.code, 0, "{}", ended.err());
     let event = wait_for_event(&log, "UPDATE laptop NOERROR");
@@ -154,7 +155,7 @@ fn dns_updates_are_recorded() {
 
     // Over UDP only signed updates are taken.
     let unsigned = RunOptions { stdin: stdin.clone(), ..RunOptions::default() };
-    let refused = command::run(&mut Command::new(&nsupdate), &unsigned).unwrap();
+    let refused = command::run(&mut clean_command(&nsupdate), &unsigned).unwrap();
     assert_ne!(refused.code, 0, "{refused:?}");
     let event = wait_for_event(&log, "UPDATE laptop.node.consul. REFUSED");
     assert_eq!(event["request"]["remote_addr"], "127.0.0.1");

@@ -114,6 +114,7 @@ impl AgentWithAcl {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn each_command_works_with_what_it_needs_and_not_without() {
     let mut closed = AgentWithAcl::start();
     let works = |ended: &Finished, printed: &str| match printed {

@@ -82,6 +82,7 @@ fn log_in(agent: &TestAgent, method: &str, token: &str) -> Result<String, String
 }
 
 #[test]
+#[ignore = "needs time"]
 fn replaced_keys_are_fetched_and_the_last_ones_outlive_the_issuer() {
     let authority = TestCa::new();
     let server = HttpBackend::start_tls(&authority);

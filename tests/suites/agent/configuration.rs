@@ -4,7 +4,6 @@ use std::{
     fs,
     net::{TcpListener, TcpStream},
     path::Path,
-    process::Command,
 };
 
 use serde_json::{Value, json};
@@ -12,6 +11,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     command::{RunOptions, run},
+    environment::clean_command,
     poll::eventually,
     process::Signal,
     programs::{find_program, require_root},
@@ -90,7 +90,7 @@ fn a_value_is_stored_as_it_is_and_its_mark_is_told_of() {
 /// Runs a shell script as root in a new, empty network namespace.
 fn in_a_network(script: &str, arguments: &[&str], input: &str) -> String {
     require_root();
-    let mut command = Command::new(find_program("unshare"));
+    let mut command = clean_command(find_program("unshare"));
     command.args(["-n", "sh", "-euc", script, "sh"]).args(arguments);
     let ended = run(&mut command, &RunOptions { stdin: input.into(), ..RunOptions::default() }).unwrap();
     assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());

@@ -1,6 +1,6 @@
 //! Service definition files: an error in one does not affect the others, and every ignored definition is reported.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -8,6 +8,7 @@ use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
     command::{Finished, RunOptions, run},
+    environment::clean_command,
 };
 
 fn folder(files: &[(&str, &str)]) -> TempDir {
@@ -19,7 +20,7 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
 }
 
 fn validate(folder: &Path) -> Finished {
-    run(Command::new(usher()).arg("validate").arg(folder), &RunOptions::default()).unwrap()
+    run(clean_command(usher()).arg("validate").arg(folder), &RunOptions::default()).unwrap()
 }
 
 fn with(folder: &Path) -> AgentBuilder {

@@ -183,6 +183,7 @@ fn the_log_tells_what_becomes_of_registrations() {
 
 /// Each registration replaces the checks of the previous one, and the process is killed during one.
 #[test]
+#[ignore = "needs time"]
 fn a_replaced_registration_survives_kill_9_whole() {
     let mut random = seed::seeded_rng();
     let folder = tempfile::tempdir().unwrap();

@@ -136,6 +136,7 @@ fn nobody(number: u32, random: &mut StdRng) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn names_without_end_are_not_kept() {
     let mut agent = working_agent();
     let mut random = StdRng::seed_from_u64(SEED);

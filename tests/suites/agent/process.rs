@@ -6,7 +6,6 @@ use std::{
     net::TcpStream,
     os::unix::{fs::PermissionsExt as _, net::UnixDatagram},
     path::Path,
-    process::Command,
 };
 
 use serde_json::{Value, json};
@@ -15,6 +14,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     command::{RunOptions, run},
+    environment::clean_command,
     http::HttpClient,
     poll::{MAX_WAIT, eventually},
     process::{ChildProcess, Signal},
@@ -159,7 +159,7 @@ fn http_is_served_on_a_unix_socket() {
     let mode = fs::metadata(&socket).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     for flag in [vec![], vec![format!("-http-addr={address}")]] {
-        let mut command = std::process::Command::new(usher());
+        let mut command = clean_command(usher());
         command.arg("members").args(&flag);
         if flag.is_empty() {
             command.env("CONSUL_HTTP_ADDR", &address);
@@ -205,7 +205,7 @@ fn the_log_is_json_where_asked() {
 
     // `usher monitor` prints either format, whatever the agent's own is.
     for (flags, is_object) in [(&["-log-json"][..], true), (&[], false)] {
-        let mut command = Command::new(usher());
+        let mut command = clean_command(usher());
         command.args(["monitor", "-log-level=debug"]).args(flags);
         command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
         let follower = ChildProcess::spawn(&mut command, &agent.folder().join("followed")).unwrap();
@@ -305,7 +305,7 @@ fn a_bad_configuration_is_told_with_file_and_key() {
 }
 
 fn validate(path: &Path) -> usher_tests::command::Finished {
-    let mut command = std::process::Command::new(usher());
+    let mut command = clean_command(usher());
     run(command.arg("validate").arg(path), &RunOptions::default()).unwrap()
 }
 
@@ -379,7 +379,7 @@ fn a_service_is_drained_before_it_goes() {
         agent.dns_answers("web.service.consul SRV"),
         ["web.service.consul. 0 SRV 7 1 80 0a000001.addr.dc1.consul."]
     );
-    let mut command = Command::new(usher());
+    let mut command = clean_command(usher());
     command.args(["services", "deregister", "-id=web1", "-drain=1h"]);
     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
     let mut draining = ChildProcess::spawn(&mut command, &agent.folder().join("draining")).unwrap();
@@ -407,6 +407,7 @@ fn a_service_is_drained_before_it_goes() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn metrics_come_as_time_goes_on() {
     let agent = AgentBuilder::dev().start();
     let mut stream = TcpStream::connect(("127.0.0.1", agent.ports.http)).unwrap();

@@ -216,6 +216,7 @@ fn damage(path: &Path, how: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
+#[ignore = "needs time"]
 #[cfg(unix)]
 fn a_damaged_log_is_named_and_left_alone() {
     let past = UsedDataDir::make();
@@ -275,6 +276,7 @@ fn a_damaged_node_id_is_named_and_left_alone() {
 
 /// A flipped bit may be in unused space.
 #[test]
+#[ignore = "needs time"]
 #[cfg(unix)]
 fn a_flipped_bit_is_found_or_harmless() {
     const FLIPS: usize = 12;

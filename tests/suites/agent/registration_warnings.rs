@@ -1,7 +1,7 @@
 //! Names, addresses and ports that DNS cannot answer as they are meant: they are registered, with a warning for whoever
 //! registers them.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use serde_json::{Value, json};
 use usher_tests::{
@@ -9,6 +9,7 @@ use usher_tests::{
     binary::usher,
     cluster::TestCluster,
     command::{RunOptions, run},
+    environment::clean_command,
     poll::eventually,
 };
 
@@ -82,7 +83,7 @@ fn files_are_named_in_warnings() {
     let file = folder.path().join("web.json");
     fs::write(&file, json!({"data_dir": "/nowhere", "bind_addr": "127.0.0.1", "services": services}).to_string())
         .unwrap();
-    let validated = run(Command::new(usher()).arg("validate").arg(&file), &RunOptions::default()).unwrap();
+    let validated = run(clean_command(usher()).arg("validate").arg(&file), &RunOptions::default()).unwrap();
     assert_eq!(validated.code, 0, "{validated:?}");
     let expected = ["web.json: Service port is not 0 to 65535", "web.json: Service address is a URL"];
     assert!(expected.iter().all(|warning| validated.err().contains(warning)), "{}", validated.err());

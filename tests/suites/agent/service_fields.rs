@@ -1,6 +1,6 @@
 //! A service with every field of the table set, to seeded values, through every way into an agent and out of it.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Map, Value, json};
@@ -9,6 +9,7 @@ use usher_syntax::schema::key::ValueType;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary,
+    environment::clean_command,
     poll::eventually,
     process::ChildProcess,
 };
@@ -117,7 +118,7 @@ fn no_field_is_lost_on_any_way() {
 
     let [mirror, restored] =
         ["mirror", "restored"].map(|name| AgentBuilder::dev().config(json!({"node_name": name})).start());
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     command.args(["follow", &format!("http://127.0.0.1:{}", agent.ports.http)]);
     command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", mirror.ports.http));
     let _following = ChildProcess::spawn(&mut command, &mirror.folder().join("following")).unwrap();

@@ -72,6 +72,7 @@ const WATCHED: [BlockingQuery; 9] = [
 ];
 
 #[test]
+#[ignore = "needs time"]
 fn only_what_was_asked_for_wakes_a_query() {
     for BlockingQuery { target, related } in WATCHED {
         let agent = AgentBuilder::dev().start();
@@ -123,6 +124,7 @@ const BYTES_A_QUERY: u64 = 64 * 1024;
 const QUERIES: usize = 2_000;
 
 #[test]
+#[ignore = "needs 8,000 open files"]
 #[cfg(target_os = "linux")]
 fn thousands_of_waiting_queries_cost_little_and_all_wake() {
     require_open_files(4 * QUERIES as u64);

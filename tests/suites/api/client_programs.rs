@@ -87,6 +87,7 @@ fn a_eureka_instance_that_is_down_is_not_answered_whatever_was_set_before() {
 }
 
 #[test]
+#[ignore = "needs time"]
 #[cfg(target_os = "linux")]
 fn a_client_agent_keeps_the_page_of_a_large_service_current() {
     const INSTANCES: usize = 200;

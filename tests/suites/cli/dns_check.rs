@@ -1,11 +1,10 @@
 //! `usher dns check` leads to a name that programs resolve: its commands are run as it prints them, in namespaces with their
 //! own network and `/etc`.
 
-use std::process::Command;
-
 use usher_tests::{
     binary::usher,
     command::{RunOptions, run},
+    environment::clean_command,
     programs::{find_program, require_root},
 };
 
@@ -39,7 +38,7 @@ fn leads_to_the_name(script: &str) {
     require_root();
     let folder = tempfile::tempdir().unwrap();
     let script = format!("{HOST}{script}\nfollow\nusher dns check web\ngetent ahostsv4 web.service.consul");
-    let mut command = Command::new(find_program("unshare"));
+    let mut command = clean_command(find_program("unshare"));
     command.args(["-nm", "sh", "-euc", &script, "sh"]).arg(folder.path()).arg(usher());
     let ended = run(&mut command, &RunOptions::default()).unwrap();
     assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use usher_tests::agent::AgentBuilder;
+use usher_tests::{agent::AgentBuilder, environment::clean_command};
 
 #[test]
 fn an_agent_for_development_says_what_comes_next() {
@@ -100,8 +100,6 @@ fn a_reload_names_what_has_changed() {
 #[cfg(target_os = "linux")]
 #[ignore = "needs script"]
 fn a_terminal_gets_colours_and_signs_of_life() {
-    use std::process::Command;
-
     use usher_tests::{
         binary::usher,
         poll::eventually,
@@ -112,7 +110,7 @@ fn a_terminal_gets_colours_and_signs_of_life() {
     let mut agent = AgentBuilder::dev().start();
     let (log, address) = (agent.folder().join("terminal"), format!("127.0.0.1:{}", agent.ports.http));
     let shows = |no_colour: &str, expected: &str| {
-        let mut command = Command::new(find_program("script"));
+        let mut command = clean_command(find_program("script"));
         command.args(["-qfc", "\"$USHER\" members", "/dev/null"]).env("USHER", usher()).env("SHELL", "/bin/sh");
         command.env("USHER_HTTP_ADDR", &address).env("TERM", "xterm").env("NO_COLOR", no_colour);
         let terminal = ChildProcess::spawn(&mut command, &log).unwrap();

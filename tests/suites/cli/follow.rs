@@ -1,17 +1,18 @@
 //! `usher follow` between two agents. Usher has Consul's API, so one of them stands in for Consul.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
+    environment::clean_command,
     poll::eventually,
     process::ChildProcess,
 };
 
 fn follow(consul: &TestAgent, agent: &TestAgent, flags: &[&str], log: &Path) -> ChildProcess {
-    let mut command = Command::new(usher());
+    let mut command = clean_command(usher());
     command.arg("follow").args(flags).arg(format!("http://127.0.0.1:{}", consul.ports.http));
     command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
     ChildProcess::spawn(&mut command, log).unwrap()

@@ -1,7 +1,7 @@
 //! Commands with difficult input: line ends in variables and base64, escape sequences in names, and legitimately empty
 //! responses.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::json;
@@ -10,13 +10,14 @@ use usher_tests::{
     binary::usher,
     cluster::{HostRole, TestCluster},
     command::{RunOptions, run},
+    environment::clean_command,
     http::Request,
 };
 
 #[test]
 fn line_ends_behind_variables_do_not_count() {
     let agent = AgentBuilder::dev().start();
-    let mut command = Command::new(usher());
+    let mut command = clean_command(usher());
     command.args(["catalog", "services"]).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}\r\n", agent.ports.http));
     let ended = run(command.env("CONSUL_HTTP_TOKEN", "11111111-2222-3333-4444-555555555555\n"), &RunOptions::default());
     let ended = ended.unwrap();

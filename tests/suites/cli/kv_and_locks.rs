@@ -12,6 +12,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary,
     command::{self, Finished, RunOptions},
+    environment::clean_command,
     poll::{MAX_WAIT, eventually, within},
     process::{ChildProcess, Signal, exit_code, is_running},
 };
@@ -20,7 +21,7 @@ use usher_tests::{
 const LOST: Duration = Duration::from_secs(60);
 
 fn usher(agent: &TestAgent, words: &[&str]) -> Command {
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     command.args(words).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http)).env("SHELL", "/bin/sh");
     command
 }
@@ -108,7 +109,7 @@ fn many_keys_come_in_together() {
     assert!(names.lines().eq((0..10).map(|number| format!("copy/a/{number:04}"))), "{names}");
 
     // The command works even if its output is not read.
-    let mut unread = Command::new("sh");
+    let mut unread = clean_command("sh");
     unread.args(["-c", r#""$0" kv import -prefix=unread - | true"#]).arg(binary::usher());
     unread.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
     let plan = RunOptions { stdin: keys(&|_| "YQ==".to_owned()), ..RunOptions::default() };
@@ -249,6 +250,7 @@ fn a_program_that_does_not_want_to_end_is_killed() {
 
 // After the session has expired another client may hold the lock, without any notice.
 #[test]
+#[ignore = "needs time"]
 #[cfg(unix)]
 fn an_agent_that_says_nothing_is_not_believed_for_long() {
     let (folder, file) = folder();

@@ -3,7 +3,6 @@
 use std::{
     io::{BufRead as _, BufReader, Write as _},
     net::{TcpListener, TcpStream},
-    process::Command,
     sync::{Arc, Mutex},
     thread,
     time::Duration,
@@ -13,6 +12,7 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
+    environment::clean_command,
     poll::eventually,
     process::ChildProcess,
 };
@@ -85,7 +85,7 @@ fn container(network: &str, address: &str, is_restarting: bool) -> Value {
 }
 
 fn registrar(agent: &TestAgent, engine: &str, flags: &[&str]) -> ChildProcess {
-    let mut command = Command::new(usher());
+    let mut command = clean_command(usher());
     command.args(["registrar", "docker", "-docker", engine]).args(flags);
     command.arg(format!("-http-addr=127.0.0.1:{}", agent.ports.http));
     ChildProcess::spawn(&mut command, &agent.folder().join("registrar")).unwrap()

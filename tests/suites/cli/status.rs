@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    environment::clean_command,
     poll::eventually,
 };
 
@@ -83,7 +84,7 @@ fn a_flapping_check_is_shown_while_it_passes() {
 fn watching_prints_each_change() {
     let agent = AgentBuilder::dev().start();
     register(&agent, "web", "w1");
-    let mut command = std::process::Command::new(usher_tests::binary::usher());
+    let mut command = clean_command(usher_tests::binary::usher());
     command.args(["status", "-watch", &format!("-http-addr=127.0.0.1:{}", agent.ports.http)]);
     let watch = usher_tests::process::ChildProcess::spawn(&mut command, &agent.folder().join("watch")).unwrap();
     let wait_for =

@@ -6,7 +6,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use serde_json::{Value, json};
@@ -17,6 +16,7 @@ use usher_tests::{
         tls::TestCa,
     },
     binary,
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
     process::{ChildProcess, Signal, is_running},
 };
@@ -366,7 +366,7 @@ fn the_command_runs_a_command_at_every_change() {
     let (folder, [file, ids]) = files();
     let agent = AgentBuilder::dev().start();
     let watch = |words: &[&str]| {
-        let mut command = Command::new(binary::usher());
+        let mut command = clean_command(binary::usher());
         command.args(["watch", "-type=service", "-service=web"]).args(words);
         command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http)).env("SHELL", "/bin/sh");
         ChildProcess::spawn(&mut command, &folder.path().join("output")).unwrap()
@@ -394,7 +394,7 @@ fn the_command_outlasts_its_agent() {
     let builder = AgentBuilder::dev();
     let mut agent = builder.start();
     register(&agent, "filler", "filler");
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     let line = format!("echo \"$CONSUL_INDEX $(cat)\" >> {}", file.display());
     command.args(["watch", "-type=service", "-service=web", &line]).env("SHELL", "/bin/sh");
     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));

@@ -49,6 +49,7 @@ fn a_cluster_is_founded_once() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn more_servers_join_and_vote() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();

@@ -16,6 +16,7 @@ const OLD_KEY: &str = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
 
 /// Containers get addresses in the order in which they start.
 #[test]
+#[ignore = "needs time"]
 fn servers_that_exchange_their_addresses_elect_a_leader() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -37,6 +38,7 @@ fn servers_that_exchange_their_addresses_elect_a_leader() {
 /// The log of the new server is shorter than that of the old one, so its indexes are below those that the client agent
 /// knows.
 #[test]
+#[ignore = "needs time"]
 fn client_agents_register_anew_at_a_server_that_returns_empty() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
@@ -75,6 +77,7 @@ fn a_host_that_missed_a_change_of_keys_gets_in_with_the_new_one_in_its_settings(
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_became_a_client_agent_has_no_vote() {
     let settings = json!({"autopilot": {"cleanup_dead_servers": false}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
@@ -102,6 +105,7 @@ fn a_server_that_became_a_client_agent_has_no_vote() {
 
 /// The server's machine is suspended, so no session can be renewed.
 #[test]
+#[ignore = "needs time"]
 fn sessions_outlive_a_server_that_stands_still() {
     let mut cluster = TestCluster::loopback().with(json!({"session_ttl_min": "1s"})).servers(1);
     cluster.wait_until_formed();

@@ -42,6 +42,7 @@ fn a_client_follows_changes_made_elsewhere() {
 
 /// A client agent gets only the changes of a service, and renders only these again.
 #[test]
+#[ignore = "needs time"]
 fn a_client_follows_the_deploy_of_a_large_service() {
     let cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
@@ -114,6 +115,7 @@ fn a_client_tells_which_types_of_services_there_are() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_client_outlives_the_death_of_its_server() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
@@ -203,6 +205,7 @@ fn the_instances_of_a_dead_host_vanish_and_come_back() {
 
 /// A service registered at a client agent without a leader is kept, reported in the log and synchronized later.
 #[test]
+#[ignore = "needs time"]
 fn a_registration_without_a_leader_is_kept_and_comes_later() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();

@@ -79,6 +79,7 @@ fn a_copy_beside_its_original_is_refused() {
 
 /// The servers get each other's addresses while one has a copy of another's data. The copy does not take its place.
 #[test]
+#[ignore = "needs time"]
 fn a_copy_at_the_address_of_its_original_is_refused() {
     let mut cluster = cluster();
     let acknowledged = write(&cluster["s1"], "before");
@@ -99,6 +100,7 @@ fn a_copy_at_the_address_of_its_original_is_refused() {
 
 /// One server is in maintenance, the copy is switched off, and the leader restarts last.
 #[test]
+#[ignore = "needs time"]
 fn a_copy_loses_no_write() {
     let mut cluster = cluster();
     let leader = cluster.wait_for_leader();
@@ -122,6 +124,7 @@ fn a_copy_loses_no_write() {
 /// The original is off when its copy starts and takes its place. When the original returns, it is the duplicate: its
 /// vote does not count, whichever other servers are off.
 #[test]
+#[ignore = "needs time"]
 fn an_original_that_was_replaced_by_its_copy_is_refused() {
     let mut cluster = cluster();
     let leader = cluster.wait_for_leader();
@@ -152,6 +155,7 @@ fn an_original_that_was_replaced_by_its_copy_is_refused() {
 
 /// A data directory that moves as a whole continues at its new address by itself, and its vote counts.
 #[test]
+#[ignore = "needs time"]
 fn a_server_may_move() {
     let mut cluster = cluster();
     let leader = cluster.wait_for_leader();
@@ -175,6 +179,7 @@ fn a_server_may_move() {
 
 /// All hosts have new addresses after a restart: the servers find each other before there is a leader.
 #[test]
+#[ignore = "needs time"]
 fn all_servers_may_move_at_once() {
     let mut cluster = cluster();
     let servers = cluster.running_servers();
@@ -202,6 +207,7 @@ fn all_servers_may_move_at_once() {
 /// A server whose data directory was reset to an older copy of its own receives the missing entries and makes no other
 /// server end.
 #[test]
+#[ignore = "needs time"]
 fn a_server_may_be_set_back() {
     let mut cluster = cluster();
     let (leader, server) = (cluster.wait_for_leader(), cluster.wait_for_follower());

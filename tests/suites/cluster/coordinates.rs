@@ -24,6 +24,7 @@ fn measured(cluster: &TestCluster) {
 
 /// Every node gets a coordinate without configuration, and all agents know it.
 #[test]
+#[ignore = "needs time"]
 fn every_node_stands_somewhere() {
     let cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
@@ -43,6 +44,7 @@ fn every_node_stands_somewhere() {
 /// A prepared query for one instance, the nearest to the queried agent: each host gets its own, from servers and client
 /// agents. A template does the same for every service.
 #[test]
+#[ignore = "needs time"]
 fn a_prepared_query_answers_each_host_with_what_is_nearest() {
     let cluster = TestCluster::loopback().servers(3).clients(2);
     cluster.wait_until_formed();

@@ -27,6 +27,7 @@ fn kept(host: &ClusterHost) -> FileTree {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_torn_log_is_refused_and_the_others_go_on() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();

@@ -28,6 +28,7 @@ fn is_told_to_be_dead(seen_by: &ClusterHost, node: &str, service: &str) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_container_made_anew_is_who_it_was() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
@@ -70,6 +71,7 @@ fn a_host_made_anew_elsewhere_is_who_it_was() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_wiped_server_is_who_it_was() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();

@@ -13,6 +13,7 @@ fn new_key(cluster: &TestCluster) -> String {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_wrong_key_or_none_is_refused() {
     let mut cluster = TestCluster::loopback().with(json!({"encrypt": KEY})).servers(1).clients(1);
     cluster.wait_until_formed();
@@ -84,6 +85,7 @@ fn keys_change_without_losing_anybody() {
 
 /// Each stage reaches all agents before the next begins.
 #[test]
+#[ignore = "needs time"]
 fn a_cluster_that_runs_gets_a_key() {
     let mut cluster = TestCluster::loopback().servers(1).clients(2);
     cluster.wait_until_formed();

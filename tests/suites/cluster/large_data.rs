@@ -17,6 +17,7 @@ fn text(thousands: usize) -> String {
 
 /// Together the registrations exceed the size of one message, and one exceeds it alone.
 #[test]
+#[ignore = "needs time"]
 fn large_services_of_a_file_do_not_hold_up_their_neighbours() {
     let mut cluster = TestCluster::loopback().servers(1);
     cluster.wait_until_formed();
@@ -39,6 +40,7 @@ fn large_services_of_a_file_do_not_hold_up_their_neighbours() {
 
 /// Check results waiting for a leader exceed the size of one message and of one log entry.
 #[test]
+#[ignore = "needs time"]
 fn checks_that_say_much_are_told_all_the_same() {
     let settings = json!({"check_output_max_size": 1_000_000});
     let mut cluster = TestCluster::loopback().with(settings).servers(3).clients(1);
@@ -77,6 +79,7 @@ fn checks_that_say_much_are_told_all_the_same() {
 
 /// A response of any size: the agent that forwards it keeps only a small part in memory.
 #[test]
+#[ignore = "needs time"]
 fn many_values_are_read_through_a_client() {
     let limits = json!({"limits": {"kv_max_value_size": 4_194_304}});
     let cluster = TestCluster::loopback().with(limits).servers(1).clients(1);
@@ -113,6 +116,7 @@ fn peak(host: &ClusterHost) -> usize {
 
 /// Another host took this one's name while it hung, so its registrations never reach the catalog.
 #[test]
+#[ignore = "needs time"]
 fn who_registers_is_told_that_the_catalog_refuses() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();

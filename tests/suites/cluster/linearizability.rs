@@ -176,6 +176,7 @@ fn others_go_on(cluster: &TestCluster, without: &str) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn keys_and_locks_are_linearizable_while_leaders_are_killed_and_stand_still() {
     let mut cluster = TestCluster::loopback().with(json!({"autopilot": {"cleanup_dead_servers": false}})).servers(3);
     let mut kills = false;

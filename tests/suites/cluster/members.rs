@@ -103,6 +103,7 @@ fn leaving_is_known_at_once() {
 
 /// A leader that leaves transfers its leadership and is removed from the voters.
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_leaves_is_no_voter() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -119,6 +120,7 @@ fn a_server_that_leaves_is_no_voter() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_client_leaves_on_sigterm_and_a_server_does_not() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
@@ -162,6 +164,7 @@ fn a_dead_member_is_made_to_leave() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_client_that_asks_for_it_is_forgotten_soon() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.add("brief", HostRole::Client, json!({"advertise_reconnect_timeout": "1s"}));

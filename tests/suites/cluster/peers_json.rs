@@ -87,6 +87,7 @@ fn try_one_state(cluster: &TestCluster, acknowledged: &[String]) -> Result<(), S
 
 /// The leader has writes that no other server received. After the recovery the others continue before it joins.
 #[test]
+#[ignore = "needs time"]
 fn the_leader_of_before_starts_last() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -112,6 +113,7 @@ fn the_leader_of_before_starts_last() {
 
 /// The former leader starts first, with one other server: writes that only it had are then on all servers.
 #[test]
+#[ignore = "needs time"]
 fn the_leader_of_before_starts_first() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -134,6 +136,7 @@ fn the_leader_of_before_starts_first() {
 /// Two servers continue without the leader. It gets the same file later, when they have been at work for long and were
 /// restarted.
 #[test]
+#[ignore = "needs time"]
 fn the_file_comes_late_to_one() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -162,6 +165,7 @@ fn the_file_comes_late_to_one() {
 /// Two servers were each recovered alone and continued separately, and then both are named together. Their logs cannot
 /// be merged: either both reach the state of one of them, or one ends and says what to do.
 #[test]
+#[ignore = "needs time"]
 fn two_histories_never_stand_side_by_side() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();

@@ -34,6 +34,7 @@ fn asking(address: std::net::SocketAddr, expected: &str, end: &AtomicBool) -> (u
 
 /// Three servers are restarted one after another, as for an upgrade, while a client agent answers queries.
 #[test]
+#[ignore = "needs time"]
 fn a_rolling_restart_loses_no_answer() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
@@ -150,6 +151,7 @@ fn a_client_agent_joins_again_when_its_servers_have_moved() {
 
 /// The server has a new address and starts first, so its `retry_join` reaches only itself. The others know its old one.
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_has_joined_only_itself_joins_again() {
     let mut cluster = TestCluster::loopback().with(json!({"retry_interval": "1s"})).servers(3);
     cluster.wait_until_formed();

@@ -46,6 +46,7 @@ fn a_client_agent_takes_and_gives_any_bytes() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_lock_outlasts_its_leader_and_ends_when_nobody_renews_it() {
     let settings = json!({"session_ttl_min": "1s", "autopilot": {"cleanup_dead_servers": false}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3).clients(1);

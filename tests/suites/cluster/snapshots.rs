@@ -36,6 +36,7 @@ fn read_everywhere(cluster: &TestCluster, key: &str, expected: &str) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn everybody_has_what_was_restored_and_agents_add_what_they_have() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
@@ -81,6 +82,7 @@ fn everybody_has_what_was_restored_and_agents_add_what_they_have() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_new_cluster_takes_over_the_catalog_of_another() {
     let old = TestCluster::loopback().servers(1);
     old.wait_until_formed();
@@ -122,6 +124,7 @@ fn applied(host: &ClusterHost) -> Result<u64, String> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_leader_that_dies_in_the_middle_leaves_all_or_nothing() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();

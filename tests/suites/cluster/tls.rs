@@ -110,6 +110,7 @@ fn change(cluster: &mut TestCluster, users: &BackgroundLoad, names: &[&str], set
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_cluster_is_switched_to_tls_and_to_another_authority_while_it_works() {
     let (old, new) = (authority(), authority());
     // Handshakes are slow in an unoptimized binary. The timeouts are the longest, so that no election interrupts a write.

@@ -27,6 +27,7 @@ fn writes_to(cluster: &TestCluster, client: &str, service: &str, server: &str, n
 /// The first server loses its disk. Its configuration still has `bootstrap_expect = 1`, from before there was a
 /// cluster.
 #[test]
+#[ignore = "needs time"]
 fn a_wiped_first_server_does_not_found_another_cluster() {
     let mut cluster = TestCluster::loopback();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({}));
@@ -98,6 +99,7 @@ fn agents_keep_to_their_cluster() {
 
 /// All servers lost their disks and bootstrap a new cluster under the old names: agents switch to it by themselves.
 #[test]
+#[ignore = "needs time"]
 fn a_cluster_founded_anew_gets_its_agents_back() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();

@@ -1,13 +1,12 @@
 //! DNS with access control: permissions depend on the client's network, its TSIG key and its certificate. `kdig` sends
 //! the queries; it signs them and verifies the signatures of responses.
 
-use std::process::Command;
-
 use serde_json::json;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
     dns::extended_error,
+    environment::clean_command,
     poll::eventually,
     ports::free_port,
     programs::find_program,
@@ -75,7 +74,7 @@ fn told(arguments: &[&str]) -> Vec<&'static str> {
 }
 
 fn kdig(arguments: &[&str]) -> String {
-    let mut kdig = Command::new(find_program("kdig"));
+    let mut kdig = clean_command(find_program("kdig"));
     kdig.arg("@127.0.0.1").args(arguments).args(["+timeout=20", "+retry=0"]);
     let ended = run(&mut kdig, &RunOptions::default()).unwrap();
     let printed = ended.out() + &ended.err();
@@ -122,7 +121,7 @@ fn a_wrong_signature_is_refused_with_its_reason() {
         AgentBuilder::dev().config(json!({"dns_config": {"keys": {"Laptop.": KEY.replace(":laptop", "")}}})).start();
     let port = agent.ports.dns.to_string();
     let ask = |key: &str| {
-        let mut kdig = Command::new(find_program("kdig"));
+        let mut kdig = clean_command(find_program("kdig"));
         kdig.args(["@127.0.0.1", "-p", &port, "-y", key, "consul", "SOA", "+edns", "+timeout=20", "+retry=0"]);
         run(&mut kdig, &RunOptions::default()).unwrap().out()
     };

@@ -49,6 +49,7 @@ fn ask(streams: &mut [TcpStream]) {
 }
 
 #[test]
+#[ignore = "needs 2,048 open files"]
 fn who_was_silent_for_longest_makes_room_for_who_comes() {
     require_open_files(2 * CONNECTIONS as u64);
     let agent = AgentBuilder::dev().start();
@@ -63,6 +64,7 @@ fn who_was_silent_for_longest_makes_room_for_who_comes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs 2,048 open files"]
 async fn connections_of_tls_and_quic_have_places_among_the_others() {
     require_open_files(2 * CONNECTIONS as u64);
     let (authority, ports) = (TestCa::new(), Secure::free());

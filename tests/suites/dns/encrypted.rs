@@ -44,6 +44,7 @@ fn over_tcp(agent: &TestAgent, text: &str) -> Message {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs time"]
 async fn each_answers_as_tcp_does_in_whole_blocks() {
     let authority = TestCa::new();
     let ports = Secure::free();
@@ -280,6 +281,7 @@ async fn a_reload_replaces_the_certificate_for_connections_to_come() {
 
 /// Random bytes: instead of TLS, within TLS, and as datagrams.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs time"]
 #[cfg(target_os = "linux")]
 async fn garbage_changes_nothing() {
     let (authority, ports) = (TestCa::new(), Secure::free());

@@ -1,12 +1,11 @@
 //! Encrypted DNS with `kdig` (Knot DNS), an independent client with its own TLS and QUIC.
 
-use std::process::Command;
-
 use serde_json::json;
 use usher_tests::{
     agent::AgentBuilder,
     backends::tls::TestCa,
     command::{RunOptions, run},
+    environment::clean_command,
     poll::eventually,
     programs::find_program,
 };
@@ -21,7 +20,7 @@ fn kdig_is_answered_over_tls_https_and_quic() {
     register(&agent, "web", 60);
     let ways = [(ports.tls, "+tls"), (ports.https, "+https"), (ports.https, "+https-get"), (ports.quic, "+quic")];
     for (port, way) in ways {
-        let mut kdig = Command::new(find_program("kdig"));
+        let mut kdig = clean_command(find_program("kdig"));
         // Options for TLS imply +tls, unless a later option selects another transport.
         kdig.args(["@127.0.0.1", "-p", &port.to_string(), "web.service.consul", "SRV", "+timeout=20"])
             .arg(format!("+tls-ca={}", authority.file().display()))
@@ -40,7 +39,7 @@ fn kdig_is_answered_over_tls_https_and_quic() {
 fn kdig_refuses_a_certificate_it_does_not_trust() {
     let (authority, stranger, ports) = (TestCa::new(), TestCa::new(), Secure::free());
     let _agent = ports.agent(&Files::of(&authority));
-    let mut kdig = Command::new(find_program("kdig"));
+    let mut kdig = clean_command(find_program("kdig"));
     kdig.args(["@127.0.0.1", "-p", &ports.tls.to_string(), "consul", "SOA", "+tls", "+timeout=5", "+retry=0"])
         .arg(format!("+tls-ca={}", stranger.file().display()))
         .arg("+tls-hostname=localhost");
@@ -58,7 +57,7 @@ fn a_zone_is_copied_over_tls() {
     let agent = AgentBuilder::dev().config(ports.config(&files.certificate(), &files.key())).config(copied).start();
     register(&agent, "web", 3);
     let zone = eventually("the zone with what is registered", || {
-        let mut kdig = Command::new(find_program("kdig"));
+        let mut kdig = clean_command(find_program("kdig"));
         kdig.args(["@127.0.0.1", "-p", &ports.tls.to_string(), "consul", "AXFR", "+tls", "+timeout=20"]);
         kdig.arg(format!("+tls-ca={}", authority.file().display())).arg("+tls-hostname=localhost");
         let printed = run(&mut kdig, &RunOptions::default()).unwrap().out();

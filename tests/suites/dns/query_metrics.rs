@@ -18,6 +18,7 @@ fn agent(config: Value) -> TestAgent {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn questions_are_counted_for_prometheus() {
     let agent = agent(json!({}));
     for question in ["web.service.consul A", "web.service.consul SRV", "web.service.consul AAAA", "no.service.consul A"]

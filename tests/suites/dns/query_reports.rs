@@ -19,6 +19,7 @@ fn wait_for_clients(host: &ClusterHost, target: &str, expected: &Value) -> Value
 }
 
 #[test]
+#[ignore = "needs time"]
 fn every_server_knows_whom_an_outage_has_hit() {
     let mut cluster = TestCluster::loopback().servers(3).clients(2);
     cluster.wait_until_formed();

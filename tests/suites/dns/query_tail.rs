@@ -1,19 +1,18 @@
 //! `usher dns tail`: an agent's queries with their answers, as they happen.
 
-use std::process::Command;
-
 use serde_json::json;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     dns::{QuestionOptions, ask_with},
+    environment::clean_command,
     poll::eventually,
     process::ChildProcess,
 };
 
 /// Starts the command, and returns once it follows. `log` is the name of the file for its output.
 fn follow(agent: &TestAgent, log: &str, words: &[&str]) -> ChildProcess {
-    let mut command = Command::new(usher());
+    let mut command = clean_command(usher());
     command.args(["dns", "tail"]).args(words).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
     let follower = ChildProcess::spawn(&mut command, &agent.folder().join(log)).unwrap();
     wait_for(&follower, "Following");

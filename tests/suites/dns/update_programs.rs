@@ -1,9 +1,6 @@
 //! DNS updates by existing programs: TXT records for certificates, reverse names, and records that cannot be removed.
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    process::Command,
-};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use serde_json::{Value, json};
 use usher_tests::{
@@ -11,6 +8,7 @@ use usher_tests::{
     cluster::{HostRole, TestCluster},
     command::{self, RunOptions},
     dns,
+    environment::clean_command,
     poll::eventually,
     programs::find_program,
 };
@@ -37,7 +35,7 @@ fn update(agent: &TestAgent, key: &str, zone: &str, lines: &[&str]) -> String {
 
 fn update_at(agent: SocketAddr, key: &str, zone: &str, lines: &[&str]) -> String {
     let secret = SECRETS.iter().find(|(name, _)| *name == key).unwrap().1;
-    let mut command = Command::new(find_program("nsupdate"));
+    let mut command = clean_command(find_program("nsupdate"));
     command.args(["-y", &format!("hmac-sha256:{key}:{secret}")]);
     let text = format!("server {} {}\nzone {zone}\n{}\nsend\n", agent.ip(), agent.port(), lines.join("\n"));
     let ended = command::run(&mut command, &RunOptions { stdin: text.into_bytes(), ..RunOptions::default() }).unwrap();
@@ -178,12 +176,12 @@ fn client_agents_pass_updates_on_to_a_server() {
         client.dns_address().port()
     );
     let options = RunOptions { stdin: unsigned.into_bytes(), ..RunOptions::default() };
-    let ended = command::run(&mut Command::new(find_program("nsupdate")), &options).unwrap();
+    let ended = command::run(&mut clean_command(find_program("nsupdate")), &options).unwrap();
     assert!(ended.err().contains("update failed: NOTIMP"), "{}", ended.err());
 
     // certbot looks for the zone with signed queries. `dig` verifies the signature of the response.
     for (key, status) in [("one", "status: NOERROR"), ("unknown", "status: NOTAUTH")] {
-        let mut dig = Command::new(find_program("dig"));
+        let mut dig = clean_command(find_program("dig"));
         dig.args([&format!("@{}", client.address), "-p", &client.dns_address().port().to_string(), "consul", "SOA"]);
         let ended =
             command::run(dig.args(["-y", &format!("hmac-sha256:{key}:{}", SECRETS[0].1)]), &RunOptions::default());

@@ -1,13 +1,12 @@
 //! Registration by DNS update, with BIND's `nsupdate`, which reports the result.
 
-use std::process::Command;
-
 use serde_json::json;
 use tempfile::TempDir;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{self, RunOptions},
     dns,
+    environment::clean_command,
     poll::eventually,
     programs::find_program,
 };
@@ -22,7 +21,7 @@ fn settings() -> serde_json::Value {
 
 /// Sends an update, signed if a key is given, and returns the output of `nsupdate`.
 fn update(agent: &TestAgent, key: Option<&str>, more: &[&str], lines: &[&str]) -> String {
-    let mut command = Command::new(find_program("nsupdate"));
+    let mut command = clean_command(find_program("nsupdate"));
     if let Some((name, secret)) = SECRETS.iter().find(|(name, _)| Some(*name) == key) {
         command.args(["-y", &format!("hmac-sha256:{name}:{secret}")]);
     }

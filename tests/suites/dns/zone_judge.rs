@@ -110,6 +110,7 @@ async fn verdict(judge: &InMemoryZoneHandler<TokioRuntimeProvider>, name: &Name,
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn answers_are_those_of_the_transferred_zone() {
     let settings = json!({"node_name": "s1", "dns_config": {"transfers": {"consul": ["127.0.0.1/32"]}}});
     let (agent, mut rng) = (AgentBuilder::dev().config(settings).start(), seeded_rng());

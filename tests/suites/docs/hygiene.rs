@@ -209,6 +209,15 @@ fn an_ignored_test_says_what_it_needs() {
     });
 }
 
+#[test]
+fn processes_of_tests_inherit_no_environment() {
+    let constructor = format!("{}::new(", "Command");
+    rule("a test creates its commands with `clean_command`", |source| {
+        let is_test = ["tests/src", "tests/suites"].iter().any(|folder| source.path.starts_with(folder));
+        lines_where(source, |line| is_test && !source.path.ends_with("environment.rs") && line.contains(&constructor))
+    });
+}
+
 /// Such a test passes without having run.
 #[test]
 fn no_test_returns_early() {

@@ -3,7 +3,6 @@
 use std::{
     io::{Read as _, Write as _},
     net::{IpAddr, Ipv4Addr, Shutdown, TcpListener, TcpStream, UdpSocket},
-    process::Command,
     thread,
     time::Duration,
 };
@@ -12,6 +11,7 @@ use serde_json::json;
 use usher_tests::{
     cluster::{ClusterHost, TestCluster},
     command::{RunOptions, run},
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
 };
 
@@ -28,7 +28,7 @@ fn start(scheme: &str, clients: usize) -> TestCluster {
 }
 
 fn limit_source_ports(host: &ClusterHost, range: &str) {
-    let mut command = Command::new("nsenter");
+    let mut command = clean_command("nsenter");
     let script = format!("echo {range} > /proc/sys/net/ipv4/ip_local_port_range");
     command.args(["-n", "-t", &host.id().to_string(), "sh", "-c", &script]);
     assert_eq!(run(&mut command, &RunOptions::default()).unwrap().code, 0);

@@ -18,7 +18,6 @@ use std::{
     io::{ErrorKind, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     os::unix::net::UnixStream,
-    process::Command,
 };
 
 use serde_json::{Value, json};
@@ -29,6 +28,7 @@ use usher_tests::{
         http::{HttpBackend, HttpBehavior},
     },
     binary,
+    environment::clean_command,
     http::HttpClient,
     poll::{MAX_WAIT, eventually},
     ports::free_port,
@@ -261,7 +261,7 @@ fn the_command_lists_forwards_and_forwards_itself() {
     assert!(listed.lines().any(|line| line.split_whitespace().take(2).eq([&words[0], "127.0.0.1"])), "{listed}");
 
     let own = free_port();
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     command.args(["forward", &format!("{own}=web")]).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
     let mut process = ChildProcess::spawn(&mut command, &agent.folder().join("forward.log")).unwrap();
     becomes(own, "one");
@@ -283,7 +283,7 @@ fn the_command_outlives_a_hangup_under_nohup_and_ends_while_its_agent_hangs() {
     register(&agent, "web", "w", instance, json!({}));
     let start = |api: u16| {
         // As nohup does it.
-        let mut command = Command::new("sh");
+        let mut command = clean_command("sh");
         command.args(["-c", "trap '' HUP; exec \"$@\"", "sh"]);
         command.arg(binary::usher()).args(["forward", &format!("-http-addr=127.0.0.1:{api}"), &format!("{port}=web")]);
         ChildProcess::spawn(&mut command, &agent.folder().join(format!("forward{api}.log"))).unwrap()

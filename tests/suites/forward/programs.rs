@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::TestAgent,
     command::{RunOptions, run},
+    environment::clean_command,
     http::HttpClient,
     poll::{MAX_WAIT, SetOnDrop, eventually},
     ports::free_port,
@@ -113,7 +114,7 @@ struct Redis(PathBuf);
 
 impl ServerProgram for Redis {
     fn start(&self, port: u16, folder: &Path) -> ChildProcess {
-        let mut command = Command::new(&self.0);
+        let mut command = clean_command(&self.0);
         command.current_dir(folder).args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
         ChildProcess::spawn(&mut command, &folder.join("log")).unwrap()
     }
@@ -154,7 +155,7 @@ pub(super) fn start_nginx(program: &Path, folder: &Path, server: &str) -> ChildP
         folder.display()
     );
     fs::write(folder.join("nginx.conf"), config).unwrap();
-    let mut command = Command::new(program);
+    let mut command = clean_command(program);
     // Without privileges its workers run as the same user, who may read the folder.
     command.args(["-g", "user root;", "-c"]).arg(folder.join("nginx.conf")).arg("-p").arg(folder);
     ChildProcess::spawn(&mut command, &folder.join("log")).unwrap()
@@ -202,15 +203,15 @@ fn checked(command: &mut Command) -> String {
 impl ServerProgram for PostgreSql {
     fn start(&self, port: u16, folder: &Path) -> ChildProcess {
         let data = self.database.with_file_name(port.to_string());
-        checked(Command::new("cp").arg("-a").arg(&self.database).arg(&data));
-        let mut command = Command::new(&self.server);
+        checked(clean_command("cp").arg("-a").arg(&self.database).arg(&data));
+        let mut command = clean_command(&self.server);
         command.arg("-D").arg(&data).args(["-p", &port.to_string(), "-c", "listen_addresses=127.0.0.1"]);
         command.args(["-c", "unix_socket_directories=", "-c", "fsync=off"]);
         ChildProcess::spawn(as_nobody(&mut command), &folder.join("log")).unwrap()
     }
 
     fn request(&self, port: u16) -> Result<(), String> {
-        let mut command = Command::new(&self.client);
+        let mut command = clean_command(&self.client);
         command.args([
             "-h",
             "127.0.0.1",
@@ -236,7 +237,7 @@ fn postgresql() {
         chown(folder.path(), Some(NOBODY), Some(NOBODY)).unwrap();
     }
     let database = folder.path().join("new");
-    let mut command = Command::new(initdb);
+    let mut command = clean_command(initdb);
     command.arg("-D").arg(&database).args(["-U", "postgres", "-A", "trust", "--no-sync", "--wal-segsize=1"]);
     checked(as_nobody(&mut command));
     changes_under_load(&PostgreSql { server, client, database });

@@ -27,6 +27,7 @@ use usher_tests::{
     agent::AgentBuilder,
     backends::{TcpBackend, udp::UdpBackend},
     binary,
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
     ports::free_port,
     process::ChildProcess,
@@ -56,7 +57,7 @@ fn stored_sockets(manager: &UnixDatagram, count: usize) -> Vec<OwnedFd> {
 /// A command that runs the binary with these sockets.
 fn with_sockets(sockets: Vec<OwnedFd>) -> Command {
     let moves = (3..).zip(&sockets).map(|(to, socket)| format!(" {to}<&{}-", socket.as_raw_fd()));
-    let mut command = Command::new(find_program("bash"));
+    let mut command = clean_command(find_program("bash"));
     command
         .arg("-c")
         .arg(format!("LISTEN_PID=$$ exec \"$0\" \"$@\"{}", moves.collect::<String>()))

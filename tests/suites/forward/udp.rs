@@ -1,12 +1,13 @@
 //! Forwards of UDP ports, in the agent and in `usher forward`.
 
-use std::{net::UdpSocket, process::Command, time::Duration};
+use std::{net::UdpSocket, time::Duration};
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::udp::UdpBackend,
     binary, dns,
+    environment::clean_command,
     poll::eventually,
     ports::free_port,
     process::ChildProcess,
@@ -61,7 +62,7 @@ fn dns_passes_through_the_command() {
     register(&agent, "resolver", "resolver", agent.ports.dns, json!({}));
     wait_for_instances(&agent, 1);
     let port = free_port();
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     command.args(["forward", &format!("-http-addr=127.0.0.1:{}", agent.ports.http), &format!("udp://{port}=resolver")]);
     let process = ChildProcess::spawn(&mut command, &agent.folder().join("forward.log")).unwrap();
     let reply = eventually("a reply", || dns::ask(port, "resolver.service.consul A").map_err(|_| process.output()));

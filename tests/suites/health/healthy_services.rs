@@ -1,7 +1,9 @@
 //! Checks never cost a service that is healthy.
 
 use serde_json::{Value, json};
-use usher_tests::{agent::AgentBuilder, backends::http::HttpBackend, poll::eventually, ports::Ports};
+use usher_tests::{
+    agent::AgentBuilder, backends::http::HttpBackend, environment::clean_command, poll::eventually, ports::Ports,
+};
 
 use crate::health::checks::{answered, becomes, check, id, is_gone, register};
 
@@ -78,7 +80,7 @@ mod certificates {
     use super::*;
 
     fn openssl(folder: &Path, words: &str) -> Command {
-        let mut command = Command::new(find_program("openssl"));
+        let mut command = clean_command(find_program("openssl"));
         command.current_dir(folder).args(words.split_whitespace());
         command
     }

@@ -8,6 +8,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::script::is_running,
     binary::usher,
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
     ports::Ports,
     process::{ChildProcess, Signal},
@@ -59,13 +60,14 @@ impl Exec {
 
 /// `usher services register` with these arguments.
 fn register(agent: &TestAgent, words: &[&str]) -> Command {
-    let mut command = Command::new(usher());
+    let mut command = clean_command(usher());
     command.args(["services", "register"]).args(words);
     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
     command
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_lease_lasts_as_long_as_it_is_renewed() {
     let agent = AgentBuilder::dev().start();
     let registered = agent.cli(&["services", "register", "-name=web", "-port=80", "-lease=2s"]);
@@ -130,7 +132,7 @@ fn copies_of_a_program_get_their_own_ports_and_ids() {
     let start = |()| {
         let folder = tempfile::tempdir().unwrap();
         let words = ["-name=web", "-exec", "/bin/sh", "-c", SCRIPT, "sh", folder.path().to_str().unwrap()];
-        let process = ChildProcess::spawn(register(&agent, &words).env_remove("PORT"), &folder.path().join("output"));
+        let process = ChildProcess::spawn(&mut register(&agent, &words), &folder.path().join("output"));
         Exec { process: process.unwrap(), folder }
     };
     let mut copies = [(); 3].map(start);

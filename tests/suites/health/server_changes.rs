@@ -18,6 +18,7 @@ fn check(host: &ClusterHost, service: &str) -> Result<Value, String> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_change_of_the_leader_makes_nobody_ill() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();

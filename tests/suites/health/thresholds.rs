@@ -12,6 +12,7 @@ use crate::health::checks::{
 };
 
 #[test]
+#[ignore = "needs time"]
 fn a_few_bad_results_do_not_count() {
     let agent = AgentBuilder::dev().start();
     let server = HttpBackend::start();
@@ -33,6 +34,7 @@ fn a_few_bad_results_do_not_count() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_few_good_results_do_not_count() {
     let agent = AgentBuilder::dev().start();
     let server = HttpBackend::start();

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     cluster::TestCluster,
+    environment::clean_command,
     http::{Request, Response},
     poll::eventually,
     process::ChildProcess,
@@ -99,7 +100,7 @@ fn any_agent_renews_and_a_new_leader_goes_on() {
 
 /// Starts an interpreter that also searches for libraries in the folder `USHER_CLIENTS`.
 fn with_clients(program: &str) -> Command {
-    let mut command = Command::new(find_program(program));
+    let mut command = clean_command(find_program(program));
     if let Some(folder) = std::env::var_os("USHER_CLIENTS").map(PathBuf::from) {
         command.env("PYTHONPATH", folder.join("python")).env("NODE_PATH", folder.join("node_modules"));
     }

@@ -1,12 +1,13 @@
 //! Registration of running containers, with Podman, which has Docker's API.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use tempfile::TempDir;
 use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
     command::{RunOptions, run},
+    environment::clean_command,
     podman::Podman,
     poll::eventually,
     ports::free_port,
@@ -27,7 +28,7 @@ fn containers_are_services_while_they_run() {
     fs::create_dir(&image).unwrap();
     fs::write(image.join("waits.c"), WAITS).unwrap();
     fs::write(image.join("Containerfile"), IMAGE).unwrap();
-    let mut compiler = Command::new(find_program("cc"));
+    let mut compiler = clean_command(find_program("cc"));
     compiler.arg("-static").arg("-o").arg(image.join("waits")).arg(image.join("waits.c"));
     assert!(compiler.status().unwrap().success());
     let mut build = podman.command("buildah");
@@ -43,7 +44,7 @@ fn containers_are_services_while_they_run() {
             .unwrap()
     };
     let register = || {
-        let mut registrar = Command::new(usher());
+        let mut registrar = clean_command(usher());
         registrar.args(["registrar", "docker", "-docker", &socket, "-tag=docker"]);
         registrar.arg(format!("-http-addr=127.0.0.1:{}", agent.ports.http));
         ChildProcess::spawn(&mut registrar, &folder.path().join("registrar")).unwrap()

@@ -5,7 +5,6 @@ use std::{
     fs,
     io::Read as _,
     net::{TcpListener, UdpSocket},
-    process::Command,
     time::Duration,
 };
 
@@ -13,6 +12,7 @@ use serde_json::{Value, json};
 use usher_tests::{
     agent::AgentBuilder,
     command::{RunOptions, run},
+    environment::clean_command,
     http::HttpClient,
     poll::eventually,
     ports::free_port,
@@ -27,7 +27,7 @@ const WITH_TLS: &str = "consul_agent_tls_cert_expiry";
 #[test]
 #[ignore = "needs promtool"]
 fn alerts_come_when_they_are_to_and_only_then() {
-    let mut promtool = Command::new(find_program("promtool"));
+    let mut promtool = clean_command(find_program("promtool"));
     let ended =
         run(promtool.args(["test", "rules"]).arg(workspace().join("testdata/alerts.yml")), &RunOptions::default());
     let ended = ended.unwrap();
@@ -62,7 +62,7 @@ fn an_agent_tells_what_alerts_and_board_read() {
     fs::write(folder.path().join("prometheus.yml"), config.to_string()).unwrap();
 
     let port = free_port();
-    let mut command = Command::new(find_program("prometheus"));
+    let mut command = clean_command(find_program("prometheus"));
     command
         .arg(format!("--config.file={}", folder.path().join("prometheus.yml").display()))
         .arg(format!("--storage.tsdb.path={}", folder.path().join("series").display()))

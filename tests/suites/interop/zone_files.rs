@@ -12,6 +12,7 @@ use usher_tests::{
     command::{RunOptions, run},
     dns::{QuestionOptions, ask_with, code_text, lines},
     dns_frontend::{DnsFrontend, ProgramPlace},
+    environment::clean_command,
     programs::find_program,
     workspace,
 };
@@ -42,7 +43,7 @@ fn output(command: &mut Command) -> String {
 
 /// The names with records in a zone, according to `named-compilezone`.
 fn names(program: &Path, folder: &Path, zone: &str) -> BTreeSet<String> {
-    let mut command = Command::new(program);
+    let mut command = clean_command(program);
     // Name checks are off, since aliases and services may have names that are invalid for hosts.
     command.current_dir(folder).args(["-q", "-i", "none", "-k", "ignore", "-s", "full", "-o", "-", zone]);
     let text = output(command.arg(format!("{zone}.zone")));
@@ -94,7 +95,7 @@ fn usher_has_the_records_that_bind_reads() {
     let copies = TempDir::new().unwrap();
     for zone in ZONES {
         let port = named.address.port().to_string();
-        let copy = output(Command::new(&dig).args(["@127.0.0.1", "-p", &port, zone, "AXFR"]));
+        let copy = output(clean_command(&dig).args(["@127.0.0.1", "-p", &port, zone, "AXFR"]));
         fs::write(copies.path().join(format!("{zone}.zone")), copy).unwrap();
     }
     let agents = [usher(&folder), usher(copies.path())];
@@ -148,7 +149,7 @@ fn a_file_may_have_up_to_256_mib() {
     fs::write(&settings, config.to_string()).unwrap();
     let validate = || {
         let options = RunOptions { timeout: Some(usher_tests::poll::MAX_WAIT), ..RunOptions::default() };
-        run(Command::new(usher_tests::binary::usher()).arg("validate").arg(&settings), &options).unwrap()
+        run(clean_command(usher_tests::binary::usher()).arg("validate").arg(&settings), &options).unwrap()
     };
     // Comments are read faster than records.
     let comments = format!(";{}\n", "x".repeat(1022)).repeat(17 * 1024);
@@ -168,7 +169,7 @@ fn an_error_in_an_included_file_names_that_file() {
     fs::write(&main, "$TTL 60\n$INCLUDE hosts.zone dev\n").unwrap();
     fs::write(folder.path().join("hosts.zone"), "a A 10.0.0.1\nb A 10.0.0.300\n").unwrap();
     fs::write(&settings, json!({"data_dir": folder.path(), "zones": {"corp.example": main}}).to_string()).unwrap();
-    let ended = run(Command::new(usher_tests::binary::usher()).arg("validate").arg(&settings), &RunOptions::default());
+    let ended = run(clean_command(usher_tests::binary::usher()).arg("validate").arg(&settings), &RunOptions::default());
     let ended = ended.unwrap();
     let expected = format!(
         "{} line 2: A: \"10.0.0.300\" is not an IPv4 address such as 192.0.2.1",

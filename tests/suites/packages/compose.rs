@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command, thread};
 
 use tempfile::TempDir;
-use usher_tests::{poll::eventually, programs::find_program, workspace};
+use usher_tests::{environment::clean_command, poll::eventually, programs::find_program, workspace};
 
 use super::{
     engine::{ContainerEngine, OWN_USER},
@@ -12,7 +12,7 @@ use super::{
 
 /// Runs Compose on one of the files.
 fn compose(engine: &ContainerEngine<'_>, project: &str, words: &[&str]) -> Command {
-    let mut command = Command::new(find_program("docker-compose"));
+    let mut command = clean_command(find_program("docker-compose"));
     command.current_dir(workspace().join("packages/compose").join(project)).args(words);
     command.env("DOCKER_HOST", format!("unix://{}", engine.socket)).env("ENGINE_SOCKET", &engine.socket);
     command.env("SAMPLE_IMAGE", "localhost/busybox").env("USHER_IMAGE", "localhost/usher");
@@ -27,7 +27,13 @@ fn import_busybox(engine: &ContainerEngine<'_>, folder: &Path) {
     for name in ["hostname", "httpd", "mkdir", "sh", "sleep", "tee", "wget"] {
         symlink("busybox", programs.join(name)).unwrap();
     }
-    output_of(Command::new(find_program("tar")).current_dir(folder).args(["-cf", "busybox.tar", "-C", "busybox", "."]));
+    output_of(clean_command(find_program("tar")).current_dir(folder).args([
+        "-cf",
+        "busybox.tar",
+        "-C",
+        "busybox",
+        ".",
+    ]));
     engine.podman(&["import", &folder.join("busybox.tar").display().to_string(), "localhost/busybox"]);
 }
 

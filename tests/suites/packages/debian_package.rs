@@ -1,12 +1,13 @@
 //! The Debian package: installed, run, upgraded and removed on copies of this system, with and without systemd.
 
-use std::{fs, path::Path, process::Command, sync::LazyLock};
+use std::{fs, path::Path, sync::LazyLock};
 
 use tempfile::{NamedTempFile, TempDir};
 use usher_tests::{
     binary::usher,
     code_blocks,
     command::run,
+    environment::clean_command,
     podman::Podman,
     poll::eventually,
     programs::{find_program, require_root},
@@ -231,7 +232,7 @@ fn run_on_a_copy(script: &str) -> String {
     require_root();
     let built = NamedTempFile::new().unwrap();
     fs::write(&built, &*PACKAGE).unwrap();
-    let mut copy = Command::new(find_program("unshare"));
+    let mut copy = clean_command(find_program("unshare"));
     output_of(copy.args(["--mount", "--net", "sh", "-c", ON_A_COPY, "sh"]).arg(built.path()).arg(script))
 }
 

@@ -1,11 +1,12 @@
 //! Podman as a service with Docker's API, and with the image of the program under test. It has a network namespace of its
 //! own, so that the subnets and published ports of its containers do not touch this host's.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use usher_tests::{
     binary::usher,
     command::{Finished, run},
+    environment::clean_command,
     podman::Podman,
     poll::eventually,
     process::ChildProcess,
@@ -41,7 +42,7 @@ impl<'a> ContainerEngine<'a> {
         fs::write(folder.join("containers.conf"), SETTINGS).unwrap();
         let socket = folder.join("engine.sock").display().to_string();
         let podman = store.command("podman");
-        let mut command = Command::new(find_program("unshare"));
+        let mut command = clean_command(find_program("unshare"));
         command.args(["--net", "--mount", "sh", "-euc", ISOLATE, "sh"]).arg(podman.get_program());
         command.args(podman.get_args()).arg("--network-config-dir").arg(folder.join("networks"));
         command.args(["system", "service", "--time=0", &format!("unix://{socket}")]);
@@ -56,7 +57,7 @@ impl<'a> ContainerEngine<'a> {
 
     /// The output of `podman`, or all that it has printed if it fails.
     pub(super) fn try_podman(&self, words: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(find_program("podman"));
+        let mut command = clean_command(find_program("podman"));
         command.arg(format!("--url=unix://{}", self.socket)).args(words);
         output_if_successful(&run(&mut command, &patient()).unwrap())
     }
@@ -67,13 +68,13 @@ impl<'a> ContainerEngine<'a> {
 
     /// Runs a program on the engine's host, where ports are published.
     pub(super) fn on_host(&self, words: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(find_program("nsenter"));
+        let mut command = clean_command(find_program("nsenter"));
         command.arg(format!("--net=/proc/{}/ns/net", self.service.id())).args(words);
         output_if_successful(&run(&mut command, &patient()).unwrap())
     }
 
     pub(super) fn log(&self, container: &str) -> String {
-        let mut command = Command::new(find_program("podman"));
+        let mut command = clean_command(find_program("podman"));
         let ended =
             run(command.args([&format!("--url=unix://{}", self.socket), "logs", container]), &patient()).unwrap();
         ended.out() + &ended.err()

@@ -4,7 +4,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use serde_json::{Value, json};
@@ -13,6 +12,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
     dns,
+    environment::clean_command,
     poll::eventually,
     ports::free_port,
     process::ChildProcess,
@@ -35,7 +35,7 @@ struct KubeApiServer {
 impl KubeApiServer {
     fn start(folder: &Path) -> Self {
         let spawn = |program: &str, flags: String| {
-            let mut command = Command::new(find_program(program));
+            let mut command = clean_command(find_program(program));
             command.current_dir(folder).args(flags.split_whitespace());
             ChildProcess::spawn(&mut command, &folder.join(format!("{program}.log"))).unwrap()
         };
@@ -48,7 +48,7 @@ impl KubeApiServer {
             ),
         );
         fs::write(folder.join("tokens"), format!("{ADMIN_TOKEN},admin,admin,system:masters\n")).unwrap();
-        output_of(Command::new(find_program("openssl")).current_dir(folder).args(["genrsa", "-out", "accounts.key"]));
+        output_of(clean_command(find_program("openssl")).current_dir(folder).args(["genrsa", "-out", "accounts.key"]));
         let port = free_port();
         let process = spawn(
             "kube-apiserver",
@@ -69,8 +69,8 @@ impl KubeApiServer {
 
     /// Runs `kubectl` in the folder of the manifests. A warning of the server counts as an error.
     fn try_kubectl(&self, words: &str, input: &str) -> Result<String, String> {
-        let mut command = Command::new(find_program("kubectl"));
-        command.current_dir(workspace().join("packages/kubernetes")).env_clear().env("HOME", &self.folder);
+        let mut command = clean_command(find_program("kubectl"));
+        command.current_dir(workspace().join("packages/kubernetes")).env("HOME", &self.folder);
         command.args(["--server", &self.url, "--certificate-authority", &self.ca_file, "--token", ADMIN_TOKEN]);
         command.arg("--warnings-as-errors").args(words.split(' '));
         let ended = run(&mut command, &RunOptions { stdin: input.into(), ..patient() }).unwrap();
@@ -154,7 +154,7 @@ fn an_api_server_accepts_the_manifests_and_their_agents_find_the_servers() {
     let block = block.as_str().unwrap().replace(":53 {", &format!(":{port} {{\nbind 127.0.0.1"));
     let block = block.replace("USHER_SERVICE_IP", &format!("127.0.0.1:{}", server.ports.dns));
     fs::write(folder.path().join("Corefile"), block).unwrap();
-    let mut coredns = Command::new(find_program("coredns"));
+    let mut coredns = clean_command(find_program("coredns"));
     let coredns = ChildProcess::spawn(coredns.current_dir(folder.path()), &folder.path().join("coredns.log")).unwrap();
     eventually("CoreDNS forwards", || match dns::ask(port, "worker.node.consul A") {
         Ok(reply) if dns::lines(&reply.answers) == ["worker.node.consul. 0 A 127.0.0.1"] => Ok(()),

@@ -1,11 +1,12 @@
 //! The files of a release: a container image, archives, and all files together with their licenses.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{env, fs, path::Path};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use usher_tests::{
-    binary::usher, podman::Podman, poll::eventually, process::write_script, programs::find_program, workspace,
+    binary::usher, environment::clean_command, podman::Podman, poll::eventually, process::write_script,
+    programs::find_program, workspace,
 };
 
 use super::scripts::{buildah, output_of, package, static_build, stripped};
@@ -89,9 +90,9 @@ fn a_release_has_all_files_with_their_checksums_and_licenses() {
     package("release", &[&files, &stripped(&static_build(), folder.path())], &environment);
 
     let licenses = workspace().join("packages/licenses");
-    let out = output_of(Command::new("sh").current_dir(&files).args(["-euc", UNPACK, "sh"]).arg(licenses));
+    let out = output_of(clean_command("sh").current_dir(&files).args(["-euc", UNPACK, "sh"]).arg(licenses));
     let version = out.lines().find_map(|line| line.strip_prefix("Usher v")).unwrap();
-    let architecture = output_of(Command::new("dpkg").arg("--print-architecture"));
+    let architecture = output_of(clean_command("dpkg").arg("--print-architecture"));
     let architecture = architecture.trim();
     let image = format!("usher_{version}_image_{architecture}.tar");
     let (deb, list) = (format!("usher_{version}_{architecture}.deb"), format!("usher_{version}.cdx.json"));
@@ -108,7 +109,7 @@ fn a_release_has_all_files_with_their_checksums_and_licenses() {
 
     // Rendering each manual page would double its time.
     let flags = ["--allow-root", "--fail-on=error", "--dont-check-part=documentation/manual"];
-    output_of(Command::new(find_program("lintian")).args(flags).arg(files.join(deb)));
+    output_of(clean_command(find_program("lintian")).args(flags).arg(files.join(deb)));
 }
 
 #[test]
@@ -125,7 +126,7 @@ fn the_archives_for_macos_and_windows_have_their_files() {
         let files = folder.path().join(system);
         package("archive", &[&program, Path::new(system), &files], &[("USHER", usher().into())]);
         let list = format!("{unpack}; cd usher_*_{system}; echo $(find * -type f | LC_ALL=C sort)");
-        let out = output_of(Command::new("sh").current_dir(&files).args(["-euc", &list]));
+        let out = output_of(clean_command("sh").current_dir(&files).args(["-euc", &list]));
         assert_eq!(out.trim(), format!("{documents} {own_files}"));
     }
 }

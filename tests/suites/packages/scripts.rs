@@ -9,6 +9,7 @@ use std::{
 use usher_tests::{
     binary::other_build,
     command::{RunOptions, run},
+    environment::{clean_command, inherit_toolchain},
     podman::Podman,
     poll::MAX_WAIT,
     programs::find_program,
@@ -17,8 +18,8 @@ use usher_tests::{
 
 /// Runs a script of `packages/` with these arguments, and returns its output. Panics if it fails.
 pub(super) fn package(script: &str, arguments: &[&Path], environment: &[(&str, OsString)]) -> String {
-    let mut command = Command::new(workspace().join("packages").join(script));
-    output_of(command.args(arguments).envs(environment.iter().cloned()))
+    let mut command = clean_command(workspace().join("packages").join(script));
+    output_of(inherit_toolchain(&mut command).args(arguments).envs(environment.iter().cloned()))
 }
 
 /// The variable that has the scripts put images into the store of this Podman.
@@ -29,7 +30,7 @@ pub(super) fn buildah(podman: &Podman<'_>) -> (&'static str, OsString) {
 /// A copy of a program without its symbols, which make it large.
 pub(super) fn stripped(program: &Path, folder: &Path) -> PathBuf {
     let copy = folder.join("usher");
-    let status = Command::new(find_program("strip")).arg("-o").arg(&copy).arg(program).status().unwrap();
+    let status = clean_command(find_program("strip")).arg("-o").arg(&copy).arg(program).status().unwrap();
     assert!(status.success(), "{status}");
     copy
 }
@@ -37,7 +38,7 @@ pub(super) fn stripped(program: &Path, folder: &Path) -> PathBuf {
 /// A build that is linked as those of a release are: without any library of the host.
 pub(super) fn static_build() -> PathBuf {
     let program = other_build("USHER_STATIC");
-    let libraries = Command::new(find_program("ldd")).arg(&program).output().unwrap();
+    let libraries = clean_command(find_program("ldd")).arg(&program).output().unwrap();
     assert!(!String::from_utf8_lossy(&libraries.stdout).contains("=>"), "{} is linked dynamically", program.display());
     program
 }

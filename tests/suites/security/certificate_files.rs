@@ -1,6 +1,6 @@
 //! Certificate files in practice: in another format, damaged, or expired.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::json;
@@ -9,6 +9,7 @@ use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
     command::{RunOptions, run},
+    environment::clean_command,
     ports::free_port,
 };
 
@@ -77,6 +78,6 @@ fn validate_lists_the_end_of_a_certificate() {
     let config = json!({"data_dir": folder.path(), "bind_addr": "127.0.0.1", "ports": {"https": 8501},
         "cert_file": cert, "key_file": key});
     fs::write(&settings, config.to_string()).unwrap();
-    let ended = run(Command::new(usher()).arg("validate").arg(&settings), &RunOptions::default()).unwrap();
+    let ended = run(clean_command(usher()).arg("validate").arg(&settings), &RunOptions::default()).unwrap();
     assert!(ended.code == 0 && ended.err().contains("cert.pem: certificate, valid until 2091-12-31"), "{ended:?}");
 }

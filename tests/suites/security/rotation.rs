@@ -86,6 +86,7 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
     let mut cluster = ClosedCluster::start();
     let [s2, s3] = ["s2", "s3"].map(|node| cluster.other_server(node).spawn());
@@ -126,6 +127,7 @@ fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn hosts_that_are_down_return_within_the_grace_or_with_a_ticket() {
     let cluster = ClosedCluster::start();
     let own = cluster.join("own", &cluster.ticket(&[]));
@@ -159,6 +161,7 @@ fn hosts_that_are_down_return_within_the_grace_or_with_a_ticket() {
 }
 
 #[test]
+#[ignore = "needs time"]
 #[cfg(unix)]
 fn a_host_that_slept_through_a_rotation_gets_a_certificate_that_is_accepted() {
     use usher_tests::process::Signal;

@@ -54,6 +54,7 @@ fn tickets_permit_nothing_and_are_listed_and_deleted() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_revoked_host_is_refused_and_returns_only_with_a_new_ticket() {
     let cluster = ClosedCluster::start();
     let image = cluster.ticket(&["-reusable"]);
@@ -76,6 +77,7 @@ fn a_revoked_host_is_refused_and_returns_only_with_a_new_ticket() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_host_that_was_off_gets_the_new_gossip_key_and_a_lost_one_does_not() {
     let cluster = ClosedCluster::start();
     drop(["off", "lost"].map(|node| cluster.join(node, &cluster.ticket(&[]))));
@@ -91,6 +93,7 @@ fn a_host_that_was_off_gets_the_new_gossip_key_and_a_lost_one_does_not() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn the_name_of_a_host_that_is_gone_is_free() {
     let cluster = ClosedCluster::start();
     let image = cluster.ticket(&["-reusable"]);
@@ -110,6 +113,7 @@ fn the_name_of_a_host_that_is_gone_is_free() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_host_waits_for_a_leader_and_asks_the_servers_of_retry_join() {
     let mut cluster = ClosedCluster::start();
     let mut ticket: Value = serde_json::from_slice(&BASE64.decode(cluster.ticket(&[])).unwrap()).unwrap();

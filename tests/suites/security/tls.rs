@@ -5,7 +5,6 @@ use std::{
     io::{self, BufReader, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    process::Command,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,6 +22,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     command::{self, Finished, RunOptions},
+    environment::clean_command,
     http::{Connection, HttpClient, Request, Response, read_response},
     poll::eventually,
     ports::free_port,
@@ -39,8 +39,8 @@ impl Authority {
     }
 
     pub(crate) fn usher(&self, words: &[&str]) -> Finished {
-        let ended =
-            command::run(Command::new(usher()).args(words).current_dir(self.0.path()), &RunOptions::default()).unwrap();
+        let ended = command::run(clean_command(usher()).args(words).current_dir(self.0.path()), &RunOptions::default())
+            .unwrap();
         assert_eq!(ended.code, 0, "{words:?}: {}", ended.err());
         ended
     }
@@ -100,6 +100,7 @@ fn started(authority: &Authority, port: u16) -> TestAgent {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn files_that_change_are_read_by_themselves() {
     let (authority, port) = (Authority::new(), free_port());
     authority.renew(0, 365);

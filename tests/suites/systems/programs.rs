@@ -1,15 +1,13 @@
 //! Programs that checks and locks run. The program is `usher forward`, which every system has: it runs until it is ended,
 //! and its port shows whether it lives.
 
-use std::{
-    net::{Ipv4Addr, TcpStream},
-    process::Command,
-};
+use std::net::{Ipv4Addr, TcpStream};
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
+    environment::clean_command,
     poll::eventually,
     ports::free_port,
     process::ChildProcess,
@@ -67,8 +65,8 @@ fn a_service_that_the_manager_lacks_is_not_healthy() {
 fn the_program_of_a_killed_lock_ends() {
     let agent = AgentBuilder::dev().start();
     let (line, port) = child_of_shell(&agent);
-    let mut command = Command::new(usher());
-    command.args(["lock", &format!("-http-addr=127.0.0.1:{}", agent.ports.http), "job", &line]).env_remove("SHELL");
+    let mut command = clean_command(usher());
+    command.args(["lock", &format!("-http-addr=127.0.0.1:{}", agent.ports.http), "job", &line]);
     let mut lock = ChildProcess::spawn(&mut command, &agent.folder().join("lock.log")).unwrap();
     wait_for_port(port, true);
     lock.kill();

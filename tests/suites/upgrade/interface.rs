@@ -1,7 +1,7 @@
 //! Every command, flag, setting, route and metric of the release before exists, by the lists in its `interface.json`.
 //! Other suites test what they do.
 
-use std::{collections::BTreeMap, fs, process::Command};
+use std::{collections::BTreeMap, fs};
 
 use regex::Regex;
 use serde::Deserialize;
@@ -10,6 +10,7 @@ use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
     command::{Finished, RunOptions, run},
+    environment::clean_command,
     http::Request,
     poll::eventually,
     released,
@@ -32,7 +33,7 @@ fn interface() -> ReleasedInterface {
 }
 
 fn run_usher<'a>(words: impl IntoIterator<Item = &'a str>) -> Finished {
-    run(Command::new(usher()).args(words), &RunOptions::default()).unwrap()
+    run(clean_command(usher()).args(words), &RunOptions::default()).unwrap()
 }
 
 #[test]

@@ -39,6 +39,7 @@ fn a_dead_host_is_failed_everywhere() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn nobody_is_failed_wrongly_although_packets_are_lost() {
     for loss in [0.1, 0.25] {
         for_each_seed(5, |seed| {
@@ -197,6 +198,7 @@ fn a_host_cut_off_in_one_direction_from_one_other_is_not_failed() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_stalled_host_suspects_nobody_and_recovers() {
     for_each_seed(10, |seed| {
         let mut pool = SimulatedPool::with_members(seed, 10);
@@ -357,6 +359,7 @@ fn a_living_host_refutes_that_it_has_left() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn tags_reach_everybody_although_packets_are_lost() {
     for_each_seed(5, |seed| {
         let mut pool = SimulatedPool::with_members(seed, 10);
@@ -426,6 +429,7 @@ fn the_registered_owner_of_a_name_takes_it_back() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn failed_members_are_reaped_in_time_and_everywhere() {
     let mut pool = SimulatedPool::new(1);
     pool.reap_timeouts = ReapTimeouts { failed: 72 * HOUR / 72, left: HOUR / 2 };

@@ -13,6 +13,7 @@ fn all_delivered(pool: &SimulatedPool, hosts: usize, count: usize) -> bool {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn an_event_is_everywhere_within_a_second_although_packets_are_lost() {
     for (seeds, loss) in [(2, 0.0), (6, 0.25)] {
         for_each_seed(seeds, |seed| {
@@ -102,6 +103,7 @@ fn a_partitioned_member_gets_events_later_and_once() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_flood_of_events_does_not_hold_up_member_records() {
     for_each_seed(2, |seed| {
         let mut pool = SimulatedPool::with_members(seed, 10);

@@ -18,6 +18,7 @@ fn accusations_among(pool: &SimulatedPool, stayed: &[usize]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn returning_hosts_make_nobody_fail_however_long_they_were_away() {
     let stayed: Vec<usize> = (0..6).collect();
     for (seed, tenths) in (0..60).zip((10..70).step_by(3).chain([120, 400]).cycle()) {

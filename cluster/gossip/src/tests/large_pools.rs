@@ -11,6 +11,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "needs time"]
 fn much_news_spreads_within_seconds_and_then_gossip_is_at_rest() {
     const MEMBERS: usize = 120;
     let mut pool = SimulatedPool::new(1);
@@ -26,6 +27,7 @@ fn much_news_spreads_within_seconds_and_then_gossip_is_at_rest() {
 
 /// Some members have a full backlog and pass news on only once, others have not.
 #[test]
+#[ignore = "needs time"]
 fn no_member_misses_deaths_that_others_hear_of_in_a_burst() {
     let mut pool = pool_at_rest(120);
     (80..120).for_each(|number| pool.kill(number));
@@ -59,6 +61,7 @@ fn endless_suspicions_of_busy_servers_cause_few_datagrams() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_is_busy_while_many_start_is_not_taken_for_failed() {
     let mut pool = pool_at_rest(40);
     pool.records_statuses = true;

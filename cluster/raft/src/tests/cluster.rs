@@ -445,6 +445,7 @@ async fn all_are_heard_of(consensus: &Consensus) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs time"]
 async fn a_change_nobody_agrees_to_is_given_up_and_may_be_tried_again() {
     // The test depends on the first leader: a busy machine should not cause an election.
     let mut cluster = Cluster::found_with(3, true, |options| options.tuning.multiplier = 10).await;

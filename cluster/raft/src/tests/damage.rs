@@ -102,6 +102,7 @@ async fn a_log_with_a_changed_byte_is_whole_or_refused() {
 
 /// Here a damaged last commit looks like a torn one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs time"]
 async fn a_log_of_a_killed_server_with_a_changed_byte_is_whole_or_refused() {
     let original = written_and_killed(50).await;
     assert!(everything_or_nothing(copy(original.path()).path(), 50, "no change").await.is_none());

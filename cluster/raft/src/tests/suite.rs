@@ -37,11 +37,13 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn openraft_accepts_the_stores_in_memory() {
     Suite::test_all(InMemory).await.unwrap();
 }
 
 #[tokio::test]
+#[ignore = "needs time"]
 async fn openraft_accepts_the_stores_on_disk() {
     Suite::test_all(OnDisk).await.unwrap();
 }

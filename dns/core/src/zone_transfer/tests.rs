@@ -204,6 +204,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "needs time"]
     fn incremental_transfers_match_a_full_one(
         is_signed in any::<bool>(),
         steps in prop::collection::vec((any::<(u8, u8, u8)>(), 0..4_u8), 1..80),

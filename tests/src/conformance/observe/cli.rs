@@ -1,6 +1,6 @@
 //! Runs a command with its files, environment and input, and records its output and exit code.
 
-use std::{fs, path::Path, process::Command, thread, time::Duration};
+use std::{fs, path::Path, thread, time::Duration};
 
 use serde_json::Value;
 
@@ -12,6 +12,7 @@ use crate::{
         sandbox::Sandbox,
         text::plain,
     },
+    environment::clean_command,
 };
 
 /// Default time limit of a command in seconds.
@@ -19,9 +20,9 @@ const TIMEOUT: f64 = 15.0;
 
 pub(super) fn observe(sandbox: &mut Sandbox, step: &CaseStep, words: &[Value]) -> anyhow::Result<Observation> {
     write_files(sandbox, step)?;
-    let mut command = Command::new(sandbox.binary());
+    let mut command = clean_command(sandbox.binary());
     command.args(words.iter().map(|word| plain(&sandbox.bindings.value(word))));
-    command.current_dir(sandbox.folder()).env_clear().envs(sandbox.environment());
+    command.current_dir(sandbox.folder()).envs(sandbox.environment());
     command.envs(sandbox.secret_of(step).map(|secret| ("CONSUL_HTTP_TOKEN", secret)));
     for (name, value) in &step.env {
         match value {

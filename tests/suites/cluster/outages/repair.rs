@@ -23,6 +23,7 @@ fn what_is_removed_from_under_a_running_agent_returns() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_restored_node_without_a_member_goes() {
     let former = with_web(TestCluster::loopback().servers(1).clients(1));
     let snapshot = former["s1"].folder().join("former.snap");

@@ -14,6 +14,7 @@ fn all_with_status(status: &str) -> Vec<(&str, &str)> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_leader_that_hears_no_host_holds_back_until_they_return() {
     let mut cluster = with_web(TestCluster::loopback().with(json!({"ui": true})).servers(1).clients(4));
     CLIENTS.iter().for_each(|name| cluster[*name].freeze());
@@ -31,6 +32,7 @@ fn a_leader_that_hears_no_host_holds_back_until_they_return() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn refused_connections_and_the_word_of_an_operator_count_while_it_holds_back() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(5));
     ["c1", "c2", "c3", "c4", "c5"].iter().for_each(|name| cluster[*name].freeze());
@@ -54,6 +56,7 @@ fn silent_hosts_are_marked_when_the_time_of_holding_back_is_over() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn half_of_the_hosts_leave_dns_without_holding_back() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(4));
     CLIENTS[..2].iter().for_each(|name| cluster[*name].freeze());

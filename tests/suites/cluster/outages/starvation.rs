@@ -10,6 +10,7 @@ use super::{WEB, fail_check, register_checked, wait_for_reply, with_web};
 const WATCHES: usize = 4200;
 
 #[test]
+#[ignore = "needs 8,400 open files"]
 fn watches_cannot_take_the_room_of_health_changes_and_writes() {
     require_open_files(2 * WATCHES as u64);
     let cluster = with_web(TestCluster::loopback().servers(1).clients(1));

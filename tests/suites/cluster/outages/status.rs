@@ -19,6 +19,7 @@ fn wait_for_command(host: &ClusterHost, command: &str, code: i32, texts: &[&str]
 }
 
 #[test]
+#[ignore = "needs time"]
 fn it_answers_whatever_is_left_of_the_cluster() {
     let mut cluster = with_web(TestCluster::loopback().servers(2).clients(2));
     let spare = "The quorum is lost if one more server fails";

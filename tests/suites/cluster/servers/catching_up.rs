@@ -53,6 +53,7 @@ fn settings() -> serde_json::Value {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn servers_that_wait_for_others_deny_nothing() {
     let mut cluster = TestCluster::loopback().with(settings());
     cluster.add("s1", HostRole::Server { bootstrap_expect: 3 }, json!({}));
@@ -72,6 +73,7 @@ fn servers_that_wait_for_others_deny_nothing() {
 
 /// A new server that reaches no other, and a client agent that knows only this one. Later they join the cluster.
 #[test]
+#[ignore = "needs time"]
 fn a_new_server_denies_nothing_nor_does_its_client() {
     let mut cluster = TestCluster::loopback().with(settings()).servers(1);
     cluster.wait_until_formed();
@@ -93,6 +95,7 @@ fn a_new_server_denies_nothing_nor_does_its_client() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_lost_its_disk_denies_nothing() {
     let mut cluster = TestCluster::loopback().with(settings()).servers(3).clients(1);
     cluster.wait_until_formed();

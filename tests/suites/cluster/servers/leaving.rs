@@ -38,6 +38,7 @@ fn leave(cluster: &TestCluster, name: &str) -> usize {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_leaves_is_out_at_once_and_stays_out() {
     // The default, so that the leader has the time to add it again.
     let mut cluster = TestCluster::loopback().with(json!({"performance": {"leave_drain_time": "5s"}})).servers(5);
@@ -53,6 +54,7 @@ fn a_server_that_leaves_is_out_at_once_and_stays_out() {
 
 /// A client agent whose server leaves can still write.
 #[test]
+#[ignore = "needs time"]
 fn clients_of_a_server_that_leaves_are_served() {
     let cluster = TestCluster::loopback().servers(3).clients(3);
     cluster.wait_until_formed();

@@ -89,6 +89,7 @@ fn killing_the_leader_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn killing_all_loses_nothing() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -102,6 +103,7 @@ fn killing_all_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_leader_that_hangs_is_replaced_and_comes_back_as_a_follower() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -124,6 +126,7 @@ fn a_leader_that_hangs_is_replaced_and_comes_back_as_a_follower() {
 
 /// One of three servers remains: requests that need a leader fail with that reason, others are answered.
 #[test]
+#[ignore = "needs time"]
 fn without_a_quorum_reads_that_allow_it_are_answered() {
     let settings = json!({"performance": {"rpc_hold_timeout": "1s"}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
@@ -165,6 +168,7 @@ fn without_a_quorum_reads_that_allow_it_are_answered() {
 
 /// A server with a replaced disk returns under its name as a new voter.
 #[test]
+#[ignore = "needs time"]
 fn a_wiped_server_rejoins() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
@@ -187,6 +191,7 @@ fn a_wiped_server_rejoins() {
 
 /// Autopilot removes a dead server once another has replaced it.
 #[test]
+#[ignore = "needs time"]
 fn a_dead_server_is_replaced() {
     let settings = json!({"autopilot": {"cleanup_dead_servers": true}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    process::Command,
     sync::{
         Mutex,
         atomic::{AtomicBool, Ordering},
@@ -17,6 +16,7 @@ use usher_tests::{
     binary,
     cluster::{ClusterHost, TestCluster},
     dns,
+    environment::clean_command,
     poll::{SetOnDrop, eventually},
     process::ChildProcess,
     programs::find_program,
@@ -95,7 +95,7 @@ fn every_name_is_answered_while_the_hosts_of_consul_come_over() {
     let services = register(&names.iter().map(|name| &old[name]).collect::<Vec<_>>());
     knows_all(&old["s1"], &services);
 
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     command.args(["follow", "-both", &format!("http://{}:8500", old["s1"].address)]);
     command.env("USHER_HTTP_ADDR", format!("{}:8500", new["s1"].address));
     let _following = ChildProcess::spawn(&mut command, &new["s1"].folder().join("following")).unwrap();

@@ -3,7 +3,7 @@
 
 mod host_by_host;
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -11,6 +11,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary,
     conformance::case::RecordedCase,
+    environment::clean_command,
     file_tree::{FileTree, copy_tree, read_tree},
     poll::{MAX_WAIT, eventually},
     process::{ChildProcess, Signal},
@@ -126,7 +127,7 @@ fn two_clusters_have_the_same_names_while_hosts_move() {
     let named = |name: &str| AgentBuilder::dev().config(json!({"node_name": name})).start();
     let (old, new) = (named("old"), named("new"));
     let old_address = format!("http://127.0.0.1:{}", old.ports.http);
-    let mut command = Command::new(binary::usher());
+    let mut command = clean_command(binary::usher());
     command.args(["follow", "-both", "-keys=app/", &old_address]);
     command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", new.ports.http));
     let mut following = ChildProcess::spawn(&mut command, &new.folder().join("following")).unwrap();

@@ -1,12 +1,13 @@
 //! DNSViz, which checks a zone, its signatures and its delegation for errors.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::AgentBuilder,
     command::{self, RunOptions},
     dns_frontend::address_with_port,
+    environment::clean_command,
     poll::MAX_WAIT,
     ports::Ports,
     programs::find_program,
@@ -50,7 +51,7 @@ fn collect(judged: &Value, faults: &mut Vec<String>) {
 
 fn run<'w>(dnsviz: &Path, words: impl Iterator<Item = &'w str>, stdin: String) -> String {
     let plan = RunOptions { stdin: stdin.into_bytes(), timeout: Some(2 * MAX_WAIT), ..RunOptions::default() };
-    let ended = command::run(Command::new(dnsviz).args(words), &plan);
+    let ended = command::run(clean_command(dnsviz).args(words), &plan);
     let ended = ended.unwrap_or_else(|error| panic!("dnsviz does not end: {error}"));
     assert_eq!(ended.code, 0, "{}", ended.err());
     assert!(!ended.err().contains("Error"), "{}", ended.err());

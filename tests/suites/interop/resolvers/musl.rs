@@ -8,6 +8,7 @@ use usher_tests::{
     command::{RunOptions, run},
     dns::QuestionOptions,
     dns_frontend::{DnsFrontend, address_with_port},
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
     programs::find_program,
 };
@@ -36,7 +37,7 @@ fn output_of(command: &mut Command) -> String {
 /// Fills a root folder with the program `/lookup`, and a search list for this resolver.
 fn install(compiler: &Path, root: &Path, resolver: Ipv4Addr) {
     fs::write(root.join("lookup.c"), PROGRAM).unwrap();
-    output_of(Command::new(compiler).current_dir(root).args(["-static", "-o", "lookup", "lookup.c"]));
+    output_of(clean_command(compiler).current_dir(root).args(["-static", "-o", "lookup", "lookup.c"]));
     fs::create_dir(root.join("etc")).unwrap();
     fs::write(root.join("etc/resolv.conf"), format!("nameserver {resolver}\nsearch service.consul corp.example\n"))
         .unwrap();
@@ -67,7 +68,7 @@ fn the_search_goes_on_after_a_signed_denial() {
     });
     for (host, expected) in [("db", "10.0.0.9"), ("wiki", "192.0.2.5")] {
         let found = eventually("an answer in time", || {
-            let found = output_of(Command::new(&chroot).arg(root.path()).args(["/lookup", host]));
+            let found = output_of(clean_command(&chroot).arg(root.path()).args(["/lookup", host]));
             if found == "Try again" { Err(found) } else { Ok(found) }
         });
         assert_eq!(found, expected, "{host}");

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
-    process::Command,
 };
 
 use rand::{RngExt as _, rngs::StdRng};
@@ -13,6 +12,7 @@ use usher_tests::{
     command::{RunOptions, run},
     dns::{QuestionOptions, ask_at, extended_error},
     dns_frontend::{DnsFrontend, ProgramPlace},
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
     programs::find_program,
     seed,
@@ -92,7 +92,7 @@ fn dig(port: u16, words: &[&str]) -> String {
 }
 
 pub(crate) fn dig_at(server: SocketAddr, words: &[&str]) -> String {
-    let mut dig = Command::new(find_program("dig"));
+    let mut dig = clean_command(find_program("dig"));
     dig.arg(format!("@{}", server.ip())).args(["-p", &server.port().to_string(), "+tries=1", "+time=5"]).args(words);
     run(&mut dig, &RunOptions::default()).expect("dig").out()
 }

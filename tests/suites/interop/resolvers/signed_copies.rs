@@ -1,6 +1,6 @@
 //! Secondaries with signed copies of the zone, and a validating resolver that asks only them.
 
-use std::{net::SocketAddr, path::Path, process::Command};
+use std::{net::SocketAddr, path::Path};
 
 use serde_json::{Value, json};
 use usher_tests::{
@@ -8,6 +8,7 @@ use usher_tests::{
     command::{RunOptions, run},
     dns::{self, QuestionOptions},
     dns_frontend::{DnsFrontend, ProgramPlace},
+    environment::clean_command,
     poll::eventually,
     programs::find_program,
 };
@@ -39,7 +40,7 @@ pub(crate) fn verified_zone(server: SocketAddr) -> Result<String, String> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("consul.zone");
     std::fs::write(&file, &zone).unwrap();
-    let mut verify = Command::new(find_program("dnssec-verify"));
+    let mut verify = clean_command(find_program("dnssec-verify"));
     let ended = run(verify.args(["-o", "consul"]).arg(&file), &RunOptions::default()).unwrap();
     if ended.code == 0 { Ok(zone) } else { Err(format!("{}{}", ended.out(), ended.err())) }
 }

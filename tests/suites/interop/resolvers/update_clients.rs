@@ -4,7 +4,6 @@
 use std::{
     fs,
     net::{Ipv4Addr, UdpSocket},
-    process::Command,
 };
 
 use serde_json::json;
@@ -12,6 +11,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     command::{RunOptions, run},
     dns_frontend::{DnsFrontend, ProgramPlace},
+    environment::clean_command,
     poll::{MAX_WAIT, eventually},
     programs::find_program,
 };
@@ -41,7 +41,7 @@ fn a_signed_update_passes_dnsdist() {
     let text = format!("server 127.0.0.1 {port}\nzone consul\nupdate add web.service.consul 60 A 10.0.0.7\nsend\n");
     let options = RunOptions { stdin: text.into_bytes(), timeout: Some(MAX_WAIT), ..RunOptions::default() };
     let key = format!("hmac-sha256:dhcp:{SECRET}");
-    let ended = run(Command::new(nsupdate).args(["-u", "60", "-y", &key]), &options).unwrap();
+    let ended = run(clean_command(nsupdate).args(["-u", "60", "-y", &key]), &options).unwrap();
     assert_eq!((ended.code, ended.err()), (0, String::new()));
     assert_eq!(agent.dns_answers("web.service.consul A"), ["web.service.consul. 0 A 10.0.0.7"]);
 }

@@ -1,6 +1,6 @@
 //! Validating resolvers (DNSSEC) with the zone's key as trust anchor.
 
-use std::{net::Ipv4Addr, process::Command};
+use std::net::Ipv4Addr;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
@@ -9,6 +9,7 @@ use usher_tests::{
     command::{self, RunOptions},
     dns::{self, QuestionOptions, TIMEOUT},
     dns_frontend::{DnsFrontend, address_with_port},
+    environment::clean_command,
     poll::eventually,
     ports::Ports,
     programs::find_program,
@@ -107,7 +108,7 @@ fn delv_follows_a_delegation_below_the_zone() {
         (["service.consul", "DS"], "; fully validated"),
         (["nobody.service.consul", "A"], "; negative response, fully validated"),
     ] {
-        let mut command = Command::new(&delv);
+        let mut command = clean_command(&delv);
         command
             .args(["@127.0.0.1", "-p", &agent.ports.dns.to_string(), "+root=consul", "-a"])
             .arg(&anchor)
