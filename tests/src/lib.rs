@@ -44,7 +44,6 @@ mod secrets;
 pub mod seed;
 #[cfg(target_os = "linux")]
 pub mod small_disk;
-pub mod test_runner;
 
 use std::path::{Path, PathBuf};
 
