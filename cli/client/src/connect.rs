@@ -43,7 +43,7 @@ impl Connector {
             }
             ApiAddress::Tcp { host, port, .. } => {
                 let stream = usher_platform::net::connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
-                stream.set_nodelay(true).map_err(unreachable)?;
+                usher_platform::optional_call::TCP_NODELAY.best_effort(stream.set_nodelay(true));
                 match &self.tls {
                     Some(configuration) => self.secure(stream, host, configuration).await,
                     None => Ok(Box::new(stream)),

@@ -295,7 +295,7 @@ pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
     }
     let missing = (SEGMENT_BYTES as u64).saturating_sub(fs::allocated_bytes(&metadata));
     // Checked first, since a file system may allocate all free space before it reports an error.
-    if missing > 0 && free_space(folder)? < missing + SPARE_BYTES {
+    if missing > 0 && free_space(folder)?.is_some_and(|free| free < missing + SPARE_BYTES) {
         return Err(error_codes::disk_full());
     }
     allocate(&file, SEGMENT_BYTES as u64)?;

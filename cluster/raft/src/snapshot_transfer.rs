@@ -207,7 +207,7 @@ async fn wait_for_space(path: &Path, length: u64) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path).to_owned();
     for _ in 0..MAX_SPACE_CHECKS {
         let checked = folder.clone();
-        if usher_platform::blocking::run(move || free_space(&checked)).await?? >= length {
+        if usher_platform::blocking::run(move || free_space(&checked)).await??.is_none_or(|free| free >= length) {
             return Ok(());
         }
         tokio::time::sleep(SPACE_CHECK_PAUSE).await;

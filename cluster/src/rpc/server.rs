@@ -22,6 +22,7 @@ use usher_net::transport::{
 };
 use usher_platform::{
     net::{TcpListener, TcpStream},
+    optional_call::TCP_NODELAY,
     tasks::Tasks,
 };
 use usher_raft::Consensus;
@@ -170,7 +171,7 @@ impl PortListener {
         address: SocketAddr,
         counted: &CountedConnection,
     ) -> Result<(AcceptedConnection, Handshake), HandshakeError> {
-        stream.set_nodelay(true)?;
+        TCP_NODELAY.best_effort(stream.set_nodelay(true));
         let mut connection = self.transport.accept(stream).await?;
         let first = [connection.first];
         let handshake = handshake::receive(&mut first.as_slice().chain(&mut connection.stream)).await?;

@@ -45,10 +45,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use usher_cluster::{agent::ServerPort, rpc::message::is_blocking_query};
 use usher_net::tls::TlsConfigurator;
-use usher_platform::tasks::Tasks;
 use usher_platform::{
     net::local::{LocalListener, LocalStream},
+    optional_call::{SO_KEEPALIVE, TCP_NODELAY},
     process::open_file_limit,
+    tasks::Tasks,
 };
 use usher_telemetry::{
     audit::AuditEvent,
@@ -222,10 +223,9 @@ fn connection_limit(configured: usize, is_local: bool) -> usize {
 
 async fn next_tcp(listener: &TcpListener) -> std::io::Result<(ClientStream, RequestSource)> {
     let (stream, address) = listener.accept().await?;
-    // Both are optional improvements; the connection works without them.
-    let _nodelay = stream.set_nodelay(true);
+    TCP_NODELAY.best_effort(stream.set_nodelay(true));
     let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE).with_interval(TCP_KEEPALIVE);
-    let _keepalive = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+    SO_KEEPALIVE.best_effort(SockRef::from(&stream).set_tcp_keepalive(&keepalive));
     Ok((ClientStream::Tcp(stream), RequestSource::Tcp(address)))
 }
 

@@ -7,24 +7,34 @@ mod codes {
     pub(super) const EXHAUSTED: [i32; 4] = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM];
     pub(super) const TOO_LARGE: i32 = libc::EMSGSIZE;
     pub(super) const DISK_FULL: i32 = libc::ENOSPC;
+    pub(super) const UNKNOWN_OPTION: [i32; 3] = [libc::ENOPROTOOPT, libc::ENOTTY, libc::ENOTSUP];
 }
 
 #[cfg(windows)]
 mod codes {
     use windows_sys::Win32::{
         Foundation::{ERROR_DISK_FULL, ERROR_NO_SYSTEM_RESOURCES, ERROR_NOT_ENOUGH_MEMORY},
-        Networking::WinSock::{WSAEMFILE, WSAEMSGSIZE, WSAENOBUFS},
+        Networking::WinSock::{WSAEMFILE, WSAEMSGSIZE, WSAENOBUFS, WSAENOPROTOOPT, WSAEOPNOTSUPP},
     };
 
     pub(super) const EXHAUSTED: [i32; 4] =
         [WSAEMFILE, WSAENOBUFS, ERROR_NOT_ENOUGH_MEMORY as i32, ERROR_NO_SYSTEM_RESOURCES as i32];
     pub(super) const TOO_LARGE: i32 = WSAEMSGSIZE;
     pub(super) const DISK_FULL: i32 = ERROR_DISK_FULL as i32;
+    pub(super) const UNKNOWN_OPTION: [i32; 2] = [WSAENOPROTOOPT, WSAEOPNOTSUPP];
 }
 
 /// Whether this host or this process has no file descriptors or memory left.
 pub fn is_exhausted(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes::EXHAUSTED.contains(&code))
+}
+
+/// Whether a sandbox, a seccomp profile or an older kernel may have refused the call as such: ENOSYS, EOPNOTSUPP, EPERM,
+/// EACCES, EINVAL, or an unknown socket option or `ioctl`.
+pub fn is_refusal(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    matches!(error.kind(), Unsupported | PermissionDenied | InvalidInput)
+        || error.raw_os_error().is_some_and(|code| codes::UNKNOWN_OPTION.contains(&code))
 }
 
 /// Whether a datagram is too large for its path.

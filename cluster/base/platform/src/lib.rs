@@ -2,6 +2,7 @@
 //!
 //! - [`fs`], [`net`], [`process`], [`host`] and [`service`] each have one interface, a file for each system, and a
 //!   fallback for what only Linux has. [`error_codes`] and [`system`] tell errors and systems apart.
+//! - [`optional_call`]: the calls that a sandbox may refuse, and their fallbacks.
 //! - [`clock`]: the wall clock. [`blocking`]: work on blocking threads. [`tasks`]: background tasks and their shutdown.
 //!   [`backoff`]: pauses between attempts. [`deadline_queue`]: deadlines by key.
 //! - [`datadir`]: the data directory, its lock, and files that are replaced atomically.
@@ -20,6 +21,7 @@ pub mod error_codes;
 pub mod fs;
 pub mod host;
 pub mod net;
+pub mod optional_call;
 pub mod process;
 pub mod service;
 #[cfg(feature = "simulation")]

@@ -6,7 +6,7 @@ use std::{
 };
 
 use socket2::SockRef;
-use usher_platform::net::ReplyingSocket;
+use usher_platform::{net::ReplyingSocket, optional_call::SO_RCVBUF};
 
 /// Bytes of datagrams that the system queues, if it allows that many. It drops further ones.
 const RECEIVE_BUFFER_SIZE: usize = 1 << 20;
@@ -25,7 +25,7 @@ pub(crate) struct DatagramListener(ReplyingSocket);
 impl DatagramListener {
     /// Must be called within the runtime that receives the datagrams.
     pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
-        SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_SIZE)?;
+        SO_RCVBUF.best_effort(SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_SIZE));
         ReplyingSocket::new(socket).map(Self)
     }
 

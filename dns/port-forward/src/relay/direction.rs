@@ -46,7 +46,7 @@ pub(super) struct Direction {
     progress: Progress,
     /// Whether the sender sends much at a time.
     is_bulk: bool,
-    /// Whether the kernel cannot splice these sockets.
+    /// Whether the host refuses to splice these sockets.
     only_copies: bool,
     /// Whether a write has found that the receiver broke off. The system reports that once: reads then find a clean end.
     has_lost_receiver: bool,
@@ -129,7 +129,12 @@ impl Direction {
                 HeldBytes::Piped(pipe) => {
                     ready!(to.poll_write_ready(cx))?;
                     match to.try_write_io(|socket| pipe.empty_into(socket)) {
-                        Ok(()) if pipe.is_empty() => {
+                        Ok(None) => {
+                            self.held = HeldBytes::Copied(pipe.take_bytes()?, 0);
+                            self.only_copies = true;
+                            self.is_bulk = false;
+                        }
+                        Ok(Some(_)) if pipe.is_empty() => {
                             if let HeldBytes::Piped(pipe) = std::mem::take(&mut self.held) {
                                 pipe.keep();
                             }
@@ -178,16 +183,16 @@ impl Direction {
         ready!(from.poll_read_ready(cx))?;
         let Some(mut pipe) = Pipe::take() else { return self.poll_copy(cx, from, to) };
         match pipe.fill_from(&from.as_socket()) {
-            Ok(length @ 1..) => {
+            Ok(Some(length @ 1..)) => {
                 self.bytes += length as u32;
                 self.is_bulk = length >= BUFFER_SIZE;
                 self.held = HeldBytes::Piped(pipe);
                 return Poll::Ready(Ok(()));
             }
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.only_copies = true,
+            Ok(None) => self.only_copies = true,
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Poll::Ready(Err(error)),
             // Splicing stops at TCP's urgent mark, too. Only a read passes it, and tells it from a pause or the end.
-            Ok(0) | Err(_) => {}
+            Ok(Some(0)) | Err(_) => {}
         }
         pipe.keep();
         self.poll_copy(cx, from, to)

@@ -15,7 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 use socket2::{Socket, TcpKeepalive};
-use usher_platform::net::unanswered_time;
+use usher_platform::{net::unanswered_time, optional_call::SO_KEEPALIVE};
 
 /// Time without traffic after which the system checks whether the other host is still there, the time between its
 /// attempts, and their number.
@@ -25,13 +25,13 @@ const KEEPALIVE_PROBES: u32 = 6;
 /// Time after which a host that does not respond counts as gone.
 const MAX_SILENCE: Duration = KEEPALIVE_TIME.saturating_add(KEEPALIVE_INTERVAL.saturating_mul(KEEPALIVE_PROBES));
 
-/// A listener passes the option on to the connections that it accepts.
-pub(super) fn enable_keepalive(socket: &Socket) -> io::Result<()> {
+/// A listener passes the option on to the connections that it accepts. A failure must not end a connection: macOS refuses TCP
+/// options once the peer has closed, while its bytes may still wait to be read.
+pub(super) fn enable_keepalive(socket: &Socket) {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_TIME).with_interval(KEEPALIVE_INTERVAL);
     // Older versions of Windows have a fixed number of attempts.
-    socket
-        .set_tcp_keepalive(&keepalive.clone().with_retries(KEEPALIVE_PROBES))
-        .or_else(|_| socket.set_tcp_keepalive(&keepalive))
+    let with_retries = socket.set_tcp_keepalive(&keepalive.clone().with_retries(KEEPALIVE_PROBES));
+    SO_KEEPALIVE.best_effort(with_retries.or_else(|_| socket.set_tcp_keepalive(&keepalive)));
 }
 
 /// Fails if the host at the other end is gone.

@@ -27,7 +27,7 @@ impl ClientListener {
     /// Must be called within the runtime that accepts the connections.
     pub(crate) fn tcp(listener: net::TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
-        enable_keepalive(&SockRef::from(&listener))?;
+        enable_keepalive(&SockRef::from(&listener));
         prepare_tcp(&SockRef::from(&listener))?;
         Ok(Self::Tcp(TcpListener::from_std(listener)?))
     }

@@ -76,11 +76,8 @@ pub(crate) fn relay(
         if !std::mem::replace(&mut is_armed, true) {
             keepalive.arm(cx.waker());
         } else if keepalive.take_due() {
-            // macOS refuses options of TCP once the instance has closed, while its bytes may still wait to be read.
-            if !std::mem::replace(&mut has_keepalive, true)
-                && let Err(error) = enable_keepalive(&instance.as_socket())
-            {
-                tracing::debug!(%error, "Cannot enable keepalive for the connection to an instance");
+            if !std::mem::replace(&mut has_keepalive, true) {
+                enable_keepalive(&instance.as_socket());
             }
             check_host(&client.as_socket())?;
             check_host(&instance.as_socket())?;

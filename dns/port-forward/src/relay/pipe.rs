@@ -76,15 +76,24 @@ impl Pipe {
     }
 
     /// Moves bytes from the socket into the empty pipe, and returns their number; 0 at the end of the stream or at its
-    /// urgent mark.
-    pub(super) fn fill_from(&mut self, socket: &Socket) -> io::Result<usize> {
-        self.length = self.pipe.fill_from(socket, PIPE_SIZE)?;
-        Ok(self.length)
+    /// urgent mark, `None` if the host refuses to splice.
+    pub(super) fn fill_from(&mut self, socket: &Socket) -> io::Result<Option<usize>> {
+        let moved = self.pipe.fill_from(socket, PIPE_SIZE)?;
+        self.length = moved.unwrap_or(0);
+        Ok(moved)
     }
 
-    /// Moves bytes from the pipe into the socket, as many as it takes.
-    pub(super) fn empty_into(&mut self, socket: &Socket) -> io::Result<()> {
-        self.length = self.length.saturating_sub(self.pipe.empty_into(socket, self.length)?);
-        Ok(())
+    /// Moves bytes from the pipe into the socket, and returns their number; `None` if the host refuses to splice.
+    pub(super) fn empty_into(&mut self, socket: &Socket) -> io::Result<Option<usize>> {
+        let moved = self.pipe.empty_into(socket, self.length)?;
+        self.length = self.length.saturating_sub(moved.unwrap_or(0));
+        Ok(moved)
+    }
+
+    /// Copies all bytes out of the pipe.
+    pub(super) fn take_bytes(&mut self) -> io::Result<Box<[u8]>> {
+        let mut bytes = vec![0; std::mem::take(&mut self.length)];
+        self.pipe.read_exact(&mut bytes)?;
+        Ok(bytes.into())
     }
 }

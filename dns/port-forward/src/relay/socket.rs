@@ -12,7 +12,10 @@ use tokio::{
     io::{AsyncWrite as _, Interest},
     net::TcpStream,
 };
-use usher_platform::net::{local::LocalStream, reset_on_close};
+use usher_platform::{
+    net::{local::LocalStream, reset_on_close},
+    optional_call::TCP_NODELAY,
+};
 
 /// One side of a connection. Over TCP it is reset when it is closed, unless [`Self::close_gracefully`] was called.
 pub(crate) enum RelaySocket {
@@ -33,7 +36,7 @@ macro_rules! of_stream {
 /// Sets the options of a relayed TCP socket. A listener passes them on to the connections that it accepts.
 pub(super) fn prepare_tcp(socket: &Socket) -> io::Result<()> {
     // Bytes that are relayed are complete: they must not wait for more.
-    socket.set_tcp_nodelay(true)?;
+    TCP_NODELAY.best_effort(socket.set_tcp_nodelay(true));
     // Set from the start, so that the system also resets the connection if this process is killed.
     reset_on_close(socket)
 }
@@ -56,7 +59,7 @@ impl RelaySocket {
     /// Ends the connection without a reset when it is dropped.
     pub(super) fn close_gracefully(&mut self) {
         if let Self::Tcp(stream) = self {
-            // Fails only if the connection is closed already.
+            // Fails only if the connection is closed already, or the host has refused to set the option, too.
             let _closed = SockRef::from(&*stream).set_linger(None);
         }
     }

@@ -36,6 +36,7 @@ use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_dns_core::client::{DnsClient, DnsTransport};
+use usher_platform::optional_call::TCP_NODELAY;
 
 use self::{connection::StreamConnection, tls::TlsHandshaker};
 use super::{TlsIdentity, connection_limits::ConnectionLimiter, server_state::DnsServerState};
@@ -152,7 +153,7 @@ impl TcpAcceptor {
         };
         // Responses are already written together, so delaying them gains nothing. If this fails, the connection is only
         // slower.
-        let _nodelay = stream.set_nodelay(true);
+        TCP_NODELAY.best_effort(stream.set_nodelay(true));
         let (state, protocol) = (self.state.clone(), self.protocol.clone());
         let client = move |transport| DnsClient { address: Some(address.ip()), ..DnsClient::by(transport) };
         self.tasks.spawn(async move {

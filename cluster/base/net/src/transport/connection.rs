@@ -30,7 +30,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_rustls::{TlsConnector, TlsStream};
-use usher_platform::net::TcpStream;
+use usher_platform::{net::TcpStream, optional_call::TCP_NODELAY};
 use uuid::Uuid;
 
 use crate::tls::{FIRST_BYTE, SignedIdentity, TlsConfig, TlsConfigurator, TlsError, certificate};
@@ -176,7 +176,7 @@ impl AgentTransport {
     /// Connects to a server.
     pub async fn connect(&self, address: SocketAddr) -> io::Result<AgentStream> {
         let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        TCP_NODELAY.best_effort(stream.set_nodelay(true));
         let config = self.tls.current();
         let Some(client) = config.client() else { return Ok(AgentStream::Plain(stream)) };
         let name = config.server_name(&self.datacenter)?;

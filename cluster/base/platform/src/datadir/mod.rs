@@ -277,9 +277,9 @@ pub fn is_temporary(path: &Path) -> bool {
     path.as_os_str().to_string_lossy().ends_with(TEMPORARY_SUFFIX)
 }
 
-/// Bytes that this process can still write to the file system of `folder`.
-pub fn free_space(folder: &Path) -> io::Result<u64> {
-    Ok(system::disk_usage(folder)?.writable)
+/// Bytes that this process can still write to the file system of `folder`; `None` if the host does not report that.
+pub fn free_space(folder: &Path) -> io::Result<Option<u64>> {
+    Ok(crate::optional_call::STATFS.unless_refused(system::disk_usage(folder))?.map(|usage| usage.writable))
 }
 
 /// Whether an error means that the disk is full, or the user's quota.

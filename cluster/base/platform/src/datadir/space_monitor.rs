@@ -40,7 +40,7 @@ async fn monitor(data_dir: PathBuf) {
     loop {
         let folder = data_dir.clone();
         // Errors are ignored: a failed write will show that the disk is full.
-        if let Ok(Ok(free)) = crate::blocking::run(move || free_space(&folder)).await {
+        if let Ok(Ok(Some(free))) = crate::blocking::run(move || free_space(&folder)).await {
             metrics::gauge!("data_dir.free_bytes").set(free as f64);
             let is_little = is_little(free, warned);
             if is_little && !warned {

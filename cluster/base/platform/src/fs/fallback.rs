@@ -18,4 +18,5 @@ pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
 }
 
 /// The sync does all the work.
+#[cfg(not(linux))]
 pub(crate) fn start_write_back(_: &fs::File) {}

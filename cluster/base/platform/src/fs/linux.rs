@@ -2,20 +2,20 @@
 
 use std::{fs::File, io, path::Path};
 
-use rustix::{
-    fs::{Advice, CWD, RenameFlags, fadvise, renameat_with},
-    io::Errno,
-};
+use rustix::fs::{Advice, CWD, RenameFlags, fadvise, renameat_with};
+
+use super::fallback;
+use crate::optional_call::{FADVISE, RENAME_EXCHANGE};
 
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system cannot do that.
 pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
-    match renameat_with(CWD, temporary, CWD, path, RenameFlags::EXCHANGE) {
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
-        exchanged => Ok(exchanged?),
+    match RENAME_EXCHANGE.unless_refused(renameat_with(CWD, temporary, CWD, path, RenameFlags::EXCHANGE))? {
+        Some(()) => Ok(()),
+        None => fallback::exchange(temporary, path),
     }
 }
 
-/// Has the system begin to write a file to disk. Where it ignores the advice, the sync does the work.
+/// Starts the write-back of a file. Where the system ignores the advice, the sync does the work.
 pub(crate) fn start_write_back(file: &File) {
-    let _ = fadvise(file, 0, None, Advice::DontNeed);
+    FADVISE.best_effort(fadvise(file, 0, None, Advice::DontNeed));
 }

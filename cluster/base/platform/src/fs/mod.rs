@@ -6,7 +6,6 @@
 //! A sync is `fsync` on Linux, `F_FULLFSYNC` on macOS, `FlushFileBuffers` on Windows.
 
 mod disk_usage;
-#[cfg(not(linux))]
 mod fallback;
 #[cfg(linux)]
 mod linux;

@@ -9,6 +9,7 @@ use std::{
 };
 
 use super::disk_usage::DiskUsage;
+use crate::optional_call::FALLOCATE;
 
 /// Permission bits of everybody but the owner.
 const OTHERS: u32 = 0o077;
@@ -48,12 +49,9 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 
 /// Sets a file's length and allocates its disk space, if the file system can.
 pub fn allocate(file: &File, length: u64) -> io::Result<()> {
-    use rustix::{fs::FallocateFlags, io::Errno};
-    // The last is the error of ZFS on FreeBSD.
-    const CANNOT: [Errno; 3] = [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::INVAL];
-    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, length) {
-        Err(error) if CANNOT.contains(&error) => file.set_len(length),
-        allocated => Ok(allocated?),
+    match FALLOCATE.unless_refused(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, length))? {
+        Some(()) => Ok(()),
+        None => file.set_len(length),
     }
 }
 

@@ -12,10 +12,14 @@ use nix::sys::socket::{
 use socket2::SockRef;
 use tokio::{io::Interest, net::UdpSocket};
 
+use crate::optional_call::FORWARD_PKTINFO;
+
 /// A socket whose replies leave from the address that the client sent to, also if it listens on all.
 pub struct ReplyingSocket {
     socket: UdpSocket,
     address: SocketAddr,
+    /// Whether datagrams carry their local address. Only a wildcard socket needs that.
+    has_packet_info: bool,
 }
 
 impl ReplyingSocket {
@@ -25,12 +29,13 @@ impl ReplyingSocket {
     /// Must be called within the runtime that receives the datagrams.
     pub fn new(socket: net::UdpSocket) -> io::Result<Self> {
         let address = socket.local_addr()?;
-        match address {
-            SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?,
-            SocketAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?,
-        }
+        let enable = || match address {
+            SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true),
+            SocketAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true),
+        };
+        let has_packet_info = address.ip().is_unspecified() && FORWARD_PKTINFO.unless_refused(enable())?.is_some();
         socket.set_nonblocking(true)?;
-        Ok(Self { socket: UdpSocket::from_std(socket)?, address })
+        Ok(Self { socket: UdpSocket::from_std(socket)?, address, has_packet_info })
     }
 
     /// The length of the next datagram, its sender and its destination. A link-local one has its interface as its scope.
@@ -50,7 +55,7 @@ impl ReplyingSocket {
     /// Sends a reply. Does not wait: without room in the socket it is an error.
     pub fn reply(&self, datagram: &[u8], from: SocketAddr, to: SocketAddr) -> io::Result<()> {
         // macOS leaves a socket bound to all addresses after a datagram with a source address of its own.
-        if !self.address.ip().is_unspecified() {
+        if !self.has_packet_info {
             return SockRef::from(&self.socket).send_to(datagram, &to.into()).map(drop);
         }
         let (parts, client) = ([IoSlice::new(datagram)], SockaddrStorage::from(to));

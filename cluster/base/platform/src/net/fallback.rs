@@ -21,11 +21,15 @@ impl KernelPipe {
         None
     }
 
-    pub fn fill_from(&self, _: &Socket, _length: usize) -> io::Result<usize> {
+    pub fn fill_from(&self, _: &Socket, _length: usize) -> io::Result<Option<usize>> {
         match *self {}
     }
 
-    pub fn empty_into(&self, _: &Socket, _length: usize) -> io::Result<usize> {
+    pub fn empty_into(&self, _: &Socket, _length: usize) -> io::Result<Option<usize>> {
+        match *self {}
+    }
+
+    pub fn read_exact(&self, _: &mut [u8]) -> io::Result<()> {
         match *self {}
     }
 }

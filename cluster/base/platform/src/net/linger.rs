@@ -4,18 +4,22 @@ use std::{io, time::Duration};
 
 use socket2::Socket;
 
-use crate::system::IS_LINUX;
+use crate::{optional_call::SO_LINGER, system::IS_LINUX};
 
 /// Makes closing the socket reset its connection. `set_linger(None)` undoes that, also after both directions have ended.
 pub fn reset_on_close(socket: &Socket) -> io::Result<()> {
     #[cfg(target_vendor = "apple")]
     allow_options_after_shutdown(socket)?;
-    socket.set_linger(Some(Duration::ZERO))
+    set_zero_linger(socket)
 }
 
 /// [`reset_on_close`] for a connection whose listener has it. Linux passes the time on; macOS replaces it by a long one.
 pub fn reset_accepted_on_close(socket: &Socket) -> io::Result<()> {
-    if IS_LINUX { Ok(()) } else { socket.set_linger(Some(Duration::ZERO)) }
+    if IS_LINUX { Ok(()) } else { set_zero_linger(socket) }
+}
+
+fn set_zero_linger(socket: &Socket) -> io::Result<()> {
+    SO_LINGER.unless_refused(socket.set_linger(Some(Duration::ZERO))).map(drop)
 }
 
 /// By default macOS refuses all options once both directions are shut down, although bytes may still wait to be sent. A

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{self, PipeReader, PipeWriter},
+    io::{self, PipeReader, PipeWriter, Read as _},
     mem::MaybeUninit,
     net::UdpSocket,
     os::fd::AsRawFd as _,
@@ -14,8 +14,12 @@ use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 use socket2::Socket;
 
 use super::interface::HostInterface;
+use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, PIPE, SPLICE, TCP_INFO};
 
 const MOVE: SpliceFlags = SpliceFlags::MOVE.union(SpliceFlags::NONBLOCK);
+/// Maximum bytes of one `splice` into a socket. Beyond this size, gVisor (2022-12) repeats the start of the pipe's content
+/// and reports success.
+const MAX_SPLICE_OUT_BYTES: usize = 64 * 1024;
 
 /// A pipe through which the kernel moves bytes from one socket to another. No call waits.
 pub struct KernelPipe(PipeReader, PipeWriter);
@@ -23,19 +27,24 @@ pub struct KernelPipe(PipeReader, PipeWriter);
 impl KernelPipe {
     /// A pipe for `size` bytes, or fewer if the system does not allow that many. `None` if there is none.
     pub fn open(size: usize) -> Option<Self> {
-        let (reader, writer) = io::pipe().ok()?;
-        let _smaller = fcntl_setpipe_size(&writer, size);
+        let (reader, writer) = PIPE.best_effort(io::pipe())?;
+        F_SETPIPE_SZ.best_effort(fcntl_setpipe_size(&writer, size));
         Some(Self(reader, writer))
     }
 
-    /// Moves up to `length` bytes in, and returns their number; 0 at the end of the stream.
-    pub fn fill_from(&self, socket: &Socket, length: usize) -> io::Result<usize> {
-        Ok(splice(socket, None, &self.1, None, length, MOVE)?)
+    /// Moves up to `length` bytes in, and returns their number: 0 at the end of the stream, `None` if the host refuses.
+    pub fn fill_from(&self, socket: &Socket, length: usize) -> io::Result<Option<usize>> {
+        SPLICE.unless_refused(splice(socket, None, &self.1, None, length, MOVE))
     }
 
-    /// Moves up to `length` bytes out, and returns their number.
-    pub fn empty_into(&self, socket: &Socket, length: usize) -> io::Result<usize> {
-        Ok(splice(&self.0, None, socket, None, length, MOVE)?)
+    /// Moves up to `length` bytes out, and returns their number; `None` if the host refuses.
+    pub fn empty_into(&self, socket: &Socket, length: usize) -> io::Result<Option<usize>> {
+        SPLICE.unless_refused(splice(&self.0, None, socket, None, length.min(MAX_SPLICE_OUT_BYTES), MOVE))
+    }
+
+    /// Copies bytes out of the pipe, which must hold enough to fill `buffer`.
+    pub fn read_exact(&self, buffer: &mut [u8]) -> io::Result<()> {
+        (&self.0).read_exact(buffer)
     }
 }
 
@@ -43,27 +52,32 @@ impl KernelPipe {
 /// unanswered. `None` if it has not, and for other sockets.
 pub fn unanswered_time(socket: &Socket) -> Option<Duration> {
     const MIN_ATTEMPTS: u8 = 3;
-    let (mut info, mut length) =
-        (MaybeUninit::<libc::tcp_info>::zeroed(), size_of::<libc::tcp_info>() as libc::socklen_t);
-    // SAFETY: the call writes at most `length` bytes to `info`, whose fields are integers and valid as zeros.
-    let info = unsafe {
-        let (level, name) = (libc::IPPROTO_TCP, libc::TCP_INFO);
-        if libc::getsockopt(socket.as_raw_fd(), level, name, info.as_mut_ptr().cast(), &raw mut length) != 0 {
-            return None;
-        }
-        info.assume_init()
-    };
+    socket.local_addr().ok().filter(|address| !address.is_unix())?;
+    let info = TCP_INFO.best_effort(tcp_info(socket))?;
     let silence = Duration::from_millis(info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv).into());
     (info.tcpi_retransmits.max(info.tcpi_probes) >= MIN_ATTEMPTS).then_some(silence)
+}
+
+fn tcp_info(socket: &Socket) -> io::Result<libc::tcp_info> {
+    let mut info = MaybeUninit::<libc::tcp_info>::zeroed();
+    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+    let value = info.as_mut_ptr().cast();
+    // SAFETY: the call writes at most `length` bytes to `info`, whose fields are integers and valid as zeros.
+    unsafe {
+        match libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, value, &raw mut length) {
+            0 => Ok(info.assume_init()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
 }
 
 /// Lets a connected socket report an unreachable host or network, and not only a closed port (ip(7), `IP_RECVERR`).
 pub fn report_icmp_errors(socket: &UdpSocket) -> io::Result<()> {
     if socket.local_addr()?.is_ipv6() {
-        setsockopt(socket, sockopt::Ipv6RecvErr, &true)?;
+        IP_RECVERR.unless_refused(setsockopt(socket, sockopt::Ipv6RecvErr, &true))?;
     }
     // Sockets of IPv6 need it for mapped addresses.
-    Ok(setsockopt(socket, sockopt::Ipv4RecvErr, &true)?)
+    IP_RECVERR.unless_refused(setsockopt(socket, sockopt::Ipv4RecvErr, &true)).map(drop)
 }
 
 /// Frees the room that reported errors take in the receive buffer of a socket that stays in use.

@@ -102,7 +102,7 @@ fn socket_of_family(address: SocketAddr, kind: Type) -> io::Result<Socket> {
 
 /// The host's addresses in the order of their interfaces, IPv4 before IPv6. Empty if the system reports an error.
 pub fn interfaces() -> Vec<HostInterface> {
-    let (names, mut all) = system::interfaces().unwrap_or_default();
+    let (names, mut all) = crate::optional_call::GETIFADDRS.best_effort(system::interfaces()).unwrap_or_default();
     let default = default_interface(&all);
     all.iter_mut().for_each(|each| each.default = default.as_ref() == Some(&each.name));
     all.sort_by_key(|each| (names.iter().position(|name| *name == each.name), each.address.addr().is_ipv6()));

@@ -11,6 +11,7 @@ use nix::{
 use socket2::Socket;
 
 use super::interface::{HostInterface, InterfaceFlags};
+use crate::optional_call::{SO_REUSEADDR, SO_SNDBUF};
 
 /// Unix sockets.
 pub mod local {
@@ -63,7 +64,7 @@ pub mod local {
 
 /// Lets a listener bind while connections of the process before are still closing.
 pub(super) fn allow_restart(socket: &Socket) -> io::Result<()> {
-    socket.set_reuse_address(true)
+    SO_REUSEADDR.unless_refused(socket.set_reuse_address(true)).map(drop)
 }
 
 /// A socket at `::` has IPv4, too, unless the host's administrator says otherwise.
@@ -75,7 +76,7 @@ pub(super) fn include_ipv4(_: &Socket) -> io::Result<()> {
 pub(super) fn prepare_udp(socket: &Socket) {
     const SEND_BUFFER: usize = 128 * 1024;
     if socket.send_buffer_size().is_ok_and(|size| size < SEND_BUFFER) {
-        let _smaller = socket.set_send_buffer_size(SEND_BUFFER);
+        SO_SNDBUF.best_effort(socket.set_send_buffer_size(SEND_BUFFER));
     }
 }
 

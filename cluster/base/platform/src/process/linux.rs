@@ -3,10 +3,11 @@
 
 use std::io;
 
-use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
+use rustix::process::{Signal, getpid, getppid, parent_process_death_signal, set_parent_process_death_signal};
 use tokio::process::Command;
 
 use super::guard::GuardProcess;
+use crate::optional_call::PR_SET_PDEATHSIG;
 
 pub(super) struct ParentTie {
     _guard: Option<GuardProcess>,
@@ -15,6 +16,11 @@ pub(super) struct ParentTie {
 impl ParentTie {
     /// The signal comes when the calling thread ends, so that must live as long as the child.
     pub(super) fn prepare(command: &mut Command, has_group: bool) -> io::Result<Self> {
+        // Setting this thread's signal to its current value shows whether the child may make the call.
+        let trial = parent_process_death_signal().and_then(set_parent_process_death_signal);
+        if PR_SET_PDEATHSIG.unless_refused(trial)?.is_none() {
+            return Ok(Self { _guard: Some(GuardProcess::prepare(command, has_group)?) });
+        }
         let parent = getpid();
         // SAFETY: between fork and exec only async-signal-safe functions may run. These are two system calls.
         unsafe {
