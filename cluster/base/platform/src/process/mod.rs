@@ -12,6 +12,8 @@ mod signal;
 mod unix;
 #[cfg(windows)]
 mod windows;
+#[cfg(target_os = "linux")]
+mod zombies;
 
 use std::{io, process::ExitStatus, time::Duration};
 

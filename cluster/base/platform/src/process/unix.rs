@@ -107,12 +107,17 @@ impl ProcessGroup {
         let _gone = self.0.map(|leader| calls::kill_process_group(leader, of_system(signal)));
     }
 
-    /// Whether processes remain after the leader has ended. Ended processes that this process has inherited are reaped,
-    /// which happens if it is the first one in a container.
+    /// Whether processes still run after the leader has ended. Zombies do not count. Those that this process has inherited,
+    /// as the first one in a container does, are reaped.
     pub(super) fn is_alive(&self) -> bool {
         let Some(leader) = self.0 else { return false };
         while let Ok(Some(_)) = calls::waitpgid(leader, WaitOptions::NOHANG) {}
-        calls::test_kill_process_group(leader).is_ok()
+        let has_members = calls::test_kill_process_group(leader).is_ok();
+        #[cfg(target_os = "linux")]
+        if has_members && super::zombies::has_only_zombies(leader) {
+            return false;
+        }
+        has_members
     }
 }
 
