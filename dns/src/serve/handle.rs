@@ -103,6 +103,10 @@ impl DnsInspector for DnsHandle {
         self.state.secondary_statuses()
     }
 
+    fn failed_listeners(&self) -> Vec<String> {
+        self.state.failed_listeners.descriptions()
+    }
+
     fn answer_update<'a>(&'a self, packet: &'a [u8]) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move {
             let mut request = DnsRequest::default();

@@ -16,6 +16,7 @@
 mod address_families;
 mod async_lookup;
 mod connection_limits;
+mod failed_listeners;
 mod failover_prefetch;
 mod frames;
 mod handle;
@@ -24,6 +25,7 @@ mod instance_follower;
 mod notify;
 mod query_log;
 mod quic;
+mod quic_socket;
 mod remote_datacenter;
 mod secondaries;
 pub(crate) mod server_state;
@@ -151,6 +153,7 @@ impl DnsServer {
             address: addresses.first().copied().unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0))),
             source: io::Error::new(io::ErrorKind::InvalidInput, error),
         })?;
+        let backend = backend.or_fallback(addresses);
         let bound = BoundSockets::all(backend, addresses, listeners.encrypted, listeners.inherited)?;
         bound.serve(backend, Arc::new(state), node)
     }

@@ -45,7 +45,7 @@ use usher_dns_core::{
 use super::{
     TlsIdentity,
     connection_limits::{BufferedBytes, ConnectionLimiter, ConnectionPermit, DRAIN, Eviction, IDLE},
-    frames,
+    frames, quic_socket,
     server_state::DnsServerState,
     single_request,
 };
@@ -151,9 +151,11 @@ impl QuicServer {
     /// Serves a socket.
     pub(super) fn serve(&self, bound: BoundQuicSocket) -> io::Result<()> {
         let BoundQuicSocket { socket, config, identity } = bound;
+        let address = socket.local_addr()?;
         let runtime = Arc::new(self.runtime.clone());
         let endpoint = Endpoint::new(EndpointConfig::default(), Some(config), socket, runtime)?;
         let acceptor = QuicAcceptor {
+            address,
             state: self.state.clone(),
             limiter: self.limiter.clone(),
             ending: self.ending.clone(),
@@ -206,7 +208,7 @@ impl Runtime for QuicRuntime {
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        TokioRuntime.wrap_udp_socket(socket)
+        quic_socket::wrap(socket)
     }
 
     fn now(&self) -> StdInstant {
@@ -216,6 +218,7 @@ impl Runtime for QuicRuntime {
 
 /// Accepts connections on one socket.
 struct QuicAcceptor {
+    address: SocketAddr,
     state: Arc<DnsServerState>,
     limiter: Arc<ConnectionLimiter>,
     ending: CancellationToken,
@@ -228,7 +231,7 @@ impl QuicAcceptor {
     async fn accept_connections(self: Arc<Self>, endpoint: Endpoint, tasks: TaskTracker) {
         while let Some(accepted) = self.ending.run_until_cancelled(endpoint.accept()).await {
             let Some(incoming) = accepted else {
-                tracing::error!("DNS over QUIC ended: its socket failed");
+                self.state.failed_listeners.report("quic", self.address, &"its socket failed");
                 return;
             };
             let unproven = match incoming.remote_address_validated() {

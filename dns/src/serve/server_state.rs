@@ -38,6 +38,7 @@ use usher_dns_core::{
 use usher_model::api::{SecondaryStatus, format_time};
 
 use super::{
+    failed_listeners::FailedListeners,
     query_log::QueryLog,
     secondaries::{SecondaryTable, has_version},
     shared_counters::SharedCounters,
@@ -99,6 +100,7 @@ pub(crate) struct DnsServerState {
     /// sooner than the queries for it.
     pub(crate) queried_services: parking_lot::Mutex<HashMap<String, String>>,
     pub(super) query_log: Arc<QueryLog>,
+    pub(super) failed_listeners: FailedListeners,
     /// The newest version of each zone that may be transferred, by the zone's labels.
     zone_versions: ArcSwap<BTreeMap<Vec<u8>, Arc<ZoneVersion>>>,
     pub(crate) transfers: Arc<Semaphore>,
@@ -230,6 +232,7 @@ impl DnsServerState {
             udp_lookup_counters: Arc::default(),
             query_stats: QueryStatsTable::default(),
             queried_services: parking_lot::Mutex::default(),
+            failed_listeners: FailedListeners::default(),
             query_log,
             zone_versions: ArcSwap::default(),
             transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),

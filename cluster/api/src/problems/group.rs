@@ -130,6 +130,7 @@ impl<'a> ProblemGroup<'a> {
         let member_count = if self.instances.is_empty() { self.nodes.len() } else { self.instances.len() };
         let by_members = |singular, plural| by_number(member_count, singular, plural);
         match kind {
+            ProblemKind::FailedListener => format!("A DNS listener of {nodes} has stopped serving"),
             ProblemKind::NoServer => "This agent has no answer from a server".to_owned(),
             ProblemKind::NoLeader => "The servers have no leader".to_owned(),
             ProblemKind::HeldBack => "Nearly all hosts are silent, so the leader marks none as failed".to_owned(),
@@ -171,6 +172,7 @@ impl<'a> ProblemGroup<'a> {
         let for_service = |words: &str| self.services.first().and_then(|service| command(words, service));
         let history = for_service("dns history").filter(|_| facts.history.is_some());
         match kind {
+            ProblemKind::FailedListener => ("Restart the agent there.", Vec::new()),
             ProblemKind::NoServer => (
                 "Check retry_join, and the firewall and TLS of the server port. DNS answers from what this agent knows.",
                 vec![plain("members")],

@@ -25,13 +25,21 @@ use usher_model::api::StatusReport;
 pub(crate) use self::{
     facts::ClusterFacts,
     instances::{list_failing_instances, list_instances},
-    report::find_problems,
+    report::{add_failed_listeners, find_problems},
 };
 use crate::handler::context::RequestContext;
 
 /// The report from this agent's own catalog, as the caller may see it.
 pub(crate) fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusReport {
-    find_problems(&ClusterFacts::gather(cx, datacenter))
+    let facts = ClusterFacts::gather(cx, datacenter);
+    let mut report = find_problems(&facts);
+    add_failed_listeners(&mut report, &facts, &failed_listeners(cx));
+    report
+}
+
+/// Descriptions of this agent's DNS listeners that have stopped serving.
+pub(crate) fn failed_listeners(cx: &RequestContext) -> Vec<String> {
+    cx.dns.as_ref().map_or_else(Vec::new, |dns| dns.failed_listeners())
 }
 
 #[cfg(test)]

@@ -50,6 +50,17 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     StatusReport { source: facts.source(), ..report }
 }
 
+/// Adds the failed DNS listeners of the agent that has gathered `facts` to a report, which may be another agent's.
+pub(crate) fn add_failed_listeners(report: &mut StatusReport, facts: &ClusterFacts<'_>, listeners: &[String]) {
+    if listeners.is_empty() || !facts.may_read_node(&facts.node) {
+        return;
+    }
+    let mut groups = ProblemGroups::default();
+    groups.entry(Critical, ProblemKind::FailedListener, &facts.node, &listeners.join("; ")).nodes.insert(&facts.node);
+    report.problems.splice(..0, groups.into_problems(facts, MAX_OF_KIND).0);
+    report.healthy = false;
+}
+
 /// Adds the problems of a node's own checks. Its instances, if it has any, are in the same groups.
 fn examine_node<'a>(entry: &'a NodeEntry, groups: &mut ProblemGroups<'a>) {
     let mut add = |severity, kind, key: &str, cause: &str| {

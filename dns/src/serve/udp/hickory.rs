@@ -42,6 +42,10 @@ pub(super) fn addresses_for(address: SocketAddr) -> Vec<SocketAddr> {
     // An interface may have an address that cannot be used yet, and two may have the same.
     let is_usable = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
     let ips: BTreeSet<IpAddr> = interface_addresses().into_iter().filter(is_bindable).filter(is_usable).collect();
+    if ips.is_empty() {
+        // The host does not list its interfaces. Replies are right wherever the routes select the queried address.
+        return vec![address];
+    }
     ips.into_iter().map(|ip| SocketAddr::new(ip, address.port())).collect()
 }
 
@@ -57,7 +61,9 @@ pub(super) fn run(worker: &UdpWorker) -> io::Result<()> {
         tokio::select! {
             biased;
             () = worker.stop.wait() => Ok(()),
-            ended = server.block_until_done() => ended.map_err(io::Error::other),
+            ended = server.block_until_done() => {
+                Err(ended.err().map_or_else(|| io::Error::other("its socket failed"), io::Error::other))
+            }
         }
     })
 }

@@ -1,4 +1,7 @@
 //! DNS over UDP. Each socket has a thread, which serves it by one of two backends: `batched` on Linux, or [`hickory`].
+//!
+//! Where the host refuses a call that batches need, hickory-server takes over: before the sockets are bound if a trial shows
+//! that, and otherwise on the socket that was refused.
 
 #[cfg(target_os = "linux")]
 mod batched;
@@ -13,6 +16,7 @@ use std::{
 
 use socket2::Socket;
 use tokio::runtime::Handle;
+use usher_platform::optional_call::SO_RCVBUF;
 
 pub(super) use self::stop::WorkerStop;
 use super::{server_state::DnsServerState, shared_counters::SharedCounters};
@@ -47,6 +51,16 @@ impl DatagramBackend {
         None
     }
 
+    /// This backend if the host lets it serve these addresses, otherwise hickory-server.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only batches can be refused"))]
+    pub(super) fn or_fallback(self, addresses: &[SocketAddr]) -> Self {
+        #[cfg(target_os = "linux")]
+        if self != Self::Hickory && addresses.iter().any(|address| batched::is_refused(address.ip())) {
+            return Self::Hickory;
+        }
+        self
+    }
+
     /// The address of each socket that serves `address`, where each has `threads` if the backend can use them.
     pub(super) fn socket_addresses(self, address: SocketAddr, threads: usize) -> Vec<SocketAddr> {
         if self == Self::Hickory { hickory::addresses_for(address) } else { vec![address; threads] }
@@ -58,6 +72,9 @@ impl DatagramBackend {
             return batched::bind(address);
         }
         let socket = unbound_socket(address)?;
+        // The socket for the next process shares the address.
+        #[cfg(target_os = "linux")]
+        usher_platform::optional_call::SO_REUSEPORT.unless_refused(socket.set_reuse_port(true))?;
         socket.bind(&address.into())?;
         Ok(socket.into())
     }
@@ -74,11 +91,7 @@ impl DatagramBackend {
 
 fn unbound_socket(address: SocketAddr) -> io::Result<Socket> {
     let socket = usher_platform::net::unbound_udp(address)?;
-    // Threads share the address, and so does the socket for the next process.
-    #[cfg(target_os = "linux")]
-    socket.set_reuse_port(true)?;
-    // A smaller buffer than requested is no reason to fail.
-    let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+    SO_RCVBUF.best_effort(socket.set_recv_buffer_size(RECEIVE_BUFFER));
     Ok(socket)
 }
 
@@ -103,13 +116,21 @@ impl UdpWorker {
     /// Answers requests until `stop` is set. Returns the backend that has done it.
     pub(super) fn run(self) -> DatagramBackend {
         #[cfg(target_os = "linux")]
-        if self.backend != DatagramBackend::Hickory {
-            self.run_batches(batched::OverloadLimits::default());
+        if self.backend != DatagramBackend::Hickory && self.run_batches(batched::OverloadLimits::default()).is_ok() {
             return DatagramBackend::Mmsg;
         }
         if let Err(error) = hickory::run(&self) {
-            tracing::error!(address = %self.address, %error, "cannot receive DNS requests");
+            self.state.failed_listeners.report("udp", self.address, &error);
         }
         DatagramBackend::Hickory
+    }
+}
+
+impl Drop for UdpWorker {
+    fn drop(&mut self) {
+        // The socket stays open, and swallows its share of the queries.
+        if std::thread::panicking() {
+            self.state.failed_listeners.report("udp", self.address, &"its thread panicked");
+        }
     }
 }

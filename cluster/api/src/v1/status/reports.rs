@@ -27,24 +27,36 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `GET /v1/status/problems`.
-pub(crate) async fn problems(cx: AgentContext) -> Result<Reply, ApiError> {
-    answer(cx, "/v1/status/problems", problems::find_problems).await
+pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
+    let reply = answer(&mut cx, "/v1/status/problems", problems::find_problems).await?;
+    let listeners = problems::failed_listeners(&cx);
+    let is_remote = cx.api.agent.is_remote_datacenter(cx.params.datacenter());
+    if listeners.is_empty() || is_remote || reply.status != StatusCode::OK {
+        return Ok(reply);
+    }
+    // Only this agent knows of its listeners, whoever has written the report.
+    let json = reply.body.collect().await.ok_or_else(|| ApiError::internal("the server has sent no report"))?;
+    let parsed = serde_json::from_slice(&json);
+    let mut report = parsed.map_err(|error| ApiError::internal(format!("the server's report is invalid: {error}")))?;
+    problems::add_failed_listeners(&mut report, &ClusterFacts::gather(&cx, cx.datacenter()?), &listeners);
+    Reply::json(&report)
 }
 
 /// `GET /v1/status/instances`, of all services or of `?service=`. With `?failing` only those with a reason.
-pub(crate) async fn instances(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn instances(mut cx: AgentContext) -> Result<Reply, ApiError> {
     let service = cx.params.value("service").to_owned();
     let list = if cx.params.has("failing") { problems::list_failing_instances } else { problems::list_instances };
-    answer(cx, "/v1/status/instances", |facts| list(facts, &service)).await
+    answer(&mut cx, "/v1/status/instances", |facts| list(facts, &service)).await
 }
 
 /// The reply of the best informed agent that responds.
 async fn answer<T: Serialize>(
-    mut cx: AgentContext,
+    cx: &mut AgentContext,
     path: &str,
     report: impl Fn(&ClusterFacts<'_>) -> T,
 ) -> Result<Reply, ApiError> {
-    let (uri, datacenter) = (forwarded_uri(&cx, path), cx.params.datacenter().to_owned());
+    let uri = forwarded_uri(cx, path);
+    let datacenter = cx.params.datacenter().to_owned();
     let mut server_error = None;
     if cx.api.agent.is_remote_datacenter(&datacenter) {
         let request = ForwardedRequest { method: "GET", uri };
@@ -52,14 +64,14 @@ async fn answer<T: Serialize>(
             return require_known_route(reply, path);
         }
     } else if !cx.api.agent.is_server() {
-        match ask_server(&cx, uri).await {
+        match ask_server(cx, uri).await {
             Ok(reply) => return require_known_route(reply, path),
             Err(error) => server_error = Some(error),
         }
-    } else if let Some(reply) = ask_leader(&cx, uri).await {
+    } else if let Some(reply) = ask_leader(cx, uri).await {
         return Ok(reply);
     }
-    let mut facts = ClusterFacts::gather(&cx, cx.datacenter()?);
+    let mut facts = ClusterFacts::gather(cx, cx.datacenter()?);
     facts.server_error = server_error;
     Reply::json(&report(&facts))
 }

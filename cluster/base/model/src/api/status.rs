@@ -127,6 +127,8 @@ impl HealthCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProblemKind {
+    /// A DNS listener of an agent that took part in the report has stopped serving.
+    FailedListener,
     /// The client agent that reports gets no report from a server.
     NoServer,
     NoLeader,

@@ -6,11 +6,13 @@
 //! before.
 //!
 //! Kernels before 4.18 would ignore the request and send one long datagram, so the kernel is asked first. Not every route
-//! supports it either: some devices lack checksum offload. A refused message is sent again datagram by datagram. If that
-//! works, segmentation is not used again.
+//! supports it either: some devices lack checksum offload. A refused message is sent again datagram by datagram, with
+//! `sendmsg`. If that works, segmentation is not used again.
 #![allow(unsafe_code, reason = "sendmmsg, sendmsg and UDP_SEGMENT have no safe binding here")]
 
 use std::{io, marker::PhantomData, net::UdpSocket, os::fd::AsRawFd, ptr};
+
+use usher_platform::{error_codes::is_refusal, optional_call};
 
 use super::{
     BATCH,
@@ -29,8 +31,8 @@ const UDP_SEGMENT: libc::c_int = 103;
 /// Words of its control message: a header and, padded, a 16-bit number.
 const SEGMENT: usize = 3;
 
-/// Errors of the kernel if it cannot split a message, among other reasons.
-const CANNOT_CUT: [libc::c_int; 4] = [libc::EINVAL, libc::EIO, libc::EMSGSIZE, libc::EOPNOTSUPP];
+/// Errors, beside refusals, of a kernel that cannot split a message.
+const CANNOT_SPLIT: [libc::c_int; 2] = [libc::EIO, libc::EMSGSIZE];
 
 /// Flags for sending replies.
 const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
@@ -166,15 +168,14 @@ impl GsoMessages<'_> {
     pub(super) fn send(&mut self, socket: &UdpSocket) {
         let mut at = 0;
         while let Some(rest) = self.outbox.messages.get_mut(at..).filter(|rest| !rest.is_empty()) {
-            let count = u32::try_from(rest.len()).unwrap_or(1);
-            // SAFETY: `rest` holds `count` headers. Their names, control bytes, parts and replies are borrowed by
-            // `self`, and are only read.
-            let sent = unsafe { libc::sendmmsg(socket.as_raw_fd(), rest.as_mut_ptr(), count, SEND_FLAGS) };
-            if let Ok(sent) = usize::try_from(sent) {
-                at += sent.max(1);
-                continue;
-            }
-            let error = io::Error::last_os_error();
+            // SAFETY: the names, control bytes, parts and replies of the headers are borrowed by `self`.
+            let error = match unsafe { send_messages(socket, rest) } {
+                Ok(sent) => {
+                    at += sent.max(1);
+                    continue;
+                }
+                Err(error) => error,
+            };
             match error.kind() {
                 io::ErrorKind::Interrupted => {}
                 // The send buffer is full.
@@ -188,11 +189,11 @@ impl GsoMessages<'_> {
         }
     }
 
-    /// Sends the refused message `at` datagram by datagram, if segmentation can be the reason.
+    /// Sends the refused message `at` datagram by datagram, if segmentation or `sendmmsg` can be the reason.
     fn resend_unsegmented(&mut self, socket: &UdpSocket, at: usize, error: &io::Error) {
         let sender = &mut *self.outbox;
         let (Some(message), Some(span)) = (sender.messages.get(at), sender.spans.get(at)) else { return };
-        if span.count < 2 || !error.raw_os_error().is_some_and(|code| CANNOT_CUT.contains(&code)) {
+        if !is_refusal(error) && !error.raw_os_error().is_some_and(|code| CANNOT_SPLIT.contains(&code)) {
             return;
         }
         let mut header = message.msg_hdr;
@@ -207,20 +208,40 @@ impl GsoMessages<'_> {
             // SAFETY: as in `send`, for one header with one part.
             any_sent |= unsafe { libc::sendmsg(socket.as_raw_fd(), &raw const header, SEND_FLAGS) } >= 0;
         }
-        if any_sent {
+        if any_sent && span.count > 1 {
             tracing::debug!("cannot send several replies in one call (UDP GSO), sending them one by one");
             sender.segments = false;
         }
     }
 }
 
+/// Calls `sendmmsg` without a message, to see whether the host allows the call.
+pub(super) fn send_nothing(socket: &UdpSocket) -> io::Result<()> {
+    // SAFETY: there is no header.
+    unsafe { send_messages(socket, &mut []) }.map(drop)
+}
+
+/// Calls `sendmmsg`, and returns the number of messages that were sent.
+///
+/// # Safety
+/// All pointers in the headers must be valid for reads of their lengths.
+unsafe fn send_messages(socket: &UdpSocket, messages: &mut [libc::mmsghdr]) -> io::Result<usize> {
+    let count = u32::try_from(messages.len()).unwrap_or(1);
+    // SAFETY: `messages` holds at least `count` headers, whose pointers the caller vouches for.
+    let sent = unsafe { libc::sendmmsg(socket.as_raw_fd(), messages.as_mut_ptr(), count, SEND_FLAGS) };
+    usize::try_from(sent).map_err(|_| io::Error::last_os_error())
+}
+
 /// Whether the kernel knows the socket option.
 fn has_segmentation(socket: &UdpSocket) -> bool {
-    let (mut value, mut length): (libc::c_int, _) = (0, size_of::<libc::c_int>() as libc::socklen_t);
+    let mut value: libc::c_int = 0;
+    let mut length = size_of::<libc::c_int>() as libc::socklen_t;
     // SAFETY: the option is an int, and the address and size of one are given.
-    unsafe {
-        libc::getsockopt(socket.as_raw_fd(), libc::SOL_UDP, UDP_SEGMENT, (&raw mut value).cast(), &raw mut length) == 0
-    }
+    let done = unsafe {
+        libc::getsockopt(socket.as_raw_fd(), libc::SOL_UDP, UDP_SEGMENT, (&raw mut value).cast(), &raw mut length)
+    };
+    let result = if done < 0 { Err(io::Error::last_os_error()) } else { Ok(()) };
+    optional_call::UDP_SEGMENT.best_effort(result).is_some()
 }
 
 /// Writes the control messages of a segmented message: the peer's own, and the length of a datagram. Returns their

@@ -23,6 +23,7 @@ mod socket;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "for tests alone")]
 mod tests;
+mod trial;
 
 use std::{
     io,
@@ -35,11 +36,13 @@ use usher_dns_core::{
     policy::UDP_REQUEST_MAX,
     responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
 };
+use usher_platform::optional_call::{RECVMMSG, SIOCGSTAMPNS};
 
 use self::{gso::GsoSender, mmsg::MmsgBatch, overload::OverloadDetector, peer::DatagramPeer};
 pub(super) use self::{
     overload::OverloadLimits,
     socket::{bind, wake},
+    trial::is_refused,
 };
 use super::UdpWorker;
 use crate::serve::async_lookup;
@@ -56,9 +59,13 @@ const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// Reply buffers larger than this are freed after use.
 const REPLY_KEPT: usize = 4096;
 
+/// The host refuses `recvmmsg`.
+#[derive(Debug)]
+pub(super) struct BatchesRefused;
+
 impl UdpWorker {
     /// Answers requests until `stop` is set, and then those that have arrived already.
-    pub(super) fn run_batches(self, limits: OverloadLimits) {
+    pub(super) fn run_batches(&self, limits: OverloadLimits) -> Result<(), BatchesRefused> {
         let mut batch = MmsgBatch::new(self.address.ip().is_unspecified());
         let mut sender = GsoSender::new(&self.socket);
         tracing::debug!(backend = "recvmmsg", "serving DNS over UDP");
@@ -72,12 +79,13 @@ impl UdpWorker {
                 batch.stop_waiting();
                 end = Some(Instant::now() + limits.grace);
             }
-            match batch.receive(&self.socket) {
-                Ok(0) | Err(_) if end.is_some() => break,
-                Ok(count) if overload.must_drop(self.queue_delay(count), Instant::now) => {
+            match RECVMMSG.unless_refused(batch.receive(&self.socket)) {
+                Ok(Some(0) | None) | Err(_) if end.is_some() => break,
+                Ok(None) => return Err(BatchesRefused),
+                Ok(Some(count)) if overload.must_drop(self.queue_delay(count), Instant::now) => {
                     self.counters.add_overloaded(count as u64);
                 }
-                Ok(count) => {
+                Ok(Some(count)) => {
                     let started = Instant::now();
                     self.answer(&batch, count, &mut responder, &mut replies);
                     let responses = replies.iter().take(count).map(Vec::as_slice).enumerate();
@@ -104,6 +112,7 @@ impl UdpWorker {
                 }
             }
         }
+        Ok(())
     }
 
     /// Minimum time that the last `count` datagrams have waited, if more may be queued after them. Otherwise zero.
@@ -111,7 +120,7 @@ impl UdpWorker {
         if count < BATCH {
             Duration::ZERO
         } else {
-            socket::last_arrival(&self.socket).map(socket::age).unwrap_or_default()
+            SIOCGSTAMPNS.best_effort(socket::last_arrival(&self.socket)).map_or(Duration::ZERO, socket::age)
         }
     }
 

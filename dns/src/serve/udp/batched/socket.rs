@@ -11,22 +11,24 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use usher_platform::optional_call::SIOCGSTAMPNS;
+
 use super::{super::unbound_socket, LOOK_UP};
 
-/// The request for the arrival time of the last received datagram (`linux/sockios.h`; not in libc).
-const SIOCGSTAMPNS: u64 = 0x8907;
+/// `SIOCGSTAMPNS` of `linux/sockios.h`, which libc lacks.
+const ARRIVAL_TIME_REQUEST: u64 = 0x8907;
 
 /// Binds a socket to `address`, which it can share with other sockets of this agent.
 pub(in crate::serve::udp) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = unbound_socket(address)?;
+    // Threads share the address, and so does the socket for the next process.
+    socket.set_reuse_port(true)?;
     socket.set_read_timeout(Some(LOOK_UP))?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from(socket);
-    if address.ip().is_unspecified() {
-        request_local_address(&socket, address)?;
-    }
+    request_local_address(&socket, address)?;
     // No datagram has arrived yet. The call makes the system record arrival times from here on.
-    let _ = last_arrival(&socket);
+    SIOCGSTAMPNS.best_effort(last_arrival(&socket));
     Ok(socket)
 }
 
@@ -43,19 +45,23 @@ pub(super) fn age(arrival: SystemTime) -> Duration {
 }
 
 /// The arrival time of the last received datagram.
-pub(super) fn last_arrival(socket: &UdpSocket) -> Option<SystemTime> {
+pub(super) fn last_arrival(socket: &UdpSocket) -> io::Result<SystemTime> {
     let mut stamp = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the request writes one timespec, and is given the address of one.
-    let done = unsafe { libc::ioctl(socket.as_raw_fd(), SIOCGSTAMPNS as _, &raw mut stamp) };
+    let done = unsafe { libc::ioctl(socket.as_raw_fd(), ARRIVAL_TIME_REQUEST as _, &raw mut stamp) };
     if done < 0 {
-        return None;
+        return Err(io::Error::last_os_error());
     }
-    let since = Duration::new(u64::try_from(stamp.tv_sec).ok()?, u32::try_from(stamp.tv_nsec).ok()?);
-    UNIX_EPOCH.checked_add(since)
+    let since = u64::try_from(stamp.tv_sec).ok().zip(u32::try_from(stamp.tv_nsec).ok());
+    let arrival = since.and_then(|(seconds, nanoseconds)| UNIX_EPOCH.checked_add(Duration::new(seconds, nanoseconds)));
+    arrival.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Makes the kernel report the destination address of each datagram.
-fn request_local_address(socket: &UdpSocket, address: SocketAddr) -> io::Result<()> {
+/// Makes the kernel report the destination address of each datagram, if `address` is a wildcard.
+pub(super) fn request_local_address(socket: &UdpSocket, address: SocketAddr) -> io::Result<()> {
+    if !address.ip().is_unspecified() {
+        return Ok(());
+    }
     let on: libc::c_int = 1;
     let (level, option) = match address {
         SocketAddr::V4(_) => (libc::IPPROTO_IP, libc::IP_PKTINFO),

@@ -74,7 +74,7 @@ fn start(socket: &Arc<UdpSocket>, limits: OverloadLimits) -> RunningWorker {
         backend: DatagramBackend::Mmsg,
     };
     let (stop, counters) = (worker.stop.clone(), worker.counters.clone());
-    let thread = thread::spawn(move || worker.run_batches(limits));
+    let thread = thread::spawn(move || worker.run_batches(limits).unwrap());
     RunningWorker { stop, socket: socket.clone(), counters, thread, _runtime: runtime }
 }
 
