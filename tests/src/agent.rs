@@ -40,6 +40,8 @@ pub struct AgentBuilder {
     variables: Vec<(String, String)>,
     open_files: Option<u64>,
     binary: Option<PathBuf>,
+    #[cfg(target_os = "linux")]
+    refused_calls: Vec<crate::seccomp::RefusedCall>,
 }
 
 impl AgentBuilder {
@@ -69,6 +71,8 @@ impl AgentBuilder {
             variables: Vec::new(),
             open_files: None,
             binary: None,
+            #[cfg(target_os = "linux")]
+            refused_calls: Vec::new(),
         }
     }
 
@@ -114,6 +118,14 @@ impl AgentBuilder {
         self
     }
 
+    /// Makes a system call of the agent fail.
+    #[cfg(target_os = "linux")]
+    #[must_use]
+    pub fn refuse(mut self, call: crate::seccomp::RefusedCall) -> Self {
+        self.refused_calls.push(call);
+        self
+    }
+
     /// Starts the agent without waiting for it.
     pub fn spawn(&self) -> TestAgent {
         let (mut command, folder, ports) = self.command();
@@ -144,6 +156,8 @@ impl AgentBuilder {
         command.arg("agent").args(&self.flags).arg(format!("-config-file={}", path.display()));
         run_in(&mut command, folder.path());
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
+        #[cfg(target_os = "linux")]
+        self.refused_calls.iter().for_each(|call| call.apply_to(&mut command));
         (command, folder, ports)
     }
 

@@ -40,6 +40,8 @@ pub mod process;
 pub mod programs;
 pub mod recorded_messages;
 pub mod released;
+#[cfg(target_os = "linux")]
+pub mod seccomp;
 mod secrets;
 pub mod seed;
 #[cfg(target_os = "linux")]

@@ -10,6 +10,8 @@ mod local_registrations;
 mod malformed_input;
 #[cfg(unix)]
 mod process;
+#[cfg(all(target_os = "linux", target_arch = "x86_64", not(feature = "portable")))]
+mod refused_calls;
 mod refused_starts;
 mod registration_warnings;
 mod service_fields;

@@ -6,7 +6,7 @@ mod client_permissions;
 #[cfg(unix)]
 mod connection_limits;
 mod encrypted;
-mod encrypted_clients;
+pub(crate) mod encrypted_clients;
 mod explain;
 #[cfg(target_os = "linux")]
 mod failover;
