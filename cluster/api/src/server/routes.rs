@@ -32,8 +32,8 @@ use crate::{
 /// No pattern is longer, so a look-up in a path with many slashes tries only the first ones.
 const MAX_PATTERN_BYTES: usize = 64;
 
-/// All routes. As a `static` it would have every handler compiled for `tests/fuzz`, which calls none.
-pub(crate) const ROUTES: &[Route] = &[
+/// All routes. Each use of a `const` would have its own copy of every handler.
+pub(crate) static ROUTES: &[Route] = &[
     get("/v1/agent/self", Auth::AgentRead, Agent(|cx| Box::pin(agent::self_info::read_self(cx)))),
     get("/v1/agent/version", Auth::Public, Agent(|_| Box::pin(agent::self_info::version()))),
     get("/v1/agent/host", Auth::OperatorRead, Agent(|cx| Box::pin(agent::host::host(cx)))),
