@@ -68,7 +68,7 @@ impl EventService {
     /// Fires an event. On a server the caller is authorized already; a client agent has a server judge the token.
     pub(super) async fn fire(&self, event: NewEvent, token: &str) -> Result<UserEvent, EventError> {
         event.validate()?;
-        if let Some(servers) = self.approval.judging_servers() {
+        if let Some(servers) = self.approval.judging_servers(&self.gossip.members()) {
             match servers.fire_event(event.clone(), token.into()).await {
                 Ok(Some(fired)) => return Ok(fired),
                 // Servers older than 98b75a7 leave it to the agent.

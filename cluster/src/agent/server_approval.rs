@@ -176,9 +176,11 @@ impl ServerApproval {
         }
     }
 
-    /// The role of a client agent whose servers judge what it does.
-    pub(super) fn judging_servers(&self) -> Option<&ClientRole> {
-        self.servers.as_ref().filter(|_| self.has_access_control()).map(|servers| &*servers.forwarder)
+    /// The role of a client agent whose servers authorize what it does. `members` are gossip's own, which know a server
+    /// sooner than the published ones.
+    pub(super) fn judging_servers(&self, members: &MemberList) -> Option<&ClientRole> {
+        let is_closed = self.has_access_control() || has_closed_server(members);
+        self.servers.as_ref().filter(|_| is_closed).map(|servers| &*servers.forwarder)
     }
 
     /// The key that verifies this server's signatures; `None` if it signs nothing.
@@ -217,7 +219,7 @@ impl ServerApproval {
             return is_known
                 && self.key().is_none_or(|key| has_signed(&key) || self.neighbouring_keys().iter().any(&has_signed));
         };
-        if !self.has_access_control() {
+        if !self.has_access_control() && !members.is_some_and(has_closed_server) {
             return true;
         }
         let mut known = servers.known.lock().await;
