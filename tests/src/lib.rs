@@ -39,6 +39,7 @@ pub mod ports;
 pub mod process;
 pub mod programs;
 pub mod recorded_messages;
+pub mod reissued_certificate;
 pub mod released;
 #[cfg(target_os = "linux")]
 pub mod seccomp;

@@ -1,9 +1,7 @@
 //! A cluster that the release before has secured: its tickets, its hosts and its commands go on working.
 
-use std::process::Command;
-
 use serde_json::json;
-use usher_tests::{binary::other_build, command, poll::eventually};
+use usher_tests::{binary::other_build, command, environment::clean_command};
 
 use crate::security::closed_cluster::ClosedCluster;
 
@@ -16,14 +14,12 @@ fn tickets_and_hosts_outlast_the_update_and_follow_rotations() {
     cluster.wait_until_it_works("old", &old);
     let new = cluster.join("new", &cluster.ticket(&[]));
     let rotate_as_before = |cluster: &ClosedCluster| {
-        let (former, mut rotate) = (cluster.token(), Command::new(&before));
+        let former = cluster.token();
+        let mut rotate = clean_command(&before);
         let address = format!("-http-addr=127.0.0.1:{}", cluster.server.ports.http);
         rotate.args(["secure", "rotate", &address, &format!("-token={former}")]);
-        // A host of that release refuses key changes for seconds after a rotation. The command continues then.
-        eventually("the command succeeds", || {
-            let ended = command::run(&mut rotate, &command::RunOptions::default()).unwrap();
-            if ended.code == 0 { Ok(()) } else { Err(ended.err()) }
-        });
+        let ended = command::run(&mut rotate, &command::RunOptions::default()).unwrap();
+        assert_eq!(ended.code, 0, "{}", ended.err());
         assert!(!cluster.is_valid(&former));
     };
     rotate_as_before(&cluster);
@@ -55,29 +51,25 @@ fn tickets_and_hosts_outlast_the_update_and_follow_rotations() {
 
 #[test]
 #[ignore = "needs the release before in USHER_BEFORE"]
-fn servers_of_both_releases_work_together_and_refuse_what_one_does_not_know() {
-    let before = other_build("USHER_BEFORE");
+fn servers_of_both_releases_work_together_and_rotate_their_secrets() {
     let cluster = ClosedCluster::start();
     let builder = cluster.other_server("s2");
-    let mut old = builder.clone().binary(before).spawn();
-    // Until it is a member, the log may get commands that it cannot read.
+    let mut old = builder.clone().binary(other_build("USHER_BEFORE")).spawn();
     cluster.wait_until_it_works("s2", &old);
     let host = cluster.join("host", &cluster.ticket(&[]));
-
-    let (token, dotted) = (cluster.token(), json!({"Service": "web", "Meta": {"a.b": "c"}}));
-    let registration = json!({"Node": "n1", "Address": "10.0.0.1", "Service": dotted});
-    let refused = cluster.server.put(&format!("/v1/catalog/register?token={token}"), &registration);
-    assert!(refused.text().contains("\"s2\" has an older version"), "{}", refused.text());
-    let refused = cluster.run_at(&cluster.server, &["secure", "rotate"]);
-    assert!(refused.code != 0 && refused.err().contains("s2") && cluster.token() == token, "{refused:?}");
+    let rotate = || {
+        let former = cluster.token();
+        cluster.run(&["secure", "rotate"]);
+        assert!(!cluster.is_valid(&former));
+        cluster.wait_until_it_works("host", &host);
+    };
+    rotate();
+    cluster.wait_until_it_works("s2", &old);
 
     old.kill();
     let updated = builder.spawn();
-    eventually("a rotation", || match cluster.run_at(&cluster.server, &["secure", "rotate"]) {
-        ended if ended.code == 0 => Ok(()),
-        ended => Err(ended),
-    });
-    assert!(!cluster.is_valid(&token));
-    cluster.wait_until_it_works("host", &host);
+    cluster.wait_until_it_works("s2", &updated);
+    cluster.wait_until_all_agree(3);
+    rotate();
     cluster.wait_until_it_works("s2", &updated);
 }

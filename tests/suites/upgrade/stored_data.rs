@@ -19,6 +19,7 @@ use usher_tests::{
     http::Request,
     poll::eventually,
     ports::free_port,
+    reissued_certificate::reissue,
     released,
 };
 
@@ -175,13 +176,23 @@ fn a_snapshot_restores_whole() {
 
 #[test]
 fn a_secured_data_directory_stays_secured_and_its_secrets_work() {
+    let archives: Vec<PathBuf> =
+        released::all().iter().map(|it| it.join("secure.tgz")).filter(|it| it.exists()).collect();
+    assert!(archives.len() >= 2, "{archives:?}");
+    archives.iter().for_each(|archive| assert_stays_secured(archive));
+}
+
+fn assert_stays_secured(archive: &Path) {
     let folder = tempfile::tempdir().unwrap();
-    unpack(&released::before().join("secure.tgz"), folder.path());
+    unpack(archive, folder.path());
     let data = folder.path().join("secured");
     let secure = |name: &str| data.join("secure").join(name);
     // The settings name the directory's own path.
     let settings = read(&secure("agent.json")).replace("DIRECTORY", data.to_str().unwrap());
     fs::write(secure("agent.json"), settings).unwrap();
+    for certificate in ["ca.pem", "server.pem"] {
+        reissue(&secure(certificate), &secure("ca-key.pem"));
+    }
     let https = free_port();
     let agent = AgentBuilder::server(&data).config(json!({"node_name": "secured", "ports": {"https": https}})).spawn();
     let over_tls = [
