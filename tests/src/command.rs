@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Default time limit of a command.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Input and time limits of a command.
 #[derive(Debug, Clone, Default)]

@@ -16,7 +16,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName}
 use serde_json::Value;
 
 /// Default limit on each wait for the peer.
-pub const TIMEOUT: Duration = Duration::from_secs(12);
+pub const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Maximum number of headers in a response.
 const MAX_HEADERS: usize = 200;

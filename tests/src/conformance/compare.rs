@@ -14,6 +14,10 @@ use super::{
     text::{brief, plain},
 };
 
+/// Seconds by which a step may exceed its recorded time. The bound tells a blocking query that woke from one that timed out,
+/// and does not measure speed.
+const BUSY_HOST_SECONDS: f64 = 4.0;
+
 /// Paths whose response is an object with user data at the top level.
 const EXACT_PATHS: [&str; 3] = ["/v1/agent/services", "/v1/agent/checks", "/v1/catalog/services"];
 
@@ -222,7 +226,7 @@ impl Comparison<'_> {
         let mut out = Vec::new();
         if let Some((least, most)) = self.step.elapsed {
             let seconds = self.seen.elapsed.as_secs_f64();
-            if !(least..=most).contains(&seconds) {
+            if !(least..=most + BUSY_HOST_SECONDS).contains(&seconds) {
                 out.push(format!("took {seconds:.2}s, want {least} to {most}s"));
             }
         }

@@ -23,7 +23,9 @@ use super::{
 };
 
 /// Time limit of one file.
-const FILE_BUDGET: Duration = Duration::from_secs(150);
+const FILE_BUDGET: Duration = Duration::from_secs(600);
+/// Factor from the time in which a change shows on an idle host to the deadline on a busy one.
+const BUSY_HOST_FACTOR: f64 = 10.0;
 /// Pause between two attempts of a read that follows a change.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time for which a step that is expected to differ is repeated.
@@ -164,7 +166,7 @@ struct Lag {
 
 impl Lag {
     fn after(&mut self, step: &CaseStep) {
-        let seconds = step.lag();
+        let seconds = step.lag() * BUSY_HOST_FACTOR;
         if seconds > 0.0 {
             self.length = Duration::from_secs_f64(seconds);
             let end = Instant::now() + self.length;

@@ -32,7 +32,7 @@ const PORTS: [&str; 9] = ["dns", "http", "https", "serf_lan", "serf_wan", "serve
 
 /// Time limit until an agent is ready. There are many cases, so the limit shrinks for a binary that never becomes
 /// ready.
-const START: Duration = Duration::from_secs(30);
+const START: Duration = crate::poll::MAX_WAIT;
 const START_AFTER_FAILURES: Duration = Duration::from_secs(4);
 const MANY_FAILURES: usize = 3;
 static FAILURES_TO_START: AtomicUsize = AtomicUsize::new(0);
@@ -62,7 +62,7 @@ pub enum SandboxError {
 }
 
 /// Time limit until all datacenters know each other.
-const JOINED: Duration = Duration::from_secs(30);
+const JOINED: Duration = crate::poll::MAX_WAIT;
 
 /// An agent under test and its environment.
 #[derive(Debug)]

@@ -41,7 +41,8 @@ impl ChildProcess {
         {
             command.arg(format!("-log-level={level}"));
         }
-        let out = File::create(log)?;
+        // In append mode, or its output would overwrite what the process writes to `/dev/stdout`.
+        let out = File::create(log).and_then(|_| File::options().append(true).open(log))?;
         let err = out.try_clone()?;
         let child = isolate(command).stdin(Stdio::null()).stdout(out).stderr(err).spawn()?;
         Ok(Self { child, log: log.to_path_buf(), secrets })

@@ -18,7 +18,7 @@ use usher_tests::{
 const SEED: u64 = 0x75_73_68_65_72;
 const PACKETS: usize = 2_000;
 const CONNECTIONS: usize = 100;
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = usher_tests::poll::MAX_WAIT;
 
 fn noise(random: &mut StdRng, most: usize) -> Vec<u8> {
     let mut bytes = vec![0; random.random_range(0..=most)];

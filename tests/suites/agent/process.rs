@@ -229,7 +229,9 @@ fn what_an_agent_does_is_recorded() {
             let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             path.split_once('/').map(|(_, name)| name.to_owned())
         };
-        archive.entries().unwrap().map(Result::unwrap).filter_map(unpack).collect::<Vec<_>>()
+        let mut names: Vec<String> = archive.entries().unwrap().map(Result::unwrap).filter_map(unpack).collect();
+        names.sort();
+        names
     };
     let saved = |flags: &[&str]| {
         let words = [&["debug", "-duration=2s", "-interval=1s", "-output=it/"], flags].concat();
@@ -240,8 +242,7 @@ fn what_an_agent_does_is_recorded() {
     let problems = saved(&[]);
     let refusal = format!("is not available on {})\n", system::NAME);
     assert!(if system::IS_LINUX { problems.is_empty() } else { problems.ends_with(&refusal) }, "{problems}");
-    let mut names = read("it.tar.gz");
-    names.sort();
+    let names = read("it.tar.gz");
     let expected = "\n1\n1/goroutine.prof\n1/heap.prof\n1/profile.prof\n2\n2/goroutine.prof\n2/heap.prof\n2/profile.prof\n\
                     agent.json\nagent.log\nhost.json\nindex.json\nmembers.json\nmetrics.json";
     let is_compared = |name: &&str| system::IS_LINUX || !name.starts_with(char::is_numeric);

@@ -6,7 +6,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -144,9 +144,10 @@ fn who_speaks_something_else_is_told_so() {
     assert!(plain.text().contains("HTTP request to an HTTPS server"), "{}", plain.text());
     // The agent does not wait for a line end, whatever random bytes a ClientHello contains.
     for _ in 0..20 {
-        let begun = Instant::now();
         let over_tls = HttpClient::Tls(local(agent.ports.http), authority.client(&[])).get("/v1/status/leader");
-        assert!(over_tls.is_err() && begun.elapsed() < Duration::from_secs(5), "{over_tls:?}");
+        // An agent that waits would cause a timeout or a clean end, not a plain-text response or a reset.
+        let error = over_tls.unwrap_err();
+        assert!(matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::ConnectionReset), "{error}");
     }
 }
 

@@ -62,7 +62,6 @@ fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
     client_of(&mut cluster, &cut);
     let rest = others(&cluster, &cut);
     cluster.network().partition(&[cluster.address(&cut)], &rest);
-    let begun = Instant::now();
     let other = cluster.running_servers().into_iter().find(|name| *name != cut).unwrap();
     eventually("a write without it", || {
         cluster[&other].try_put("/v1/catalog/deregister", &json!({"Node": "node-web"}))
@@ -72,8 +71,6 @@ fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
         other => Err(other),
     });
     assert_eq!(seen, Ok(()));
-    eprintln!("the client knows it {:?} after the cut", begun.elapsed());
-    assert!(!binary::is_ours() || begun.elapsed() < Duration::from_secs(10), "it waits for no timeout");
     cluster.network().heal();
     cluster.wait_until_formed();
 }

@@ -19,11 +19,11 @@ use super::{WEB, ask, fail_check, register_checked, wait_for_page, wait_for_repl
 const OLD: &str = "s old: no leader or no reachable server";
 const COPY: &str = "catalog-copy";
 
-fn wait_for_saved_copy(host: &ClusterHost, address: &str) {
+fn wait_for_saved_copy(host: &ClusterHost, texts: &[&str]) {
     eventually("the copy is saved", || {
         let bytes = fs::read(host.data_dir().join(COPY)).map_err(|error| error.to_string())?;
-        let has_address = bytes.windows(address.len()).any(|window| window == address.as_bytes());
-        if has_address { Ok(()) } else { Err(format!("{} bytes", bytes.len())) }
+        let is_missing = |text: &&&str| !bytes.windows(text.len()).any(|window| window == text.as_bytes());
+        texts.iter().find(is_missing).map_or(Ok(()), |text| Err(format!("it lacks {text}")))
     });
 }
 
@@ -43,8 +43,9 @@ fn the_copy_outlives_a_crash_and_max_stale_bounds_it() {
     cluster["s1"].try_register_external("unasked").unwrap();
     let database = "database.service.consul A";
     cluster["c1"].wait_for_answer(database, &["10.9.9.9"]);
+    // The instances, the list of all services and the TXT records are separate subscriptions, which arrive in any order.
+    wait_for_saved_copy(&cluster["c1"], &["10.9.9.9", "unasked", "_dns-txt"]);
     cluster["s1"].kill();
-    wait_for_saved_copy(&cluster["c1"], "10.9.9.9");
     let client = &mut cluster["c1"];
     assert_eq!(fs::metadata(client.data_dir().join(COPY)).unwrap().permissions().mode() & 0o777, 0o600);
     client.kill();
