@@ -49,7 +49,7 @@ mod replacement;
 mod run;
 mod secrets;
 mod shared_names;
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests;
 mod time;
 mod workload;

@@ -1,6 +1,7 @@
 //! Seeds that must pass, and bugs that some seed must find.
 //!
 //! Each simulation runs in a process of its own: this test program, with its arguments in [`CHILD_ARGUMENTS`].
+//! The tests need Linux, because elsewhere a seed does not determine the run.
 
 use std::{
     env, fs,
@@ -10,9 +11,11 @@ use std::{
 
 use clap::Parser as _;
 use parking_lot::Mutex;
+use usher_tests::environment::clean_command;
 
 use super::{Bug, Scenario, SimulationRun, for_each_seed};
 
+/// The seeds of each scenario that must pass. `cargo test` runs the first one, `.ci/run` all.
 const CLUSTER_SEEDS: Range<u64> = 0..8;
 /// With one server and with three, with access control and without. With seed 4 tokens become known only after the first
 /// subscriptions.
@@ -25,7 +28,7 @@ const FINDERS: Range<u64> = 0..40;
 const CHILD_ARGUMENTS: &str = "USHER_TEST_SIMULATION";
 
 fn child(run: &SimulationRun) -> Command {
-    let mut command = Command::new(env::current_exe().unwrap());
+    let mut command = clean_command(env::current_exe().unwrap());
     command.args([
         "tests::clusters_keep_their_promises_whatever_happens",
         "--exact",
@@ -48,34 +51,53 @@ fn clusters_keep_their_promises_whatever_happens() {
             let run = SimulationRun::parse_from(["child"].into_iter().chain(arguments.lines()));
             println!("{}", run.run().unwrap_or_else(|report| panic!("{report}")));
         }
-        Err(_) => all_pass(CLUSTER_SEEDS, |seed| SimulationRun::new(Scenario::Cluster, seed)),
+        Err(_) => first_seed_passes(Scenario::Cluster, CLUSTER_SEEDS),
     }
 }
 
 /// Data of one datacenter never appears as another's, and cut links heal.
 #[test]
 fn datacenters_stay_apart_and_come_together_again() {
-    all_pass(DATACENTER_SEEDS, |seed| SimulationRun::new(Scenario::Datacenters, seed));
+    first_seed_passes(Scenario::Datacenters, DATACENTER_SEEDS);
 }
 
 #[test]
 fn no_outage_takes_a_working_service_away() {
-    all_pass(OUTAGE_SEEDS, |seed| SimulationRun::new(Scenario::Outages, seed));
+    first_seed_passes(Scenario::Outages, OUTAGE_SEEDS);
 }
 
 #[test]
 fn no_secret_comes_back_and_no_host_is_locked_out() {
-    all_pass(SECRETS_SEEDS, |seed| SimulationRun::new(Scenario::Secrets, seed));
+    first_seed_passes(Scenario::Secrets, SECRETS_SEEDS);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_restore_that_brings_back_secrets_is_found() {
     finds_by(Scenario::Secrets, Bug::RestoreReplacesMembers, &["dead secrets: "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_write_that_no_audit_log_has_is_found() {
     finds_by(Scenario::Secrets, Bug::ChangesEndWithClients, &["audit: the write "]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn further_seeds_pass() {
+    for (scenario, seeds) in [
+        (Scenario::Cluster, CLUSTER_SEEDS),
+        (Scenario::Datacenters, DATACENTER_SEEDS),
+        (Scenario::Outages, OUTAGE_SEEDS),
+        (Scenario::Secrets, SECRETS_SEEDS),
+    ] {
+        all_pass(seeds.start + 1..seeds.end, |seed| SimulationRun::new(scenario, seed));
+    }
+}
+
+fn first_seed_passes(scenario: Scenario, seeds: Range<u64>) {
+    all_pass(seeds.start..seeds.start + 1, |seed| SimulationRun::new(scenario, seed));
 }
 
 fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {
@@ -93,6 +115,7 @@ fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn equal_seeds_make_equal_runs() {
     let directory = tempfile::tempdir().unwrap();
     let traces = ["one", "other"].map(|name| {
@@ -130,136 +153,163 @@ fn finds_by(scenario: Scenario, bug: Bug, violations: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn an_acknowledgement_before_the_sync_is_found() {
     finds(Bug::AcknowledgeBeforeSync, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_vote_that_is_not_kept_is_found() {
     finds(Bug::ForgetVote, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_watcher_that_is_not_told_of_a_snapshot_is_found() {
     finds(Bug::SilentSnapshot, "watchers: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_name_that_stays_with_a_former_host_is_found() {
     finds(Bug::NamesAreKept, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_recovery_that_takes_everything_for_committed_is_found() {
     finds(Bug::RecoveryCommitsAll, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_copy_that_takes_over_a_raft_id_is_found() {
     finds(Bug::CopiesAreTaken, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn agents_that_ask_any_cluster_are_found() {
     finds(Bug::AnyCluster, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_datacenter_that_is_shown_as_another_is_found() {
     finds_by(Scenario::Datacenters, Bug::OwnForOthers, &["takes a number of"]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_deleted_token_that_returns_is_found() {
     finds_by(Scenario::Datacenters, Bug::DeletedTokensReturn, &["access control: "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_opens_its_cluster_is_found() {
     finds(Bug::OpenServers, "without a token");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_stranger_who_removes_a_host_is_found() {
     finds(Bug::UnsignedLeaves, "closed: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn servers_that_are_taken_for_each_other_are_found() {
     finds(Bug::ConfiguredAddresses, "VIOLATED");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_write_that_undoes_another_is_found() {
     finds_by(Scenario::Cluster, Bug::UnconditionalWrites, &["lost updates: ", "returned: "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_suspension_that_ends_sessions_is_found() {
     finds(Bug::SuspendedTimers, "expiry: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_client_agent_that_stays_with_a_cut_off_relay_is_found() {
     finds_by(Scenario::Datacenters, Bug::SilentRelays, &["beside a server that is cut off"]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_revoked_token_that_a_restore_brings_back_is_found() {
     finds_by(Scenario::Datacenters, Bug::RestoredTokensStay, &["access control: "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_server_that_hides_its_lag_is_found() {
     finds(Bug::HiddenLag, "lag: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn indexes_of_a_former_cluster_are_found() {
     finds(Bug::FormerIndexes, "servers that return empty");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn an_expiry_that_takes_a_new_registration_is_found() {
     finds(Bug::UnconditionalExpiry, "expiry: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_secret_that_goes_with_one_of_its_tokens_is_found() {
     finds_by(Scenario::Datacenters, Bug::SecretOfOneToken, &["access control: "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_host_that_takes_the_place_of_a_virtual_node_is_found() {
     finds(Bug::VirtualNodesAreHosts, "lost updates: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_host_that_is_left_out_with_the_new_key_is_found() {
     finds(Bug::ConfiguredKeyIsIgnored, "returning with a new gossip key takes more");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_registration_that_a_crash_tears_is_found() {
     finds(Bug::TornReplacement, "replacement: ");
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_leader_that_marks_all_silent_hosts_is_found() {
     finds_by(Scenario::Outages, Bug::SilentHostsAreMarked, &["availability: ", " denies "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_returning_host_that_is_believed_is_found() {
     finds_by(Scenario::Outages, Bug::ReturningHostsAreBelieved, &["availability: ", " denies "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_copy_that_a_restart_loses_is_found() {
     finds_by(Scenario::Outages, Bug::CopyIsForgotten, &["availability: ", " has forgotten "]);
 }
 
 #[test]
+#[ignore = "needs time"]
 fn an_old_copy_that_goes_before_own_knowledge_is_found() {
     finds_by(Scenario::Outages, Bug::OldCopyIsTrusted, &["availability: ", " returns "]);
 }

@@ -91,6 +91,7 @@ fn compare(responder: &mut Responder, fixture: &DnsFixture, step: &str, is_follo
 }
 
 #[test]
+#[ignore = "needs time"]
 fn repeated_queries_follow_every_change_at_once() {
     fn reload(fixture: &mut DnsFixture) {
         let ttl = [("*".to_owned(), std::time::Duration::from_secs(30))].into_iter().collect();
@@ -129,6 +130,7 @@ fn repeated_queries_follow_every_change_at_once() {
 
 /// The catalog keeps the instances of such a service in several chunks. The twin is in another one than its original.
 #[test]
+#[ignore = "needs time"]
 fn repeated_queries_for_a_large_service_have_each_address_once() {
     for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
         let (mut fixture, mut responder) = (fixture(policy), Responder::new(1));

@@ -152,6 +152,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs time"]
     fn any_bytes_after_a_valid_header(
         flags in prop_oneof![Just([1, 0]), Just([0x20, 0]), any::<[u8; 2]>()],
         counts in prop_oneof![Just([0, 1, 0, 0, 0, 0, 0, 1]), Just([0, 1, 0, 0, 0, 0, 0, 0]), any::<[u8; 8]>()],

@@ -204,7 +204,7 @@ fn lines_fit_and_have_no_tabs() {
 #[test]
 fn an_ignored_test_says_what_it_needs() {
     let ignored = format!("#[{}", "ignore");
-    rule("only a test that needs more than Rust is ignored, and .ci/run has all that it needs", |source| {
+    rule("only a test that needs time or more than Rust is ignored, and .ci/run has all that it needs", |source| {
         lines_where(source, |line| line.trim().starts_with(&ignored) && !line.contains(" = \"needs "))
     });
 }

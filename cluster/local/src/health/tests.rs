@@ -507,7 +507,10 @@ async fn a_tcp_check_runs_and_changes_its_status() {
 
 /// With one kind of slot the last two checks would never get one: those before them hang for ten minutes.
 #[tokio::test]
+#[ignore = "needs 1,024 open files for itself"]
+#[cfg(unix)]
 async fn hanging_checks_do_not_hold_up_others() {
+    usher_platform::process::raise_open_file_limit(4096).unwrap();
     let host = Host::new().await;
     let (silent, connections) =
         (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::<Mutex<Vec<_>>>::default());
