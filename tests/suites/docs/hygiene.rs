@@ -259,11 +259,22 @@ fn the_layers_point_downwards() {
 }
 
 #[test]
+fn every_mention_of_the_oldest_rust_agrees() {
+    let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
+    let requirement = format!(" {} or newer", env!("CARGO_PKG_RUST_VERSION"));
+    for path in [".cargo/config.toml", "README.md", "CONTRIBUTING.md", "docs/install.md"] {
+        assert!(read(path).contains(&requirement), "{path} does not say{requirement}");
+    }
+}
+
+#[test]
 fn the_readme_begins_with_two_commands_that_exist() {
     let readme = fs::read_to_string(workspace().join("README.md")).unwrap();
     for command in ["cargo run -- agent -dev", "cargo test"] {
         assert!(readme.lines().any(|line| line.trim_start().starts_with(command)), "README.md has `{command}`");
     }
+    let is_installed_binary = |line: &&str| line.trim_start_matches("$ ").starts_with("usher ");
+    assert_eq!(readme.lines().find(is_installed_binary), None, "`cargo run` puts nothing on the PATH");
 }
 
 /// The anchor of a heading: lower case, blanks as dashes, otherwise only letters and digits.
