@@ -48,6 +48,7 @@ mod tests {
     use crate::tests::{load_error, load_valid};
 
     #[test]
+    #[cfg(unix)] // Windows refuses unix sockets
     fn forwards_have_a_place_and_a_name_that_dns_understands() {
         let config = load_valid(
             "forward { \"127.0.0.1:5432\" = \"db\" \"/run/cache.sock\" = \"v1.redis.service.dc2.consul\"

@@ -168,6 +168,7 @@ fn every_key_of_the_reference_is_known_and_every_known_key_is_the_reference_s() 
 }
 
 #[test]
+#[cfg(unix)] // Windows refuses unix sockets
 fn a_file_with_every_key_is_valid_and_warns_of_what_has_no_effect() {
     let all =
         AgentFlags { hcl: vec!["run_unprotected = true".into()], ..files(&["full.json", "later.json"].map(testdata)) };
@@ -474,6 +475,7 @@ fn values_that_consul_refuses() {
         ("dns_config { name_servers = [\"a..b\"] }", "name server \"a..b\" is not a DNS name"),
         ("http_config { allow_write_http_from = [\"foo\"] }", "allow_write_http_from: invalid cidr: foo"),
         ("serf_lan_allowed_cidrs = [\"10.0.0.0\"]", "serf_lan_allowed_cidrs: invalid cidr: 10.0.0.0"),
+        #[cfg(unix)]
         ("enable_syslog = true syslog_facility = \"LOCAL8\"", "invalid syslog facility: LOCAL8"),
         ("log_level = \"bogus\"", "Invalid log level: bogus. Valid log levels are: [TRACE DEBUG INFO WARN ERR]"),
         ("recursors = [\"foo\"]", "Invalid recursor address: foo"),

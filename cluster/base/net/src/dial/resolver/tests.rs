@@ -111,7 +111,7 @@ async fn the_next_resolver_is_asked_after_a_failure() {
 async fn names_without_a_response_delay_no_other() {
     let (port, _) = resolver(Ipv4Addr::LOCALHOST).await;
     let folder = tempfile::tempdir().expect("made");
-    let names = names(&folder, port, "nameserver 127.0.0.1\n", "");
+    let names = names(&folder, port, "nameserver 127.0.0.1\noptions timeout:30 attempts:5\n", "");
     let hanging: Vec<_> =
         (0..200).map(|n| tokio::spawn(async move { names.lookup(&format!("hang{n}.example.")).await })).collect();
     for n in 0..20 {
