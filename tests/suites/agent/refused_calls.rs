@@ -64,7 +64,10 @@ impl RefusalCase {
 
 /// A test for each call with one of the errors, and one for all calls with all errors.
 macro_rules! refusal_cases {
-    ($($(#[$attribute:meta])? $test:ident: $name:literal, $number:expr, $arguments:expr, $errno:expr, $exercise:ident;)*) => {
+    ($(
+        $(#[$attribute:meta])?
+        $test:ident: $name:literal, $number:expr, $arguments:expr, $errno:expr, $exercise:ident;
+    )*) => {
         fn all_cases() -> Vec<RefusalCase> {
             vec![$(RefusalCase { name: $name, number: $number, arguments: $arguments.into(), exercise: $exercise }),*]
         }

@@ -6,7 +6,7 @@
 //! steps listed in `testdata/conformance/compat.json` must differ. `USHER_BIN` selects another binary, and with
 //! `USHER_PENDING=off` every step counts.
 //!
-//! The files of DNS are also replayed with hickory-server as the UDP backend. `hickory.json` lists the steps that differ then.
+//! The files of DNS are also replayed with hickory-server as the UDP backend. `hickory.json` lists the steps that differ.
 
 use std::sync::LazyLock;
 
