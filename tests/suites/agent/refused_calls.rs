@@ -147,18 +147,20 @@ fn every_optional_call_is_refused_here_and_documented() {
 /// With both ways to receive refused, nothing can serve the socket.
 #[test]
 fn a_listener_that_cannot_serve_is_a_problem_in_the_status() {
-    const HICKORY_BUFFER_BYTES: c_int = 4096;
+    const QUIC_BUFFER_BYTES: c_int = 1472;
     let batches = RefusedCall { number: libc::SYS_recvmmsg, arguments: Vec::new(), errno: ENOSYS };
-    let arguments = vec![(2, HICKORY_BUFFER_BYTES)];
-    let datagrams = RefusedCall { number: libc::SYS_recvfrom, arguments, errno: libc::ENOTCONN };
-    let agent = AgentBuilder::dev().refuse(batches).refuse(datagrams).start();
-    UdpSocket::bind("127.0.0.1:0").unwrap().send_to(b"?", ("127.0.0.1", agent.ports.dns)).unwrap();
+    let datagrams = RefusedCall { number: libc::SYS_recvfrom, arguments: vec![(2, QUIC_BUFFER_BYTES)], errno: EPERM };
+    let files = Files::of(&TestCa::new());
+    let ports = Secure::free();
+    let settings = ports.config(&files.certificate(), &files.key());
+    let agent = AgentBuilder::dev().refuse(batches).refuse(datagrams).config(settings).start();
+    UdpSocket::bind("127.0.0.1:0").unwrap().send_to(b"?", ("127.0.0.1", ports.quic)).unwrap();
     agent.wait_for_output("a DNS listener has failed");
     let problem = eventually("the problem", || match agent.get("/v1/status/problems").json() {
         report if report["Problems"][0]["Kind"] == "failed-listener" => Ok(report["Problems"][0].clone()),
         report => Err(report),
     });
-    assert!(problem["Cause"].as_str().unwrap().starts_with(&format!("udp 127.0.0.1:{}: ", agent.ports.dns)));
+    assert!(problem["Cause"].as_str().unwrap().starts_with(&format!("quic 127.0.0.1:{}: ", ports.quic)));
     let status = agent.cli(&["status"]);
     assert!(status.code == 2 && status.out().contains("has stopped serving"), "{}", status.out());
     assert!(agent.get("/ui/dc1/services").text().contains("has stopped serving"));
