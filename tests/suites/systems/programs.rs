@@ -19,8 +19,11 @@ use super::system_of;
 fn child_of_shell(agent: &TestAgent) -> (String, u16) {
     let command_line = agent.get("/debug/pprof/cmdline").text();
     // The shell of Windows needs the program's path there. Any other needs the script that has the emulator, if there is one.
-    let own = if system_of(agent) == "windows" { command_line.split('\0').next() } else { usher().to_str() };
-    let (own, port) = (own.unwrap(), free_port());
+    let own = match system_of(agent).as_str() {
+        "windows" => command_line.split('\0').next().unwrap().to_owned(),
+        _ => format!("'{}'", usher().display()),
+    };
+    let port = free_port();
     (format!("{own} forward -http-addr=127.0.0.1:{} {port}=web && exit 0", agent.ports.http), port)
 }
 
