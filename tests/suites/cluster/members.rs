@@ -188,8 +188,15 @@ fn a_dead_server_is_removed_by_an_operator() {
     cluster[&dead].kill();
     let leader = cluster.wait_for_leader();
     let address = format!("-address={}:8300", cluster.address(&dead));
-    let told = cluster[&leader].cli_ok(&["operator", "raft", "remove-peer", &address]);
-    assert_eq!(told, format!("Removed peer with address \"{}:8300\"\n", cluster.address(&dead)));
+    // The leader refuses while it has no recent heartbeat from the other follower.
+    let removed = eventually("a quorum without it", || {
+        match cluster[&leader].cli(&["operator", "raft", "remove-peer", &address]) {
+            refused if refused.err().contains("which is not a quorum") => Err(refused),
+            ended => Ok(ended),
+        }
+    });
+    let expected = format!("Removed peer with address \"{}:8300\"\n", cluster.address(&dead));
+    assert_eq!(removed.out(), expected, "{}", removed.err());
     cluster.wait_for_voters(2);
     let again = cluster[&leader].cli(&["operator", "raft", "remove-peer", &address]);
     assert!(again.code == 1 && again.err().contains("was not found in the Raft configuration"), "{}", again.err());
