@@ -469,7 +469,9 @@ async fn equal_queries_are_sent_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs 4,096 open files"]
 async fn cached_answers_need_no_permit() {
+    usher_tests::open_files::require_open_files(4096);
     // Enough to hold all lookups that may be in progress.
     let mut upstreams = Vec::new();
     for _ in 0..3 {

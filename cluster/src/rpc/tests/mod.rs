@@ -499,7 +499,9 @@ async fn a_server_that_is_not_the_one_meant_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs 4,096 open files"]
 async fn too_many_connections_of_an_address_are_refused_until_some_end() {
+    usher_tests::open_files::require_open_files(4096);
     let served = Served::start().await;
     let mut kept = Vec::new();
     let refusal = loop {
