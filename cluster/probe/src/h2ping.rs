@@ -98,7 +98,7 @@ mod tests {
         })
         .await;
         assert_eq!(run_with(spec(secure), &authority.trusted()).await, success);
-        let outcome = run(spec(secure)).await;
+        let outcome = run_with(spec(secure), &Authority::unrelated().trusted()).await;
         let reason =
             format!("Failed to dial to {secure}: tls: invalid peer certificate: it is signed by an unknown authority");
         assert_eq!(outcome, critical(reason));

@@ -68,7 +68,7 @@ mod tests {
         let secure = || CheckSpec { tcp_use_tls: true, ..spec(address.to_string()) };
         assert_eq!(run_with(secure(), &authority.trusted()).await, passing(format!("TCP connect {address}: Success")));
         assert_eq!(
-            run(secure()).await,
+            run_with(secure(), &Authority::unrelated().trusted()).await,
             critical("tls: invalid peer certificate: it is signed by an unknown authority".to_owned())
         );
     }

@@ -145,6 +145,11 @@ impl Authority {
         Self::of_pem(&certificate.pem(), &key.serialize_pem())
     }
 
+    /// One that has signed nothing. Tests trust it in place of the host's authorities, which may be missing.
+    pub(super) fn unrelated() -> Self {
+        Self::self_signed(&[], |parameters| parameters.distinguished_name.push(rcgen::DnType::CommonName, "unrelated"))
+    }
+
     /// One with this server certificate.
     pub(super) fn of_pem(certificate: &str, key: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");

@@ -45,7 +45,7 @@ fn a_refused_key_is_described_and_not_shown() {
     for (bytes, expected) in kinds {
         fs::write(folder.path().join("key.pem"), bytes).unwrap();
         for checks in [false, true] {
-            let settings = json!({"enable_agent_tls_for_checks": checks});
+            let settings = json!({"enable_agent_tls_for_checks": checks, "ca_file": folder.path().join("cert.pem")});
             let ended = serving(folder.path(), free_port()).config(settings).start_refused();
             let told = ended.out() + &ended.err();
             assert!(told.contains(expected) && told.contains("key.pem"), "{expected}: {told}");

@@ -44,7 +44,7 @@ async fn certificates_are_verified_unless_that_is_not_wanted() {
     // The certificate is valid for the address, too.
     assert_eq!(run_with(spec(format!("https://{address}/")), &trusted).await.status, HealthStatus::Passing);
 
-    let outcome = run_with(spec(url.clone()), &ProbeOptions::default()).await;
+    let outcome = run_with(spec(url.clone()), &Authority::unrelated().trusted()).await;
     assert_eq!(
         outcome.output,
         format!("Get \"{url}\": tls: invalid peer certificate: it is signed by an unknown authority")
@@ -105,7 +105,7 @@ async fn a_server_that_does_not_shake_hands_ends_in_time() {
     let cases = [(silent, "tls: handshake timeout"), (plain, "tls: the server does not speak TLS at this address")];
     for (address, reason) in cases {
         let limited = CheckSpec { timeout: Some(SHORT), ..spec(format!("https://{address}/")) };
-        let outcome = run_with(limited, &ProbeOptions::default()).await;
+        let outcome = run_with(limited, &Authority::unrelated().trusted()).await;
         assert_eq!(outcome.output, format!("Get \"https://{address}/\": {reason}"));
     }
 }

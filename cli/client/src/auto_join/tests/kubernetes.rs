@@ -91,7 +91,9 @@ async fn a_kubeconfig_has_the_certificates_of_both_sides() {
     let (name, user) = ("tls-server-name: api.test", [own.as_str(), "client-key: own.key"]);
     assert_eq!(find(&[&server, &authority, name], &user).await.unwrap(), ["10.1.0.1"]);
     assert_eq!(find(&[&server, "insecure-skip-tls-verify: true"], &user).await.unwrap(), ["10.1.0.1"]);
-    assert!(find(&[&server, name], &user).await.unwrap_err().contains("tls: "), "the authority is unknown");
+    let other = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap().cert;
+    let other = format!("certificate-authority-data: {}", BASE64_STANDARD.encode(other.pem()));
+    assert!(find(&[&server, &other, name], &user).await.unwrap_err().contains("tls: "), "the authority is unknown");
     assert!(find(&[&server, &authority, name], &["token: t"]).await.is_err(), "the server wants a certificate");
 }
 
