@@ -50,11 +50,9 @@ impl AgentBuilder {
         Self::with_flags(&["-dev"]).config(json!({"log_level": "debug"}))
     }
 
-    /// A single server with its state in this folder. A low `raft_multiplier` keeps elections short.
+    /// A single server with its state in this folder.
     pub fn server(data: &Path) -> Self {
-        Self::with_flags(&["-server", "-bootstrap-expect=1"])
-            .flag(&format!("-data-dir={}", data.display()))
-            .config(json!({"performance": {"raft_multiplier": 1}}))
+        Self::with_flags(&["-server", "-bootstrap-expect=1"]).flag(&format!("-data-dir={}", data.display()))
     }
 
     /// An agent with the configuration files of this folder, as the package's systemd unit starts it.

@@ -84,8 +84,9 @@ impl TestCluster {
         let folder = tempfile::Builder::new().prefix("usher-cluster-").tempdir().expect("a folder can be made");
         let settings = json!({
             "disable_update_check": true, "log_level": "debug", "ports": {"grpc": -1},
-            // Short timers. A test of one of them sets its own.
-            "performance": {"raft_multiplier": 1, "leave_drain_time": "1s"}, "retry_interval": "1s",
+            // Short timers. A test of one of them sets its own. Those of Raft are long: short ones cause endless
+            // elections on a busy host.
+            "performance": {"raft_multiplier": 10, "leave_drain_time": "1s"}, "retry_interval": "1s",
             "autopilot": {"server_stabilization_time": "1s"},
         });
         Self { hosts: Vec::new(), network, net, settings, binary: None, folder }

@@ -126,7 +126,7 @@ fn metadata_by_eureka_that_is_set_at_once_is_all_there() {
 #[cfg(target_os = "linux")]
 fn an_instance_that_registers_again_as_its_lease_ends_stays() {
     const LEASE: Duration = Duration::from_secs(2);
-    let mut cluster = TestCluster::loopback().with(json!({"performance": {"raft_multiplier": 10}})).servers(2);
+    let mut cluster = TestCluster::loopback().servers(2);
     cluster.wait_until_formed();
     let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
     let http = cluster[&leader].http();

@@ -115,7 +115,7 @@ fn a_cluster_is_switched_to_tls_and_to_another_authority_while_it_works() {
     let (old, new) = (authority(), authority());
     // Handshakes are slow in an unoptimized binary. The timeouts are the longest, so that no election interrupts a write.
     let often = json!({
-        "raft_snapshot_threshold": 200, "raft_trailing_logs": 20, "performance": {"raft_multiplier": 10},
+        "raft_snapshot_threshold": 200, "raft_trailing_logs": 20,
     });
     let mut cluster = TestCluster::loopback().with(often).servers(3).clients(1);
     cluster.wait_until_formed();

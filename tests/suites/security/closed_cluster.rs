@@ -26,8 +26,7 @@ pub(crate) struct ClosedCluster {
 
 /// A secured server. The HTTPS API has no port, so that tests can run in parallel.
 fn secured(data: PathBuf, node: &str) -> AgentBuilder {
-    let settings =
-        json!({"secure": true, "node_name": node, "ports": {"https": -1}, "performance": {"raft_multiplier": 1}});
+    let settings = json!({"secure": true, "node_name": node, "ports": {"https": -1}});
     AgentBuilder::server(&data).config(settings)
 }
 

@@ -18,7 +18,7 @@ fn a_server_and_a_client_agent_work_with_other_servers() {
         let expect = if name.starts_with('s') { 3 } else { 0 };
         AgentBuilder::from_folder(data.path()).ports(ports[number]).config(json!({
             "node_name": name, "data_dir": data.path().join(name), "server": expect > 0, "bootstrap_expect": expect,
-            "retry_join": join, "retry_interval": "1s", "performance": {"raft_multiplier": 1},
+            "retry_join": join, "retry_interval": "1s",
         }))
     };
     let mut s1 = agent(0, "s1").binary(built()).spawn();
