@@ -122,13 +122,18 @@ async fn read_some(stream: &mut Option<impl AsyncRead + Unpin>, buffer: &mut [u8
 mod tests {
     use super::*;
 
+    /// Not [`ChildCommand::Shell`], which depends on the developer's `SHELL`.
+    fn script(line: &str) -> ChildCommand {
+        ChildCommand::Program(["/bin/sh", "-c", line].map(str::to_owned).into())
+    }
+
     fn change() -> WatchUpdate {
         WatchUpdate { index: 7, json: "[1,2]".into() }
     }
 
     #[tokio::test]
     async fn a_command_gets_the_json_and_the_index() {
-        let shell = ChildCommand::Shell("/bin/cat; echo $CONSUL_INDEX >&2".into());
+        let shell = script("/bin/cat; echo $CONSUL_INDEX >&2");
         let captured = run_command(&shell, &change(), HandlerOutput::Capture).await.unwrap();
         let mut lines: Vec<&str> = captured.lines().collect();
         lines.sort_unstable();
@@ -140,9 +145,9 @@ mod tests {
     #[tokio::test]
     async fn a_command_that_does_not_read_or_fails() {
         let large = WatchUpdate { index: 1, json: "x".repeat(1 << 20) };
-        let program = ChildCommand::Program(vec!["/bin/sh".into(), "-c".into(), ":".into()]);
+        let program = script(":");
         assert_eq!(run_command(&program, &large, HandlerOutput::Capture).await.unwrap(), "");
-        let failing = ChildCommand::Shell("exit 3".into());
+        let failing = script("exit 3");
         let error = run_command(&failing, &change(), HandlerOutput::Capture).await.unwrap_err();
         assert_eq!(error.to_string(), "exit status 3");
         let missing = ChildCommand::Program(vec!["/nonexistent/program".into()]);
@@ -152,9 +157,9 @@ mod tests {
 
     #[tokio::test]
     async fn processes_left_running_do_not_block_the_watch() {
-        let shell = ChildCommand::Shell("/bin/sleep 600 & echo $!".into());
+        let shell = script("/bin/sleep 600 & echo $!");
         let left = run_command(&shell, &change(), HandlerOutput::Capture).await.unwrap();
-        let kill = ChildCommand::Shell(format!("kill -9 {left}"));
+        let kill = script(&format!("kill -9 {left}"));
         run_command(&kill, &change(), HandlerOutput::Capture).await.expect("it still runs");
     }
 }
