@@ -202,7 +202,11 @@ fn runs_of_one_check_do_not_overlap() {
     let agent = AgentBuilder::dev().start();
     let server = HttpBackend::start();
     server.set(HttpBehavior::Hang);
-    register(&agent, "web", json!({"HTTP": server.url("/"), "Interval": "1s", "Timeout": "1500ms"}));
-    eventually("several runs", || if server.count() >= 3 { Ok(()) } else { Err(server.count()) });
-    assert_eq!(server.max_concurrent(), 1);
+    register(&agent, "web", json!({"HTTP": server.url("/"), "Interval": "1s", "Timeout": "10m"}));
+    eventually("the first run", || if server.count() >= 1 { Ok(()) } else { Err("none") });
+    // A second check counts the intervals.
+    let clock = HttpBackend::start();
+    register(&agent, "clock", json!({"HTTP": clock.url("/"), "Interval": "1s"}));
+    eventually("several intervals", || if clock.count() >= 3 { Ok(()) } else { Err(clock.count()) });
+    assert_eq!(server.count(), 1);
 }
