@@ -43,13 +43,15 @@ pub(crate) fn forward_settings(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use crate::tests::{load_error, load_valid};
+    use crate::tests::load_error;
 
     #[test]
     #[cfg(unix)] // Windows refuses unix sockets
     fn forwards_have_a_place_and_a_name_that_dns_understands() {
+        use std::time::Duration;
+
+        use crate::tests::load_valid;
+
         let config = load_valid(
             "forward { \"127.0.0.1:5432\" = \"db\" \"/run/cache.sock\" = \"v1.redis.service.dc2.consul\"
                        \"80\" = \"shop.query.consul\" }

@@ -18,7 +18,7 @@ use usher_gossip::GossipTuning;
 
 use super::{
     address::{self, HostInterface},
-    key::{KeyEffect, KeyTable, ValueType},
+    key::{KeyTable, ValueType},
     keys::AGENT_TABLE,
     *,
 };
@@ -170,6 +170,8 @@ fn every_key_of_the_reference_is_known_and_every_known_key_is_the_reference_s() 
 #[test]
 #[cfg(unix)] // Windows refuses unix sockets
 fn a_file_with_every_key_is_valid_and_warns_of_what_has_no_effect() {
+    use super::key::KeyEffect;
+
     let all =
         AgentFlags { hcl: vec!["run_unprotected = true".into()], ..files(&["full.json", "later.json"].map(testdata)) };
     let config = load_with_interfaces(&all, &host()).unwrap();
@@ -496,6 +498,7 @@ fn values_that_consul_refuses() {
             "dns_config { recursor_cache_size = -1 }",
             "dns_config.recursor_cache_size cannot be -1. Must be greater than or equal to zero",
         ),
+        #[cfg(unix)]
         ("unix_sockets { mode = \"999\" }", "unix_sockets.mode: \"999\" is not an octal file mode"),
         ("node_id = \"x\"", "node_id \"x\" is not a UUID"),
         ("encrypt = \"abc\"", "encrypt has invalid key: illegal base64 data"),
