@@ -247,6 +247,8 @@ async fn is_cut_off(stream: &mut (impl AsyncRead + Unpin)) -> bool {
 async fn calls_are_answered_whatever_their_size_and_order() {
     let served = Served::start().await;
     let connections = ServerConnections::default();
+    // Connects first: on one core, the calls below would keep the runtime busy beyond the connect timeout.
+    connections.call(served.address, &RpcRequest::Identify, DEADLINE).await.unwrap();
     let calls: Vec<_> = (0..200usize)
         .map(|number| {
             let (connections, address) = (connections.clone(), served.address);
