@@ -153,6 +153,10 @@ fn connections_go_where_dns_points() {
     agent.put_ok("/v1/agent/check/pass/one", &Value::Null);
     becomes(port, "one");
     one.acceptor().down();
+    // A process that another test is starting can hold a copy of the listener for a moment, which accepts and then resets.
+    eventually("its port is closed", || {
+        TcpStream::connect((Ipv4Addr::LOCALHOST, one.acceptor().port())).err().ok_or("open")
+    });
     assert_eq!(served(port).as_deref(), Ok("other"), "DNS does not know yet that the other one is gone");
 }
 
