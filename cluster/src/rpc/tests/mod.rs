@@ -542,7 +542,7 @@ async fn a_caller_that_does_not_read_is_not_read_from() {
 }
 
 /// The server sends nothing, and the link ends by itself.
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_server_without_a_sign_of_life_is_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -550,6 +550,9 @@ async fn a_server_without_a_sign_of_life_is_given_up() {
         let (mut stream, _) = listener.accept().await.unwrap();
         handshake::receive(&mut stream).await.unwrap().unwrap();
         handshake::accept(&mut stream).await.unwrap();
+        // A paused clock jumps while bytes are under way, so it runs until the request arrives.
+        stream.read_u8().await.unwrap();
+        tokio::time::pause();
         std::future::pending::<()>().await;
         drop(stream);
     });
