@@ -3,12 +3,10 @@
 use std::{io, sync::Arc};
 
 use rustls::{CertificateError, ClientConfig, pki_types::ServerName};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use usher_net::error_text::handshake_error;
+use usher_platform::net::{ClientTcpStream, connect_tcp};
 
 use super::{address::ApiAddress, error::ClientError};
 
@@ -42,8 +40,8 @@ impl Connector {
                 Ok(Box::new(usher_platform::net::local::connect(path).await.map_err(unreachable)?))
             }
             ApiAddress::Tcp { host, port, .. } => {
-                let stream = usher_platform::net::connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
-                usher_platform::optional_call::TCP_NODELAY.best_effort(stream.set_nodelay(true));
+                let stream = connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
+                usher_platform::optional_call::TCP_NODELAY.best_effort(stream.socket().set_nodelay(true));
                 match &self.tls {
                     Some(configuration) => self.secure(stream, host, configuration).await,
                     None => Ok(Box::new(stream)),
@@ -54,7 +52,7 @@ impl Connector {
 
     async fn secure(
         &self,
-        stream: TcpStream,
+        stream: ClientTcpStream,
         host: &str,
         configuration: &Arc<ClientConfig>,
     ) -> Result<Box<dyn IoStream>, ClientError> {

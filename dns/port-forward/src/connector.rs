@@ -29,6 +29,7 @@ pub(crate) async fn connect(
         let connecting = async {
             check(address)?;
             let stream = connect_tcp(address).await.map_err(|error| explain_connect_error(error, address))?;
+            let stream = stream.into_socket();
             let own = stream.local_addr()?;
             let socket = RelaySocket::connected(stream)?;
             check_distinct_ends(own, address).map(|()| socket)

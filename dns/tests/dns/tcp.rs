@@ -25,6 +25,7 @@ use usher_catalog::{Catalog, ChangeSet};
 use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, EncryptedListeners, TlsIdentity};
 use usher_dns_core::policy::DnsPolicy;
 use usher_net::tls::certificate::{CertificateFiles, ReloadableCertificate};
+use usher_platform::net::ClientTcpStream;
 use usher_tests::backends::tls::TestCa;
 
 use crate::common::{DnsFixture, free_address, instance, query, render, service};
@@ -54,6 +55,7 @@ impl TcpTestClient {
 
     async fn on(stream: TcpStream, test_server: &TcpTestServer) -> Self {
         stream.set_nodelay(true).unwrap();
+        let stream = ClientTcpStream::from(stream);
         let Some(authority) = &test_server.authority else { return Self(Box::new(stream)) };
         let connector = TlsConnector::from(Arc::new(authority.client(&[b"dot"])));
         let name = ServerName::try_from("localhost").unwrap();

@@ -10,13 +10,13 @@ use arc_swap::ArcSwap;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::mpsc,
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
-use usher_platform::net::local;
+use usher_platform::net::{ClientTcpStream, connect_tcp, local};
 use usher_telemetry::{
     logging::{self, LogHub},
     metrics::AgentMetrics,
@@ -129,8 +129,8 @@ impl TestServer {
         self.port
     }
 
-    async fn connect(&self) -> TcpStream {
-        TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await.unwrap()
+    async fn connect(&self) -> ClientTcpStream {
+        connect_tcp((Ipv4Addr::LOCALHOST, self.port)).await.unwrap()
     }
 
     pub(crate) async fn ask(&self, method: &str, path: &str, body: &str) -> TestResponse {
@@ -239,7 +239,7 @@ async fn stopping_ends_blocking_queries() {
     let response = read(&mut stream).await;
     assert_eq!(response.status, 200);
     tokio::time::timeout(TIMEOUT, server.serving).await.unwrap().unwrap();
-    assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, server.port)).await.is_err());
+    assert!(connect_tcp((Ipv4Addr::LOCALHOST, server.port)).await.is_err());
 }
 
 #[tokio::test]

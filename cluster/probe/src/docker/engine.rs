@@ -8,14 +8,17 @@ use http::{HeaderValue, Method, Request, header};
 use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use tokio::{net::TcpStream, time::sleep};
+use tokio::time::sleep;
 use tokio_util::either::Either;
 use usher_net::{
     dial::{DialError, HostPort, TimeLimit},
     error_text,
     http::{ResponseBody, exchange},
 };
-use usher_platform::net::local::{self, LocalStream};
+use usher_platform::net::{
+    ClientTcpStream,
+    local::{self, LocalStream},
+};
 
 use crate::output_tail::{ReadThrottle, THROTTLE_PAUSE};
 
@@ -133,7 +136,7 @@ impl DockerEngine {
         Ok((status.as_u16(), answer))
     }
 
-    async fn connect(&self, limit: TimeLimit) -> Result<Either<LocalStream, TcpStream>, EngineError> {
+    async fn connect(&self, limit: TimeLimit) -> Result<Either<LocalStream, ClientTcpStream>, EngineError> {
         match self {
             Self::Tcp(address) => Ok(Either::Right(address.connect(limit).await?)),
             Self::Unix(path) => {

@@ -17,12 +17,10 @@ use std::{
 };
 
 use futures_util::future::{self, Either};
-use tokio::{
-    net::TcpStream,
-    time::{Instant, timeout, timeout_at},
-};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either as EitherStream;
+use usher_platform::net::{ClientTcpStream, connect_tcp};
 
 use self::{
     resolver::ResolveError,
@@ -119,7 +117,7 @@ impl HostPort {
     }
 
     /// Connects to the first address that accepts.
-    pub async fn connect(&self, limit: TimeLimit) -> Result<TcpStream, DialError> {
+    pub async fn connect(&self, limit: TimeLimit) -> Result<ClientTcpStream, DialError> {
         let addresses = self.addresses("tcp", limit).await?;
         let no_address =
             || DialError::Lookup { network: "tcp", host: self.host.to_string(), source: ResolveError::Unknown };
@@ -158,7 +156,7 @@ impl fmt::Display for HostPort {
 }
 
 /// The first connection that succeeds, or the first error; `None` without addresses.
-async fn connect_any(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, Option<DialError>> {
+async fn connect_any(addresses: &[SocketAddr], deadline: Instant) -> Result<ClientTcpStream, Option<DialError>> {
     let Some(first) = addresses.first() else { return Err(None) };
     let (family, other): (Vec<_>, Vec<_>) = addresses.iter().partition(|it| it.is_ipv4() == first.is_ipv4());
     if other.is_empty() {
@@ -178,27 +176,26 @@ async fn connect_any(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpS
 }
 
 /// Tries one address after the other, each with its share of the remaining time.
-async fn connect_in_turn(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, Option<DialError>> {
+async fn connect_in_turn(addresses: &[SocketAddr], deadline: Instant) -> Result<ClientTcpStream, Option<DialError>> {
     let mut first_error = None;
     for (tried, address) in addresses.iter().enumerate() {
         let left = deadline.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
-        let error =
-            match timeout(share.max(MIN_ADDRESS_TIME).min(left), usher_platform::net::connect_tcp(*address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => {
-                    let source = usher_platform::net::explain_connect_error(error, *address);
-                    DialError::Connect { network: "tcp", address: *address, source }
-                }
-                Err(_) => DialError::Timeout { network: "tcp", address: *address },
-            };
+        let error = match timeout(share.max(MIN_ADDRESS_TIME).min(left), connect_tcp(*address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => {
+                let source = usher_platform::net::explain_connect_error(error, *address);
+                DialError::Connect { network: "tcp", address: *address, source }
+            }
+            Err(_) => DialError::Timeout { network: "tcp", address: *address },
+        };
         first_error.get_or_insert(error);
     }
     Err(first_error)
 }
 
 /// Bytes to and from a server.
-pub type ClientStream = EitherStream<TcpStream, TlsStream<TcpStream>>;
+pub type ClientStream = EitherStream<ClientTcpStream, TlsStream<ClientTcpStream>>;
 
 /// Connecting failed.
 #[derive(Debug, thiserror::Error)]

@@ -21,8 +21,9 @@ use rustls::{
     ClientConfig,
     pki_types::{InvalidDnsNameError, IpAddr, ServerName},
 };
-use tokio::{net::TcpStream, task::spawn_blocking, time::timeout_at};
+use tokio::{task::spawn_blocking, time::timeout_at};
 use tokio_rustls::{TlsConnector, client::TlsStream};
+use usher_platform::net::ClientTcpStream;
 
 use super::TimeLimit;
 use crate::{
@@ -205,9 +206,9 @@ impl TlsClient {
     pub async fn connect(
         &self,
         host: &str,
-        stream: TcpStream,
+        stream: ClientTcpStream,
         limit: TimeLimit,
-    ) -> Result<TlsStream<TcpStream>, TlsClientError> {
+    ) -> Result<TlsStream<ClientTcpStream>, TlsClientError> {
         let config = self.config().await?;
         let name = match &self.server_name {
             Some(name) => name.clone(),

@@ -14,10 +14,10 @@ use http::{HeaderValue, Uri};
 use ipnet::IpNet;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
     time::timeout_at,
 };
 use url::{Position, Url};
+use usher_platform::net::ClientTcpStream;
 
 use super::{
     HttpError,
@@ -110,7 +110,7 @@ impl Proxy {
     }
 
     /// Connects to the proxy.
-    pub(super) async fn connect(&self, limit: TimeLimit) -> Result<TcpStream, HttpError> {
+    pub(super) async fn connect(&self, limit: TimeLimit) -> Result<ClientTcpStream, HttpError> {
         self.target.connect(limit).await.map_err(|error| HttpError::Open(error.into()))
     }
 
@@ -123,7 +123,7 @@ impl Proxy {
     }
 
     /// Opens a tunnel to `target` with `CONNECT` (RFC 9110 section 9.3.6).
-    pub(super) async fn tunnel(&self, target: &HostPort, limit: TimeLimit) -> Result<TcpStream, HttpError> {
+    pub(super) async fn tunnel(&self, target: &HostPort, limit: TimeLimit) -> Result<ClientTcpStream, HttpError> {
         let mut stream = self.connect(limit).await?;
         let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
         if let Some(authorization) = &self.authorization {

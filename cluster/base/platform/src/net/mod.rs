@@ -42,7 +42,7 @@ use self::unix as system;
 use self::windows as system;
 pub use self::{
     between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp},
-    connect::connect_tcp,
+    connect::{ClientTcpStream, connect_tcp},
     datagrams::{allow_large_datagrams, receive_datagram},
     interface::{HostInterface, InterfaceFlags},
     linger::{reset_accepted_on_close, reset_on_close},
