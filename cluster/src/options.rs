@@ -46,6 +46,8 @@ pub struct Options {
     pub disable_keyring_file: bool,
     /// How long other agents try to reconnect to this client agent; `None` for their own `reconnect_timeout`.
     pub advertise_reconnect_timeout: Option<Duration>,
+    /// How long the instances and sessions of this agent stay after it has stopped without leaving.
+    pub restart_grace: Duration,
     /// When a leader leaves silent hosts unmarked.
     pub hold_back: HoldBackOptions,
     /// Autopilot's settings until an operator changes them.
@@ -128,6 +130,7 @@ impl Default for Options {
             encrypt_wan: None,
             disable_keyring_file: false,
             advertise_reconnect_timeout: None,
+            restart_grace: Duration::from_secs(20),
             hold_back: HoldBackOptions::default(),
             autopilot: AutopilotConfig::default(),
             bind: loopback,

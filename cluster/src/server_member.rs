@@ -24,6 +24,8 @@ pub(crate) struct ServerMember {
     /// Whether its access control allows requests without a token, by its default policy or because it is not enforced.
     pub(crate) acl_allows: bool,
     pub(crate) status: MemberStatus,
+    /// Whether it has announced its stop, and is within its restart grace.
+    pub(crate) is_restarting: bool,
 }
 
 impl ServerMember {
@@ -43,6 +45,7 @@ impl ServerMember {
             has_acl: !matches!(tag("acls"), "" | "0"),
             acl_allows: tag("acl_allows") == "1",
             status: member.status,
+            is_restarting: member.is_restarting(),
         })
     }
 

@@ -249,6 +249,8 @@ impl RunningAgent {
             return 1;
         }
         info!(target: "agent", "Gracefully shutting down agent...");
+        // A signal is how agents are restarted. `usher leave` is how they are removed.
+        self.agent.plan_return();
         self.leave().await
     }
 

@@ -32,6 +32,9 @@ pub(crate) fn cluster_options(
     warnings: &mut Vec<Warning>,
 ) -> Result<Options, ConfigError> {
     check_protocols(settings)?;
+    if options.restart_grace > usher_gossip::membership::MAX_RESTART_GRACE {
+        return Err(invalid("restart_grace cannot be longer than 30m"));
+    }
     let Options { lan, wan, .. } = &mut options;
     add_join_entries(&mut lan.retry_join, "retry_join", [&settings.start_join, &settings.retry_join], warnings)?;
     add_join_entries(

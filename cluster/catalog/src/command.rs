@@ -151,7 +151,7 @@ impl Registration {
 
 impl Command {
     /// Version of the command set that this build reads. Servers announce it to each other; it grows with every new kind.
-    pub const GENERATION: u32 = 5;
+    pub const GENERATION: u32 = 6;
 
     /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
     pub fn generation(&self) -> u32 {
@@ -160,6 +160,7 @@ impl Command {
             Self::Access(AclChange::ReplaceServerSecret(_)) => return 3,
             Self::FailOpen(_) => return 4,
             Self::Rotation(_) | Self::Access(AclChange::ExchangeTokens { .. } | AclChange::RevokeHost(_)) => return 5,
+            Self::Register(registration) if registration.keeps_sessions => return Registration::KEEPS_SESSIONS_SINCE,
             Self::Register(registration) if registration.has_dotted_meta() => return 5,
             Self::Restore(RestoreStep::Finish { keeps_members: true, .. }) => return RestoreStep::KEEPS_MEMBERS_SINCE,
             Self::Query(QueryChange::Create(query) | QueryChange::Update(query)) if query.template.has_go_rules => {
@@ -177,6 +178,7 @@ impl Command {
             | Self::Signing(_) => return 1,
         };
         let generation = |operation: &TxnOp| match operation {
+            TxnOp::Register(registration) if registration.keeps_sessions => Registration::KEEPS_SESSIONS_SINCE,
             TxnOp::Register(registration) if registration.has_dotted_meta() => 5,
             TxnOp::Service(_, _, service) if service.has_dotted_meta() => 5,
             TxnOp::Key(operation) if operation.verb == KvVerb::GetOrEmpty => 2,

@@ -22,9 +22,15 @@ pub struct Registration {
     pub service: Option<Service>,
     /// The checks; their node, service name, tags and indexes are set on apply.
     pub checks: Vec<Check>,
+    /// A critical `serfHealth` ends no session. The leader ends them later, unless the agent returns.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_sessions: bool,
 }
 
 impl Registration {
+    /// The generation of commands that has [`Registration::keeps_sessions`].
+    pub const KEEPS_SESSIONS_SINCE: u32 = 6;
+
     /// Whether the registration leaves `node` as it is, to the letter. Without an id the node keeps its own.
     pub(super) fn leaves_unchanged(&self, node: &Node) -> bool {
         (self.node_id.is_empty() || self.node_id == node.id)

@@ -52,6 +52,8 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(super) enum DriverCommand {
     /// Build the request that joins the pool of the member at this address.
     BuildJoinRequest(SocketAddr, oneshot::Sender<ExchangeRequest>),
+    /// See [`GossipCore::spread_own_record`].
+    SpreadOwnRecord(oneshot::Sender<ExchangeRequest>),
     HandleReply {
         from: SocketAddr,
         reply: ExchangeReply,
@@ -163,6 +165,12 @@ impl GossipDriver {
             DriverCommand::BuildJoinRequest(address, reply_sender) => {
                 self.apply_tags();
                 let _ = reply_sender.send(self.core.join_request(now, address));
+            }
+            DriverCommand::SpreadOwnRecord(reply_sender) => {
+                self.apply_tags();
+                let request = self.core.spread_own_record(now);
+                self.process_outputs();
+                let _ = reply_sender.send(request);
             }
             DriverCommand::HandleReply { from, reply, done } => {
                 self.core.on_reply(now, from, reply);

@@ -45,6 +45,7 @@ mod liveness;
 pub mod membership;
 mod name_registry;
 mod record;
+mod restart;
 mod security_reporter;
 mod server_signature;
 #[cfg(any(test, feature = "simulation"))]
@@ -57,18 +58,23 @@ mod tests;
 mod timers;
 mod timing;
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, future::BoxFuture};
 use ipnet::IpNet;
-use rand::{SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{SeedableRng, rngs::StdRng};
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use usher_platform::{
-    backoff::Backoff,
     clock,
     net::{TcpListener, UdpSocket},
     tasks::Tasks,
@@ -182,7 +188,9 @@ pub enum JoinError {
 pub enum ProbeResult {
     /// The member lives.
     Answered,
-    /// Its host responds, and the member is not there.
+    /// Another member responds at its address.
+    Replaced,
+    /// The request is refused: the member is not running, or a firewall rejects the connection.
     Refused,
     /// Nothing responds: the host is down, or the way to it.
     Silent,
@@ -199,17 +207,10 @@ const MISSED_OPERATION: &str =
 const MAX_KEYRING_REQUESTS: usize = 16;
 /// Servers that an agent remembers.
 const MAX_SERVERS: usize = 16;
-/// Shortest interval between writes of the member snapshot, and the members for which it is longer by that again: the
-/// larger a pool, the more often it changes, and the less one member matters for rejoining it.
-const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
-const MEMBERS_PER_INTERVAL: usize = 20;
-const MAX_SNAPSHOT_INTERVALS: usize = 30;
 /// Longest time that a graceful leave may take, whatever the network does.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delivered user events queued for a subscriber. A subscriber that is slower loses the oldest.
 const MAX_QUEUED_EVENTS: usize = 256;
-/// Longest pause between attempts to rejoin.
-const MAX_REJOIN_PAUSE: Duration = Duration::from_secs(30);
 
 /// A running pool member. Clones share it.
 #[derive(Clone)]
@@ -223,6 +224,8 @@ pub struct Gossip {
     shared: GossipShared,
     /// Addresses of the servers' RPC ports before the restart.
     former_servers: Arc<[SocketAddr]>,
+    /// See [`Gossip::plan_return`].
+    returns: Arc<AtomicBool>,
 }
 
 impl Gossip {
@@ -265,6 +268,7 @@ impl Gossip {
             timing: timing::PoolTiming::of(options.pool),
             shared: shared.clone(),
             former_servers: known.servers.into(),
+            returns: Arc::default(),
         };
         let (request_permits, leave_waiters) = (GossipDriver::new_request_permits(), Vec::new());
         let driver = GossipDriver {
@@ -283,8 +287,9 @@ impl Gossip {
         if let Some(path) = options.snapshot.clone() {
             tasks.spawn(gossip.clone().write_snapshots(path, started, options.advertise, options.leave_guard));
         }
-        if !known.members.is_empty() && (!known.left || options.settings.rejoin_after_leave) {
-            tasks.spawn(gossip.clone().rejoin(known.members));
+        let rejoins_at_once = !known.left || options.settings.rejoin_after_leave;
+        if !known.members.is_empty() && (rejoins_at_once || known.returns) {
+            tasks.spawn(gossip.clone().rejoin(known.members, !rejoins_at_once));
         }
         gossip
     }
@@ -450,8 +455,8 @@ impl Gossip {
                 Ok(ExchangeReply::Identity { name, id }) if name == member.name && id == member.id() => {
                     ProbeResult::Answered
                 }
-                Ok(_)
-                | Err(ExchangeError::ConnectionRefused | ExchangeError::Refused(_) | ExchangeError::Unopened(_)) => {
+                Ok(_) => ProbeResult::Replaced,
+                Err(ExchangeError::ConnectionRefused | ExchangeError::Refused(_) | ExchangeError::Unopened(_)) => {
                     ProbeResult::Refused
                 }
                 Err(ExchangeError::NoConnection(_) | ExchangeError::NoReply(_)) => ProbeResult::Silent,
@@ -549,58 +554,6 @@ impl Gossip {
     async fn command(&self, command: DriverCommand) {
         // The driver ends with the agent. A caller that waits for a reply then sees the channel closed.
         let _ = self.shared.commands.send(command).await;
-    }
-
-    /// Saves the member snapshot whenever it changes, and once more at shutdown.
-    async fn write_snapshots(mut self, path: PathBuf, started: u64, own: SocketAddr, guard: LeaveGuard) {
-        let mut written = None;
-        loop {
-            let snapshot = MemberSnapshot {
-                servers: self.server_addresses(),
-                signed_leaves: guard.fingerprints(),
-                ..MemberSnapshot::of(started, own, &self.members.borrow_and_update())
-            };
-            if written.as_ref() != Some(&snapshot) {
-                let (path, snapshot) = (path.clone(), snapshot.clone());
-                // Runs elsewhere, since a slow disk must not hold up gossip. It fails only if the runtime ends.
-                let _ = usher_platform::blocking::run(move || snapshot.write(&path)).await;
-            }
-            let stopped = self.shared.stop.is_cancelled();
-            if stopped && written.as_ref() == Some(&snapshot) {
-                return;
-            }
-            written = Some(snapshot);
-            if stopped {
-                continue;
-            }
-            let stop = self.shared.stop.clone();
-            let next_change = async {
-                let _ = self.members.changed().await;
-                let intervals = (self.members.borrow().len() / MEMBERS_PER_INTERVAL).clamp(1, MAX_SNAPSHOT_INTERVALS);
-                sleep(SNAPSHOT_INTERVAL.mul_f64(intervals as f64)).await;
-            };
-            stop.run_until_cancelled(next_change).await;
-        }
-    }
-
-    /// Tries to join the members known before the restart, until one is found.
-    async fn rejoin(self, mut known: Vec<SocketAddr>) {
-        known.shuffle(&mut rng());
-        let (pool, mut pauses) = (self.shared.pool, Backoff::new(Duration::from_secs(1), MAX_REJOIN_PAUSE));
-        let is_alone = || self.members.borrow().iter().filter(|it| table::is_active(it.status)).count() <= 1;
-        let search = async {
-            while is_alone() {
-                for address in &known {
-                    match self.join(*address).await {
-                        Ok(()) => return pool_log!(pool, info, "rejoined {address}, which this agent knew before"),
-                        Err(error) => pool_log!(pool, debug, "rejoining: {error}"),
-                    }
-                }
-                pauses.wait().await;
-            }
-        };
-        let stop = self.shared.stop.clone();
-        stop.run_until_cancelled(search).await;
     }
 }
 

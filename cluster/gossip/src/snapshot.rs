@@ -22,6 +22,8 @@ pub(super) struct MemberSnapshot {
     /// Start time of this process (see `MemberIdentity`). The next process has a later one, whatever its clock says.
     pub(super) started: u64,
     pub(super) left: bool,
+    /// Whether it rejoins although it has left.
+    pub(super) returns: bool,
     /// Gossip addresses of the other members.
     pub(super) members: Vec<SocketAddr>,
     /// Addresses of the servers' RPC ports.
@@ -108,6 +110,7 @@ mod tests {
         let snapshot = MemberSnapshot {
             started: 7,
             left: true,
+            returns: true,
             members: vec!["10.0.0.2:8301".parse().unwrap()],
             servers: vec!["10.0.0.2:8300".parse().unwrap()],
             signed_leaves: vec![u64::MAX],

@@ -9,6 +9,9 @@
 //!   foca down   + pruned                -> hidden, kept as a tombstone
 //! ```
 //!
+//! A living member that reports itself as unreachable is failed. One that has announced its stop is restarting until its
+//! grace has passed since it failed.
+//!
 //! If record and liveness belong to different processes, the member keeps its status until the missing counterpart
 //! arrives. A refresh works out only the members that have changed.
 //!
@@ -34,7 +37,7 @@ use super::{
     name_registry::NameRegistry,
     record::{LeaveIntent, MemberRecord},
 };
-use crate::membership::{Member, MemberStatus, RECONNECT_TIMEOUT};
+use crate::membership::{Member, MemberInfo, MemberStatus, RECONNECT_TIMEOUT, STOPPING};
 
 /// Members in the table; records of further ones are refused.
 pub(super) const MAX_MEMBERS: usize = 20_000;
@@ -59,6 +62,8 @@ pub(super) struct MemberTable {
     liveness: LivenessTracker,
     /// Members that the next refresh has to work out.
     outdated: BTreeSet<SocketAddr>,
+    /// Failed members that are restarting, by the end of their grace.
+    grace_ends: BTreeSet<(Instant, SocketAddr)>,
     /// Living members whose record is missing, as of the last refresh.
     missing_records: BTreeSet<SocketAddr>,
     /// Whether anything changed since the last [`MemberTable::refresh`].
@@ -104,6 +109,23 @@ impl MemberEntry {
         Self { record, status, published: None, owns_name: false, has_left: None, since, since_is_reported: false }
     }
 
+    /// End of the restart grace of a failed member that has one.
+    fn grace_end(&self) -> Option<Instant> {
+        let grace = self.record.alive.restart_grace().filter(|_| self.status == MemberStatus::Failed)?;
+        Some(self.since + grace)
+    }
+
+    /// The member as it is published at `now`.
+    fn member(&self, now: Instant) -> Member {
+        let member = self.record.member(self.status);
+        match self.grace_end() {
+            Some(end) if end <= now => {
+                MemberInfo { tags: member.tags.with(STOPPING, "0s"), ..(*member).clone() }.into()
+            }
+            _ => member,
+        }
+    }
+
     /// The leave intent that takes effect for a member that is down, and whose record says that it leaves.
     fn confirmed_intent(&mut self, guard: &LeaveGuard) -> LeaveIntent {
         // The key that signed a removal may have been replaced since. A member that was never shown here stays hidden.
@@ -126,6 +148,8 @@ pub(super) struct TableChanges {
     pub(super) added: Vec<Member>,
     /// Conflicts that were not logged yet.
     pub(super) conflicts: Vec<MemberConflict>,
+    /// Further times at which a refresh is due, because a restart grace ends.
+    pub(super) grace_ends: Vec<Instant>,
 }
 
 /// Two members that claim the same name or id.
@@ -175,6 +199,7 @@ impl MemberTable {
             claimants: BTreeSet::new(),
             liveness: LivenessTracker::default(),
             outdated: BTreeSet::new(),
+            grace_ends: BTreeSet::new(),
             missing_records: BTreeSet::new(),
             changed: false,
             disputed: None,
@@ -243,7 +268,8 @@ impl MemberTable {
     }
 
     pub(super) fn has_changed(&self) -> bool {
-        self.changed || self.disputed.is_some() || self.later_start.is_some()
+        let is_grace_over = self.grace_ends.first().is_some_and(|(end, _)| *end <= self.now);
+        self.changed || is_grace_over || self.disputed.is_some() || self.later_start.is_some()
     }
 
     /// Takes the version that the own record has to exceed, if another member wrote one about this process.
@@ -318,6 +344,8 @@ impl MemberTable {
         liveness: impl Iterator<Item = &'a foca::Member<MemberIdentity>>,
     ) -> TableChanges {
         self.changed = false;
+        let ended = self.grace_ends.extract_if(.., |(end, _)| *end <= self.now);
+        self.outdated.extend(ended.map(|(_, address)| address));
         let mut liveness = self.liveness.update(liveness, std::mem::take(&mut self.outdated));
         liveness.remove(&self.own.address);
         liveness.iter().for_each(|(address, liveness)| self.update_status(*address, *liveness));
@@ -329,7 +357,8 @@ impl MemberTable {
             outdated.extend(&self.claimants);
         }
         let (holders, conflicts) = self.settle_names();
-        let mut changes = TableChanges { removed: std::mem::take(&mut self.removed), added: Vec::new(), conflicts };
+        let mut changes =
+            TableChanges { removed: std::mem::take(&mut self.removed), conflicts, ..TableChanges::default() };
         let own = self.own.member(self.own_status);
         if self.own_published.as_ref() != Some(&own) {
             self.own_published = Some(own.clone());
@@ -339,7 +368,9 @@ impl MemberTable {
             let Some(entry) = self.entries.get_mut(address) else { continue };
             entry.owns_name = entry.status != MemberStatus::None
                 && (!self.claimants.contains(&address) || holders.contains(&address));
-            let member = entry.owns_name.then(|| entry.record.member(entry.status));
+            let member = entry.owns_name.then(|| entry.member(self.now));
+            let grace_end = entry.grace_end().filter(|end| *end > self.now);
+            changes.grace_ends.extend(grace_end.filter(|end| self.grace_ends.insert((*end, address))));
             if member != entry.published {
                 changes.added.extend(member.clone());
                 changes.removed.extend(std::mem::replace(&mut entry.published, member));
@@ -366,7 +397,10 @@ impl MemberTable {
                 self.outdated.insert(address);
             }
         }
-        let status = status(entry.record.started, intent, liveness, entry.status);
+        let status = match status(entry.record.started, intent, liveness, entry.status) {
+            MemberStatus::Alive if entry.record.alive.is_unreachable() => MemberStatus::Failed,
+            status => status,
+        };
         if status == entry.status {
             return;
         }

@@ -13,6 +13,8 @@ pub(super) enum TimerTask {
     PushPull,
     Reconnect,
     RefreshMembers,
+    /// The restart grace of a member ends.
+    EndGrace,
     /// Pull the news that this member misses.
     Pull,
     Reap,
@@ -39,7 +41,8 @@ impl TimerTask {
     }
 }
 
-/// Scheduled tasks. Bounded by their sources: a handful of the core's own, a handful of foca's, and one per suspicion.
+/// Scheduled tasks. Bounded by their sources: a handful of the core's own, a handful of foca's, one per suspicion and
+/// one per restarting member.
 #[derive(Debug, Default)]
 pub(super) struct TimerQueue {
     heap: BinaryHeap<Reverse<TimerEntry>>,

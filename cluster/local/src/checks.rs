@@ -38,6 +38,24 @@ impl LocalRegistry {
         .boxed()
     }
 
+    /// Whether fail-open returns the instance with this id, or no server can tell.
+    pub(crate) async fn may_be_failing_open(&self, service_id: &str) -> bool {
+        let Some(service) = self.registrations.load().service(&crate::fold_id(service_id)).cloned() else {
+            return false;
+        };
+        if let Some(source) = &self.source
+            && source.subscribe(usher_catalog::SubscriptionKey::service(&service.name)).await.is_err()
+        {
+            return true;
+        }
+        let now = usher_platform::clock::unix_time().as_secs();
+        self.catalog.known(std::time::Duration::MAX).state.is_returned_by_fail_open(
+            &self.sync.node().name,
+            &service,
+            now,
+        )
+    }
+
     /// Deregisters the service of a check that has been critical for too long, if it still is. Returns whether it did
     /// so.
     pub(crate) async fn reap(&self, check: &str, spec: &Arc<CheckSpec>) -> Result<bool, LocalError> {

@@ -56,7 +56,10 @@ use usher_local::{
     lease_check_id,
 };
 use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec, coordinate::Coordinate};
-use usher_platform::datadir::{DataDir, DataDirError};
+use usher_platform::{
+    conditions::Conditions,
+    datadir::{DataDir, DataDirError},
+};
 pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
 
@@ -245,6 +248,11 @@ impl Agent {
 
     pub fn remote_datacenters(&self) -> Arc<dyn RemoteDatacenters> {
         Arc::new(self.inner.node.router.clone())
+    }
+
+    /// The lasting faults of this agent.
+    pub fn conditions(&self) -> &Conditions {
+        &self.inner.node.conditions
     }
 
     /// This agent's own registrations.
@@ -554,11 +562,19 @@ impl Agent {
         leave::leave(&self.inner).boxed()
     }
 
-    /// Stops everything; acknowledged writes are on disk. The data directory is free afterwards. A leader transfers
-    /// leadership first, which spares the others an election timeout.
+    /// Has this agent rejoin the members of its datacenter at its next start, even if it leaves before.
+    pub fn plan_return(&self) {
+        self.inner.lan.plan_return();
+    }
+
+    /// Stops everything; acknowledged writes are on disk. The data directory is free afterwards. An agent that has not
+    /// left announces its stop first. A leader transfers leadership, which spares the others an election timeout.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         async move {
             let inner = &self.inner;
+            if !inner.leaving.is_cancelled() {
+                inner.lan.announce_stop(inner.node.options.restart_grace).await;
+            }
             if let Some(consensus) = inner.role.consensus() {
                 leave::transfer_leadership(consensus).await;
             }

@@ -170,10 +170,10 @@ impl HealthTracker {
 }
 
 impl HealthTracker {
-    /// Whether gossip reports it as failed, or has not known it for a long time.
+    /// Whether gossip reports it as failed and not restarting, or has not known it for a long time.
     fn is_dead(&self, input: &AutopilotInput<'_>, peer: &RaftPeer) -> bool {
-        match input.status_of(peer) {
-            Some(status) => status == MemberStatus::Failed,
+        match input.member_of(peer) {
+            Some(member) => member.status == MemberStatus::Failed && !member.is_restarting,
             None => self
                 .servers
                 .get(&peer.raft_id)
@@ -322,6 +322,7 @@ mod tests {
             has_acl: false,
             acl_allows: false,
             status: MemberStatus::Alive,
+            is_restarting: false,
         }
     }
 

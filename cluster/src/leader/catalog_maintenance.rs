@@ -18,7 +18,10 @@ use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_raft::RaftPeer;
 
 use super::duty_error::DutyError;
-use super::{LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile};
+use super::{
+    LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile,
+    serf_health::RESTORED_OUTPUT, session_grace::SessionGrace,
+};
 use crate::server_member::ServerMember;
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
@@ -42,6 +45,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut before: Arc<MemberList> = Arc::default();
     let mut nodes = context.node.catalog.watch(Topic::Nodes);
     let (mut absent, mut census) = (FirstSeen::default(), HostCensus::new(context, holds_back));
+    let mut session_grace = SessionGrace::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.node.catalog.state());
     if let Some(command) = takeover
         && let Err(reason) = MemberWrite::new(context.local_server.name.clone(), command).propose(context).await
@@ -57,6 +61,10 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     loop {
         let current = members.borrow_and_update().clone();
         let written = reconcile(context, &before, &current, &mut absent, &mut census).await;
+        let written = match written {
+            Ok(outcome) => end_sessions(context, &mut session_grace).await.map(|ended| outcome.max(ended)),
+            Err(error) => Err(error),
+        };
         let pause = match written {
             Ok(ReconcileOutcome::Overtaken) => continue,
             Ok(outcome) => {
@@ -77,9 +85,13 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
             }
         };
         tokio::select! {
-            changed = members.changed() => if changed.is_err() { return std::future::pending().await },
+            biased;
             // A restored snapshot has other members, and perhaps no autopilot settings.
-            () = restored.changed() => initialize_autopilot(context).await,
+            () = restored.changed() => {
+                initialize_autopilot(context).await;
+                mark_restored_nodes(context).await;
+            }
+            changed = members.changed() => if changed.is_err() { return std::future::pending().await },
             // Somebody may have removed the node of a living member.
             () = async { nodes.changed().await; tokio::time::sleep(SHORT_INTERVAL).await } => {}
             () = tokio::time::sleep(pause) => {}
@@ -103,6 +115,39 @@ async fn initialize_autopilot(context: &LeaderContext) {
             }
         }
     }
+}
+
+/// Marks the nodes of a restored snapshot that are no members.
+async fn mark_restored_nodes(context: &LeaderContext) {
+    let mut pauses = RETRY_PAUSES;
+    loop {
+        let members = context.node.members.borrow().clone();
+        let state = context.node.catalog.state();
+        let missing = reconcile::plan_reconciliation(&context.local_server, &members, &state, false, |_| false).missing;
+        let mark = |entry: &Arc<NodeEntry>| {
+            Some(MemberWrite::new(entry.node.name.clone(), reconcile::mark_restored(&context.local_server, entry)?))
+        };
+        let writes = missing.iter().filter_map(mark).collect();
+        let Err(error) = propose_all(context, writes).await else { return };
+        tracing::warn!(target: "agent.server", %error, "cannot mark the restored nodes yet, retrying");
+        pauses.wait().await;
+    }
+}
+
+/// Ends the sessions of failed hosts whose grace is over.
+async fn end_sessions(context: &LeaderContext, grace: &mut SessionGrace) -> Result<ReconcileOutcome, DutyError> {
+    let expired = grace.expire(&context.node.catalog.state(), Instant::now());
+    propose_all(context, expired.into_iter().map(|(node, command)| MemberWrite::new(node, command)).collect()).await?;
+    Ok(if grace.is_running() { ReconcileOutcome::Pending } else { ReconcileOutcome::Done })
+}
+
+async fn propose_all(context: &LeaderContext, writes: Vec<MemberWrite>) -> Result<ReconcileOutcome, DutyError> {
+    let mut outcome = ReconcileOutcome::Done;
+    let mut writes = stream::iter(writes).map(|write| write.propose(context)).buffer_unordered(MAX_WRITES);
+    while let Some(written) = writes.next().await {
+        outcome = outcome.max(written?);
+    }
+    Ok(outcome)
 }
 
 /// Result of a reconciliation. The greatest of its parts is that of the whole.
@@ -179,17 +224,17 @@ async fn reconcile(
             commands.extend(command.map(|command| (name.clone(), command)));
         }
         let generation = known_generation(&peers, members);
-        let with_conditions = |(name, command)| {
+        let with_conditions = |(name, mut command): (String, Command)| {
+            // One that has announced its stop has had its grace.
+            if !members.named(&name).is_some_and(|member| member.has_announced_stop() && !member.is_restarting()) {
+                SessionGrace::grant(&mut command, &state, generation);
+            }
             let write = MemberWrite::new(name, command);
             MemberWrite { command: reconcile::with_conditions(write.command, &state, generation), ..write }
         };
         commands.into_iter().map(with_conditions).collect()
     };
-    let mut writes = stream::iter(commands).map(|write| write.propose(context)).buffer_unordered(MAX_WRITES);
-    while let Some(written) = writes.next().await {
-        outcome = outcome.max(written?);
-    }
-    Ok(outcome)
+    Ok(outcome.max(propose_all(context, commands).await?))
 }
 
 /// The generation of commands that all servers know. One that gossip does not show may be of the first version.
@@ -214,11 +259,13 @@ impl MemberWrite {
                 "member is a different host than the previous one with this name, replacing its node"
             }
             Command::Deregister(removal) if !removal.check_id.is_empty() => "member's instance has recovered",
+            Command::Session(_) => "member has not returned, ending its session",
             Command::Deregister(_) => "member is gone, deregistering",
             Command::Register(registration) => match registration.checks.first() {
                 Some(check) if check.id != SERF_HEALTH => {
                     "member reaches no server, marking a failed instance critical"
                 }
+                Some(check) if check.output == RESTORED_OUTPUT => "restored node is no member",
                 Some(check) if check.status == HealthStatus::Critical => "member failed, marking health critical",
                 Some(check) if check.status == HealthStatus::Warning => {
                     "member reaches no server, marking health warning"

@@ -14,7 +14,7 @@ use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::time::Instant;
 use usher_catalog::{
     CatalogState,
-    command::Command,
+    command::{Command, Deregistration},
     lease,
     session::{LockDelay, Session, SessionChange},
     transaction::TxnOp,
@@ -23,10 +23,15 @@ use usher_model::Check;
 use usher_platform::deadline_queue::DeadlineQueue;
 use uuid::Uuid;
 
+use super::lease_preservation::LeasePreservation;
+use crate::outage::hold_back::{HoldBackOptions, HoldChange};
+
 /// Multiple of its TTL that a session lives without a renewal, as in Consul: clients renew at half the TTL or later.
 const TTL_MULTIPLIER: u32 = 2;
 /// Sessions and instances expired, and lock delays ended, at once.
 const BATCH: usize = 256;
+/// Interval at which held leases are reviewed.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timers for the records of the catalog.
 #[derive(Debug, Default)]
@@ -39,9 +44,23 @@ pub(super) struct ExpirationTimers {
     lease_ends: DeadlineQueue,
     /// Whether no lease ends, because their holders may be cut off.
     holds_leases: bool,
+    preservation: LeasePreservation,
+    /// Time of the next review, while leases are held.
+    next_review: Option<Instant>,
+}
+
+/// The instance that a command of [`ExpirationTimers::expire`] removes, if it is the end of a lease.
+pub(super) fn removed_instance(command: &Command) -> Option<&Deregistration> {
+    let Command::Transaction(operations) = command else { return None };
+    let TxnOp::Deregister(removal) = operations.last()? else { return None };
+    Some(removal)
 }
 
 impl ExpirationTimers {
+    pub(super) fn new(hold_back: HoldBackOptions) -> Self {
+        Self { preservation: LeasePreservation::new(hold_back), ..Self::default() }
+    }
+
     /// Takes over changes of the catalog. New records get their full time from `now` on.
     pub(super) fn observe(&mut self, state: &CatalogState, now: Instant) {
         let (sessions, delays) = (state.session_table().clone(), state.lock_delays().clone());
@@ -67,9 +86,14 @@ impl ExpirationTimers {
         for item in self.leases.diff(&leases) {
             match item {
                 DiffItem::Add(name, check) | DiffItem::Update { new: (name, check), .. } => {
-                    self.lease_ends.set(name, now + lease::duration(check).unwrap_or_default());
+                    let duration = lease::duration(check).unwrap_or_default();
+                    self.lease_ends.set(name, now + duration);
+                    self.preservation.renew(name, duration, now);
                 }
-                DiffItem::Remove(name, _) => self.lease_ends.remove(name),
+                DiffItem::Remove(name, _) => {
+                    self.lease_ends.remove(name);
+                    self.preservation.remove(name);
+                }
             }
         }
         (self.sessions, self.delays, self.leases) = (sessions, delays, leases);
@@ -92,7 +116,9 @@ impl ExpirationTimers {
         let name = lease::instance_key(node, service_id);
         let check = self.leases.get(&name)?.clone();
         self.lease_ends.get(&name)?;
-        self.lease_ends.set(&name, now + lease::duration(&check)?);
+        let duration = lease::duration(&check)?;
+        self.lease_ends.set(&name, now + duration);
+        self.preservation.renew(&name, duration, now);
         Some(check)
     }
 
@@ -101,22 +127,33 @@ impl ExpirationTimers {
         [
             self.session_ends.next_due(),
             self.delay_ends.next_due(),
-            self.lease_ends.next_due().filter(|_| !self.holds_leases),
+            if self.holds_leases { self.next_review } else { self.lease_ends.next_due() },
         ]
         .into_iter()
         .flatten()
         .min()
     }
 
-    /// Sets whether leases are kept beyond their time. Afterwards each has its full time again.
-    pub(super) fn hold_leases(&mut self, holds: bool, now: Instant) {
-        if std::mem::replace(&mut self.holds_leases, holds) && !holds {
+    /// Decides whether leases are kept beyond their time: while the leader `holds_hosts`, or nearly all renewals have
+    /// stopped. Once these return, each lease has its full time again. Call it before [`Self::expire`].
+    pub(super) fn review_leases(&mut self, holds_hosts: bool, now: Instant) -> Option<HoldChange> {
+        let is_expiring = self.lease_ends.next_due().is_some_and(|end| end <= now);
+        let change = self.preservation.review(self.leases.len(), is_expiring, now);
+        let holds = holds_hosts || self.preservation.held().is_some();
+        self.next_review = Some(now + REVIEW_INTERVAL);
+        if std::mem::replace(&mut self.holds_leases, holds) && !holds && change != Some(HoldChange::Expired) {
             for (name, check) in &self.leases {
                 if self.lease_ends.get(name).is_some() {
                     self.lease_ends.set(name, now + lease::duration(check).unwrap_or_default());
                 }
             }
         }
+        change
+    }
+
+    /// Describes the missing renewals, while leases are held because of them.
+    pub(super) fn describe_held_leases(&self) -> Option<String> {
+        self.preservation.held().map(|overdue| format!("{overdue} of {} leases are not renewed", self.leases.len()))
     }
 
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
@@ -167,8 +204,8 @@ impl ExpirationTimers {
                 let held = keys.iter().filter(|(key, _)| self.delays.contains_key(key));
                 held.for_each(|(key, _)| self.delay_ends.set(key, at));
             }
-            Command::Transaction(operations) => {
-                let Some(TxnOp::Deregister(removal)) = operations.last() else { return };
+            Command::Transaction(_) => {
+                let Some(removal) = removed_instance(command) else { return };
                 let name = lease::instance_key(&removal.node, &removal.service_id);
                 // One that has a timer again was registered anew meanwhile.
                 if self.leases.contains_key(&name) && self.lease_ends.get(&name).is_none() {
@@ -305,10 +342,40 @@ mod tests {
         applied(&mut state, 5, Command::Register(Registration { service, checks, ..node }));
         let mut timers = ExpirationTimers::default();
         timers.observe(&state, now);
-        timers.hold_leases(true, at(10));
-        assert_eq!((timers.expire(at(500)), timers.next()), (vec![destroyed(1), destroyed(2)], None));
-        timers.hold_leases(false, at(500));
+        timers.review_leases(true, at(10));
+        assert_eq!(timers.expire(at(500)), [destroyed(1), destroyed(2)]);
+        timers.review_leases(false, at(500));
         assert_eq!(timers.next(), Some(at(590)));
+    }
+
+    /// The second at which the lease `0` of four expires, if the first `stopped` are not renewed from second 30 to `until`.
+    fn expiry_of_first_lease(stopped: usize, until: u64) -> Option<u64> {
+        let (mut state, start) = (CatalogState::default(), Instant::now());
+        let ids = ["0", "1", "2", "3"];
+        for (index, id) in (1..).zip(ids) {
+            let service = Some(Service { id: id.into(), name: "web".into(), ..Service::default() });
+            let checks = vec![lease::new_check(id, Duration::from_secs(90))];
+            let node = Registration { node: "n".into(), address: "10.0.0.1".into(), ..Registration::default() };
+            applied(&mut state, index, Command::Register(Registration { service, checks, ..node }));
+        }
+        let mut timers = ExpirationTimers::default();
+        timers.observe(&state, start);
+        (1..3_000).find(|second| {
+            let now = start + Duration::from_secs(*second);
+            let silent = if (31..until).contains(second) { stopped } else { usize::from(*second > 30) };
+            for id in ids.iter().skip(silent).filter(|_| second % 30 == 0) {
+                timers.renew_lease("n", id, now).unwrap();
+            }
+            timers.review_leases(false, now);
+            !timers.expire(now).is_empty()
+        })
+    }
+
+    #[test]
+    fn no_lease_expires_while_nearly_all_renewals_have_stopped() {
+        assert_eq!(expiry_of_first_lease(2, 3_000), Some(120));
+        assert_eq!(expiry_of_first_lease(3, 3_000), Some(120 + 30 * 60));
+        assert_eq!(expiry_of_first_lease(4, 600), Some(599 + 10 + 90));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_syntax::duration;
 
 use super::duty_error::DutyError;
-use super::{LeaderContext, first_seen::FirstSeen};
+use super::{LeaderContext, first_seen::FirstSeen, serf_health::is_only_restored};
 use crate::outage::{
     hold_back::{HoldBack, HoldChange, HostCount},
     roll_call::RollCall,
@@ -63,11 +63,13 @@ impl HostReview {
 /// The nodes that the catalog has as healthy, by what gossip says of them.
 #[derive(Default)]
 struct HealthyHosts {
-    /// Client agents that are members.
+    /// Client agents that are members, and have not announced a stop.
     clients: Vec<Member>,
     /// Members that have failed, servers too.
     failed: Vec<Member>,
-    /// Number of client agents that are not members.
+    /// Names of the members that are within their restart grace.
+    restarting: Vec<String>,
+    /// Number of client agents that are not members, without those that only a snapshot has brought.
     absent: usize,
 }
 
@@ -98,12 +100,13 @@ impl<'c> HostCensus<'c> {
         let change = self.rule.review(Instant::now(), count, &roll_call, &failed);
         self.probed.retain(|name| failed.contains(name));
         self.probed.extend(roll_call.doubted.keys().cloned());
-        let is_spared = |name: &String| !self.rule.may_mark(name, roll_call.doubted.get(name).copied());
-        let spared: BTreeSet<String> = failed.into_iter().filter(is_spared).collect();
+        let is_spared = |member: &&Member| !self.rule.may_mark(member, roll_call.doubted.get(&member.name).copied());
+        let mut spared: BTreeSet<String> = hosts.failed.iter().filter(is_spared).map(|it| it.name.clone()).collect();
         self.report(change, count.silent(&roll_call), count.total());
         let (members, is_waiting) = self.without_early_tags(members, count.total());
         let is_holding = self.rule.is_holding();
         let is_pending = is_holding || is_waiting || !spared.is_empty();
+        spared.extend(hosts.restarting);
         Ok(HostReview { members, spared, is_holding, has_counted, is_pending })
     }
 
@@ -116,12 +119,17 @@ impl<'c> HostCensus<'c> {
             let name = member.name.to_ascii_lowercase();
             let is_staying = matches!(member.status, MemberStatus::Alive | MemberStatus::Failed);
             if is_staying && state.node_entry(&name).is_some_and(|entry| is_healthy(entry)) {
-                hosts.clients.extend((!member.is_server()).then(|| member.clone()));
-                hosts.failed.extend((member.status == MemberStatus::Failed).then(|| member.clone()));
+                hosts.clients.extend((!member.is_server() && !member.has_announced_stop()).then(|| member.clone()));
+                match member.status {
+                    MemberStatus::Failed if member.is_restarting() => hosts.restarting.push(member.name.clone()),
+                    MemberStatus::Failed => hosts.failed.push(member.clone()),
+                    _ => {}
+                }
             }
             names.insert(name);
         }
         let clients = state.agent_nodes().filter(|entry| is_healthy(entry) && entry.service(CONSUL_SERVICE).is_none());
+        let clients = clients.filter(|entry| !is_only_restored(entry));
         hosts.absent = clients.filter(|entry| !names.contains(&entry.node.name.to_ascii_lowercase())).count();
         hosts
     }

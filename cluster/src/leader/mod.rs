@@ -3,8 +3,9 @@
 //!
 //! ```text
 //!   members ─► catalog_maintenance ─► host_census ─► reconcile, node_takeover (pure) ─► commands ─► catalog
+//!   sessions of failed hosts ─► session_grace (pure) ─► commands ─► catalog
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
-//!   sessions, leases, lock delays ─► expiration_timers (pure) ─► commands ─► catalog
+//!   sessions, leases, lock delays ─► expiration_timers, lease_preservation (pure) ─► commands ─► catalog
 //!   a full disk ─► leader_loop ─► another leader
 //!   fail-open rules that have ended ─► leader_loop ─► command ─► catalog
 //!   a restore that stands still ─► leader_loop ─► command ─► catalog
@@ -29,10 +30,12 @@ mod first_seen;
 mod health_report;
 mod host_census;
 mod leader_loop;
+mod lease_preservation;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod rotation;
 mod serf_health;
+mod session_grace;
 mod sessions;
 
 use std::{sync::Arc, time::Duration};

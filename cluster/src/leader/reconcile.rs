@@ -32,7 +32,7 @@ use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNR
 
 use super::{
     node_takeover::{is_other_agents_node, remove_node},
-    serf_health::{alive_check, cut_off_check, serf_health_check},
+    serf_health::{RESTORED_OUTPUT, alive_check, cut_off_check, serf_health_check},
 };
 use crate::{outage::tags, server_member::ServerMember};
 
@@ -71,14 +71,25 @@ pub(crate) fn deregister_reaped(own: &LocalServer, name: &str, state: &CatalogSt
 
 /// The command that marks the node of an unreachable agent as critical, if an agent had registered it.
 pub(crate) fn mark_critical(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
+    set_health(own, entry, HealthStatus::Critical, "Agent not live or unreachable")
+}
+
+/// The command that records that a healthy node is in the catalog only by a snapshot. Every leader then knows that its
+/// absence says nothing about the network.
+pub(crate) fn mark_restored(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
+    let status = Some(&entry.check(SERF_HEALTH)?.status).filter(|status| **status != HealthStatus::Critical)?;
+    set_health(own, entry, status.clone(), RESTORED_OUTPUT)
+}
+
+fn set_health(own: &LocalServer, entry: &NodeEntry, status: HealthStatus, output: &str) -> Option<Command> {
     let node = &entry.node;
-    let critical = serf_health_check(&node.name, HealthStatus::Critical, "Agent not live or unreachable");
-    if checks_match(&critical, entry.check(SERF_HEALTH)?) {
+    let check = serf_health_check(&node.name, status, output);
+    if checks_match(&check, entry.check(SERF_HEALTH)?) {
         return None;
     }
     let mut registration = registration(own, &node.name, &node.id, &node.address);
     registration.skip_node_update = true;
-    Some(Command::Register(Registration { checks: vec![critical], ..registration }))
+    Some(Command::Register(Registration { checks: vec![check], ..registration }))
 }
 
 /// The command that removes this server's own node if the catalog has it as another agent's: the host was reinstalled,

@@ -1,6 +1,15 @@
 //! The check `serfHealth`: whether a node's agent is alive, as gossip knows it.
 
+use usher_catalog::NodeEntry;
 use usher_model::{Check, HealthStatus, SERF_HEALTH};
+
+/// Output for a node from a snapshot whose agent has not been a member since.
+pub(super) const RESTORED_OUTPUT: &str = "Restored from a snapshot, and its agent has not joined yet";
+
+/// Whether the node's check has that output.
+pub(super) fn is_only_restored(entry: &NodeEntry) -> bool {
+    entry.check(SERF_HEALTH).is_some_and(|check| check.output == RESTORED_OUTPUT)
+}
 
 /// The check of a node whose agent is alive.
 pub(super) fn alive_check(node: &str) -> Check {

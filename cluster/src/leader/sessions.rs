@@ -7,14 +7,21 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
-use usher_catalog::{Catalog, Topic, session::Session};
+use usher_catalog::{Catalog, CatalogState, Topic, command::Command, session::Session};
 use usher_model::Check;
+use usher_platform::{clock, conditions::ConditionKind};
 use uuid::Uuid;
 
-use super::{LeaderContext, expiration_timers::ExpirationTimers};
+use super::{
+    LeaderContext,
+    expiration_timers::{ExpirationTimers, removed_instance},
+};
+use crate::outage::hold_back::{HoldBackOptions, HoldChange};
 
 /// Pause before a failed command is repeated.
 const RETRY: Duration = Duration::from_millis(500);
+/// Pause before an instance that fail-open returns is looked at again.
+const FAIL_OPEN_RETRY: Duration = Duration::from_secs(10);
 /// Delay of a wake-up that shows that the process stood still, so that clients could not renew.
 const STOOD_STILL: Duration = Duration::from_secs(1);
 /// Longest sleep while there are timers: the delay of its end is the time that the process stood still.
@@ -62,8 +69,8 @@ impl RenewalService {
         Ok(renew(&mut timers, now))
     }
 
-    fn begin(&self) -> RenewalGuard<'_> {
-        let timers = Arc::default();
+    fn begin(&self, hold_back: HoldBackOptions) -> RenewalGuard<'_> {
+        let timers = Arc::new(Mutex::new(ExpirationTimers::new(hold_back)));
         self.0.send_replace(Some(Arc::clone(&timers)));
         RenewalGuard { renewals: self, timers }
     }
@@ -86,13 +93,13 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
     let (mut sessions, mut delays) =
         (context.node.catalog.watch(Topic::Sessions), context.node.catalog.watch(Topic::LockDelays));
     let mut leases = context.node.catalog.watch(Topic::Leases);
-    let guard = context.renewals.begin();
+    let guard = context.renewals.begin(context.node.options.hold_back);
+    let leases_held = context.node.conditions.guard(ConditionKind::LeasesHeld, "");
     loop {
         let planned = Instant::now();
         let next = {
             let mut timers = guard.timers.lock();
             timers.observe(&context.node.catalog.state(), planned);
-            timers.hold_leases(*holds_back.borrow_and_update(), planned);
             timers.next()
         };
         let wake_up = next.map(|next| next.clamp(planned, planned + LONGEST_SLEEP));
@@ -106,7 +113,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             () = sessions.changed() => {}
             () = delays.changed() => {}
             () = leases.changed() => {}
-            Ok(()) = holds_back.changed() => continue,
+            Ok(()) = holds_back.changed() => {}
             () = expiry => {}
         }
         let now = Instant::now();
@@ -116,7 +123,13 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             if late >= STOOD_STILL {
                 timers.postpone(late);
             }
-            timers.expire(now)
+            log_preservation(timers.review_leases(*holds_back.borrow_and_update(), now));
+            leases_held.set(timers.describe_held_leases());
+            let state = context.node.catalog.state();
+            let (kept, ended): (Vec<_>, Vec<_>) =
+                timers.expire(now).into_iter().partition(|command| removes_returned_instance(command, &state));
+            kept.iter().for_each(|command| timers.retry_at(command, now + FAIL_OPEN_RETRY));
+            ended
         };
         #[cfg(feature = "simulation")]
         let ended = ended.into_iter().map(crate::reintroduced_bugs::without_expiry_conditions).collect::<Vec<_>>();
@@ -130,5 +143,29 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
                 guard.timers.lock().retry_at(&command, Instant::now() + RETRY);
             }
         }
+    }
+}
+
+/// Whether the command removes an instance that fail-open returns.
+fn removes_returned_instance(command: &Command, state: &CatalogState) -> bool {
+    removed_instance(command).is_some_and(|removal| {
+        let service =
+            state.node_entry(&removal.node.to_ascii_lowercase()).and_then(|it| it.service(&removal.service_id));
+        service.is_some_and(|it| state.is_returned_by_fail_open(&removal.node, it, clock::unix_time().as_secs()))
+    })
+}
+
+fn log_preservation(change: Option<HoldChange>) {
+    match change {
+        Some(HoldChange::Began) => tracing::warn!(
+            target: "agent.server",
+            "Nearly all lease renewals have stopped at once, so the servers may be cut off from their clients. No lease \
+             expires until most are renewed again, or for hold_back.max_time"
+        ),
+        Some(HoldChange::Ended) => tracing::info!(target: "agent.server", "Most leases are renewed: the others expire"),
+        Some(HoldChange::Expired) => {
+            tracing::warn!(target: "agent.server", "The leases are still not renewed after hold_back.max_time: they expire");
+        }
+        None => {}
     }
 }

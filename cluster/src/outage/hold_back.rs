@@ -1,14 +1,16 @@
-//! The leader's rule for hosts that fall silent together: it doubts its own view, and marks none of them. Pure.
+//! The rule for hosts or leases that are lost together: the observer doubts its own view, and marks none of them. Pure.
+//!
+//! Silence and refusal weigh the same, since a firewall causes either. A host that has announced its stop is no evidence.
 //!
 //! ```text
-//!   Watching ─ nearly all are silent ─► Holding ─ most respond, for a while ─► Watching
-//!                                          └─ the time is over ─► Expired ─ most respond, or are marked ─► Watching
+//!   Watching ─ nearly all are lost ─► Holding ─ most respond, for a while ─► Watching
+//!                                        └─ the time is over ─► Expired ─ most respond, or are marked ─► Watching
 //! ```
 
 use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
-use usher_gossip::ProbeResult;
+use usher_gossip::{ProbeResult, membership::Member};
 
 use super::roll_call::RollCall;
 
@@ -39,7 +41,18 @@ impl HoldBackOptions {
     }
 }
 
-/// The hosts of client agents that the catalog has as healthy.
+/// Whether a member that gossip lists as failed is gone, for an observer that `doubts_itself` or not. The leader and client
+/// agents judge alike.
+pub(crate) fn is_gone(member: &Member, probe: Option<ProbeResult>, doubts_itself: bool) -> bool {
+    match probe {
+        _ if member.is_restarting() => false,
+        Some(ProbeResult::Answered) => false,
+        Some(ProbeResult::Replaced) => true,
+        Some(ProbeResult::Refused | ProbeResult::Silent) | None => member.has_announced_stop() || !doubts_itself,
+    }
+}
+
+/// The hosts of client agents that the catalog has as healthy, and that are expected to respond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HostCount {
     /// Those that gossip knows.
@@ -59,11 +72,40 @@ impl HostCount {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HoldPhase {
+/// The course of holding back, as the diagram above shows it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HoldPhase {
+    #[default]
     Watching,
-    Holding { since: Instant, last_silence: Instant },
+    Holding {
+        since: Instant,
+        last_silence: Instant,
+    },
     Expired,
+}
+
+impl HoldPhase {
+    pub(crate) fn is_holding(self) -> bool {
+        matches!(self, Self::Holding { .. })
+    }
+
+    /// Takes in whether nearly all are lost at `now`.
+    pub(crate) fn advance(&mut self, is_mass_loss: bool, max_time: Duration, now: Instant) -> Option<HoldChange> {
+        let (phase, change) = match (*self, is_mass_loss) {
+            (Self::Watching, true) => (Self::Holding { since: now, last_silence: now }, Some(HoldChange::Began)),
+            (Self::Holding { since, .. }, true) if now - since >= max_time => {
+                (Self::Expired, Some(HoldChange::Expired))
+            }
+            (Self::Holding { since, .. }, true) => (Self::Holding { since, last_silence: now }, None),
+            (Self::Holding { last_silence, .. }, false) if now - last_silence >= SETTLING_TIME => {
+                (Self::Watching, Some(HoldChange::Ended))
+            }
+            (Self::Expired, false) => (Self::Watching, None),
+            (phase, _) => (phase, None),
+        };
+        *self = phase;
+        change
+    }
 }
 
 /// A change that operators have to know of.
@@ -91,7 +133,7 @@ impl HoldBack {
     }
 
     pub(crate) fn is_holding(&self) -> bool {
-        matches!(self.phase, HoldPhase::Holding { .. })
+        self.phase.is_holding()
     }
 
     /// Whether a roll call has shown all that the rule needs about the members that have `failed`.
@@ -108,22 +150,8 @@ impl HoldBack {
         roll_call: &RollCall,
         failed: &BTreeSet<String>,
     ) -> Option<HoldChange> {
-        let (phase, change) = match (self.phase, self.is_mass_silence(hosts, roll_call)) {
-            (HoldPhase::Watching, true) => {
-                (HoldPhase::Holding { since: now, last_silence: now }, Some(HoldChange::Began))
-            }
-            (HoldPhase::Holding { since, .. }, true) if now - since >= self.options.max_time => {
-                (HoldPhase::Expired, Some(HoldChange::Expired))
-            }
-            (HoldPhase::Holding { since, .. }, true) => (HoldPhase::Holding { since, last_silence: now }, None),
-            (HoldPhase::Holding { last_silence, .. }, false) if now - last_silence >= SETTLING_TIME => {
-                (HoldPhase::Watching, Some(HoldChange::Ended))
-            }
-            (HoldPhase::Expired, false) => (HoldPhase::Watching, None),
-            (phase, _) => (phase, None),
-        };
-        self.phase = phase;
-        match phase {
+        let change = self.phase.advance(self.is_mass_silence(hosts, roll_call), self.options.max_time, now);
+        match self.phase {
             HoldPhase::Holding { .. } => self.unconfirmed.clone_from(failed),
             HoldPhase::Watching => self.unconfirmed.retain(|name| failed.contains(name)),
             HoldPhase::Expired => self.unconfirmed.clear(),
@@ -132,17 +160,12 @@ impl HoldBack {
     }
 
     /// Whether the node of a failed member is marked, after this result of its probe.
-    pub(crate) fn may_mark(&self, name: &str, probe: Option<ProbeResult>) -> bool {
+    pub(crate) fn may_mark(&self, member: &Member, probe: Option<ProbeResult>) -> bool {
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
             return true;
         }
-        match probe {
-            Some(ProbeResult::Answered) => false,
-            Some(ProbeResult::Refused) => true,
-            Some(ProbeResult::Silent) => !self.is_holding(),
-            None => !self.needs_probe(name),
-        }
+        is_gone(member, probe, self.is_holding() || probe.is_none() && self.needs_probe(&member.name))
     }
 
     fn needs_probe(&self, name: &str) -> bool {
@@ -160,12 +183,46 @@ impl HoldBack {
 
 #[cfg(test)]
 mod tests {
+    use usher_gossip::membership::{MemberInfo, MemberStatus};
+
     use super::*;
 
     const SILENT: Option<ProbeResult> = Some(ProbeResult::Silent);
 
     fn roll_call(silent: usize, asked: usize) -> RollCall {
         RollCall { asked, silent, ..RollCall::default() }
+    }
+
+    fn failed_with(name: &str, tags: &[(&str, &str)]) -> Member {
+        let tags = tags.iter().copied().collect();
+        MemberInfo { name: name.to_owned(), address: [10, 0, 0, 1].into(), port: 1, tags, status: MemberStatus::Failed }
+            .into()
+    }
+
+    fn member(name: &str) -> Member {
+        failed_with(name, &[])
+    }
+
+    #[test]
+    fn all_evidence_about_a_member_is_weighed() {
+        use ProbeResult::{Answered, Refused, Replaced, Silent};
+        // The grace that it has left, its probe, and whether it is gone for an observer without and with doubts.
+        for (grace, probe, expected) in [
+            (None, Answered, [false, false]),
+            (None, Replaced, [true, true]),
+            (None, Refused, [true, false]),
+            (None, Silent, [true, false]),
+            (Some("20s"), Refused, [false, false]),
+            (Some("0s"), Silent, [true, true]),
+            (Some("0s"), Answered, [false, false]),
+        ] {
+            let member = failed_with("a", grace.map(|grace| ("stopping", grace)).as_slice());
+            assert_eq!(
+                [false, true].map(|doubts| is_gone(&member, Some(probe), doubts)),
+                expected,
+                "{grace:?} {probe:?}"
+            );
+        }
     }
 
     fn names(names: &[&str]) -> BTreeSet<String> {
@@ -189,8 +246,11 @@ mod tests {
         ] {
             let mut rule = HoldBack::new(HoldBackOptions::default(), BTreeSet::new());
             rule.review(Instant::now(), HostCount { members, absent }, &roll_call(silent, asked), &names(&["a"]));
-            assert_eq!((rule.is_holding(), rule.may_mark("a", SILENT)), (holds, !holds), "{members} {absent} {silent}");
-            assert!(rule.may_mark("a", Some(ProbeResult::Refused)) && !rule.may_mark("a", Some(ProbeResult::Answered)));
+            assert_eq!(
+                (rule.is_holding(), rule.may_mark(&member("a"), SILENT)),
+                (holds, !holds),
+                "{members} {absent} {silent}"
+            );
         }
     }
 
@@ -199,8 +259,11 @@ mod tests {
         let rule = HoldBack::new(HoldBackOptions::default(), names(&["earlier"]));
         let hosts = HostCount { members: 100, absent: 0 };
         assert!(!rule.is_decided(hosts, &roll_call(24, 32), &names(&["a"])));
-        assert!(rule.is_decided(hosts, &roll_call(23, 32), &names(&["a"])) && rule.may_mark("a", None));
-        assert!(!rule.is_decided(hosts, &roll_call(0, 32), &names(&["earlier"])) && !rule.may_mark("earlier", None));
+        assert!(rule.is_decided(hosts, &roll_call(23, 32), &names(&["a"])) && rule.may_mark(&member("a"), None));
+        assert!(
+            !rule.is_decided(hosts, &roll_call(0, 32), &names(&["earlier"]))
+                && !rule.may_mark(&member("earlier"), None)
+        );
     }
 
     #[test]
@@ -222,7 +285,7 @@ mod tests {
         ] {
             let now = start + Duration::from_secs(seconds);
             assert_eq!(rule.review(now, hosts, &roll_call(silent, 6), &failed), change, "{seconds}");
-            assert_eq!(rule.may_mark("a", SILENT), marks, "{seconds}");
+            assert_eq!(rule.may_mark(&member("a"), SILENT), marks, "{seconds}");
         }
     }
 }

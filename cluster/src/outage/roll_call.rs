@@ -22,7 +22,7 @@ const MAX_DOUBTED: usize = 128;
 pub(crate) struct RollCall {
     /// Hosts in the sample.
     pub(crate) asked: usize,
-    /// Those of them that have neither answered nor refused so far.
+    /// Those of them where no agent has responded so far. A refusal is no response: a firewall may have sent it.
     pub(crate) silent: usize,
     /// Results of the failed members so far, by name.
     pub(crate) doubted: BTreeMap<String, ProbeResult>,
@@ -62,7 +62,8 @@ impl RollCall {
                 true => None,
             };
             let Some((member, is_sampled, is_doubted, result)) = next else { return roll_call };
-            roll_call.silent -= usize::from(is_sampled && result != ProbeResult::Silent);
+            roll_call.silent -=
+                usize::from(is_sampled && matches!(result, ProbeResult::Answered | ProbeResult::Replaced));
             if is_doubted {
                 roll_call.doubted.insert(member.name.clone(), result);
             }

@@ -61,6 +61,8 @@ settings! {
         dev: "true", reload: Now, debug: "EnableDebug", help: "Serve profiles at `/debug/pprof/`." }
     leave_on_terminate: Option<bool> { default_text: "`true` on clients, `false` on servers",
         help: "Leave the cluster on SIGTERM." }
+    restart_grace: DurationNs => AgentOptions.restart_grace {
+        help: "Time for which the instances and sessions of this agent [stay](outages.md#an-agent-restarts) after it has stopped without leaving. At most 30m." }
     skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
         help: "Do not leave the cluster on SIGINT." }
     run_unprotected: bool {

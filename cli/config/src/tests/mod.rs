@@ -81,6 +81,7 @@ const OURS: &[&str] = &[
     "ports.dns_https",
     "ports.dns_quic",
     "ports.dns_tls",
+    "restart_grace",
     "run_unprotected",
     "secure",
     "secure_join_file",

@@ -4,7 +4,7 @@
 //!   fallback for what only Linux has. [`error_codes`] and [`system`] tell errors and systems apart.
 //! - [`optional_call`]: the calls that a sandbox may refuse, and their fallbacks.
 //! - [`clock`]: the wall clock. [`blocking`]: work on blocking threads. [`tasks`]: background tasks and their shutdown.
-//!   [`backoff`]: pauses between attempts. [`deadline_queue`]: deadlines by key.
+//!   [`backoff`]: pauses between attempts. [`deadline_queue`]: deadlines by key. [`conditions`]: lasting faults.
 //! - [`datadir`]: the data directory, its lock, and files that are replaced atomically.
 //! - [`user`]: the change from root to another user, in a container.
 //! - `simulation`, with the feature of that name: the simulated network, and bugs that tests reintroduce. The crates of
@@ -15,6 +15,7 @@
 pub mod backoff;
 pub mod blocking;
 pub mod clock;
+pub mod conditions;
 pub mod datadir;
 pub mod deadline_queue;
 pub mod error_codes;

@@ -21,6 +21,8 @@ pub(super) struct NodeWriter<'a> {
     pub(super) index: u64,
     pub(super) changes: &'a mut ChangeSet,
     pub(super) node: FoldedName,
+    /// See [`Registration::keeps_sessions`].
+    pub(super) keeps_sessions: bool,
     rebuild: RebuildSet,
     /// Services whose instances' own checks changed.
     services_to_touch: BTreeSet<FoldedName>,
@@ -48,6 +50,7 @@ impl<'a> NodeWriter<'a> {
             index,
             changes,
             node,
+            keeps_sessions: false,
             rebuild: RebuildSet::Some(BTreeSet::new()),
             services_to_touch: BTreeSet::new(),
         }
@@ -263,7 +266,8 @@ impl<'a> NodeWriter<'a> {
         }
         let node = self.node.clone();
         self.update_lease(&node, old.as_deref(), new.as_ref());
-        if new.as_ref().is_none_or(|check| check.status == HealthStatus::Critical) {
+        let keeps_sessions = self.keeps_sessions && id == usher_model::SERF_HEALTH;
+        if new.as_ref().is_none_or(|check| check.status == HealthStatus::Critical && !keeps_sessions) {
             session::end_sessions_of_check(self.state, self.index, &self.node, id, self.changes);
         }
         for check in [&old, &new].into_iter().flatten() {

@@ -21,6 +21,7 @@ pub(crate) fn register(
     let action = validate_registration(state, &registration)?;
     let (service, checks) = (registration.service.take(), std::mem::take(&mut registration.checks));
     let mut writer = NodeWriter::new(state, index, changes, folded_name(&registration.node));
+    writer.keeps_sessions = registration.keeps_sessions;
     match action {
         NodeAction::Keep => {}
         NodeAction::Put => writer.put_node(registration, None),

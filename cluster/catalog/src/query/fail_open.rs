@@ -1,6 +1,6 @@
 //! Reads the rules by which services fail open.
 
-use usher_model::HealthStatus;
+use usher_model::{HealthStatus, Service};
 
 use crate::{
     entry::ServiceEntry,
@@ -26,6 +26,20 @@ impl CatalogState {
         }
         let instances = entry.instances.iter().map(|instance| (&**instance, instance.status != HealthStatus::Critical));
         self.fail_open_rule(&entry.name().to_ascii_lowercase(), now)?.judge(instances)
+    }
+
+    /// Whether a failing instance is returned at `now`, for the plain name of its service or for one of its tags.
+    pub fn is_returned_by_fail_open(&self, node: &str, service: &Service, now: u64) -> bool {
+        let name = service.name.to_ascii_lowercase();
+        let Some((rule, entry)) = self.fail_open_rule(&name, now).zip(self.service_entry(&name)) else { return false };
+        let failing = entry.instance(node, &service.id).filter(|instance| instance.status == HealthStatus::Critical);
+        let Some(failing) = failing else { return false };
+        [None].into_iter().chain(service.tags.iter().map(Some)).any(|tag| {
+            let selected =
+                entry.instances.iter().filter(|other| tag.is_none_or(|tag| other.service.tags.contains(tag)));
+            let judged = rule.judge(selected.map(|other| (&**other, other.status != HealthStatus::Critical)));
+            judged.is_some_and(|open| open.admits(failing))
+        })
     }
 
     /// The rules for a service, the most specific first.

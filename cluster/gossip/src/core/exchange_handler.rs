@@ -54,9 +54,17 @@ impl GossipCore {
         ExchangeRequest::PushPull { join: true, state }
     }
 
+    /// Starts a gossip round, and returns a request that delivers this member's record to one other member.
+    pub(crate) fn spread_own_record(&mut self, now: Instant) -> ExchangeRequest {
+        self.gossip();
+        self.flush_effects(now);
+        ExchangeRequest::PushPull { join: false, state: self.pull_state(now) }
+    }
+
     /// Handles a request of another member.
     pub(crate) fn handle_request(&mut self, now: Instant, request: ExchangeRequest) -> RequestOutcome {
         self.table.lock().set_now(now);
+        self.observe_inbound(now);
         if self.is_leaving() && !matches!(request, ExchangeRequest::Identify) {
             return RequestOutcome::Reply(ExchangeReply::Refused(format!("{} is leaving", self.settings.name)));
         }
@@ -94,6 +102,7 @@ impl GossipCore {
             }
             ExchangeReply::TcpAck { member, packets } => {
                 let from_identity = *member.id();
+                self.observe_tcp_ack(now);
                 self.acquit(from_identity);
                 let result = self.foca.apply_many(std::iter::once(member), true, &mut self.effects);
                 self.log_foca_error(result);

@@ -22,6 +22,7 @@ mod local_state;
 mod logging;
 mod pace;
 mod periodic;
+mod reachability;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -34,7 +35,7 @@ pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
 use self::{
     accusations::PendingAccusations, catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress,
-    pace::GossipPace,
+    pace::GossipPace, reachability::Reachability,
 };
 use super::{
     GossipPool,
@@ -132,6 +133,7 @@ pub(super) struct GossipCore {
     /// Members suspected by this one, with their incarnation at that time.
     suspects: Vec<(MemberIdentity, foca::Incarnation)>,
     accusations: PendingAccusations,
+    reachability: Reachability,
     codec: DatagramCodec,
     /// Network coordinates of this member and of those it has probed.
     coordinates: CoordinateEstimator<SocketAddr>,
@@ -192,6 +194,7 @@ impl GossipCore {
             next_round: None,
             suspects: Vec::new(),
             accusations: PendingAccusations::default(),
+            reachability: Reachability::default(),
             codec,
             coordinates: CoordinateEstimator::default(),
             suspicion_timers: BTreeMap::new(),
@@ -262,6 +265,7 @@ impl GossipCore {
 
     /// Handles a datagram without its envelope.
     pub(super) fn on_datagram(&mut self, now: Instant, payload: &[u8]) {
+        self.observe_inbound(now);
         self.handle_foca_data(now, payload);
         self.observe_round_trip(now);
     }
@@ -288,8 +292,9 @@ impl GossipCore {
     }
 
     /// Replaces the advertised tags.
-    pub(super) fn set_tags(&mut self, now: Instant, tags: BTreeMap<String, String>) {
+    pub(super) fn set_tags(&mut self, now: Instant, mut tags: BTreeMap<String, String>) {
         self.table.lock().set_now(now);
+        self.reachability.apply_to(&mut tags);
         let tags = MemberTags::from(&tags);
         if self.table.lock().own().tags() == &tags {
             return;
@@ -362,8 +367,9 @@ impl GossipCore {
                 self.timers.schedule(now + self.timing.reconnect, TimerTask::Reconnect);
                 self.reconnect_failed(now);
             }
-            // The list is published when the effects of this task are applied.
+            // The list is published when the effects of these tasks are applied.
             TimerTask::RefreshMembers => self.refresh_scheduled = false,
+            TimerTask::EndGrace => {}
             TimerTask::Pull => self.pull_if_due(now),
             TimerTask::Reap => {
                 self.timers.schedule(now + self.timing.reap, TimerTask::Reap);
@@ -513,6 +519,7 @@ impl GossipCore {
     fn refresh_members(&mut self, now: Instant) {
         self.effects.changed = false;
         let changes = self.table.lock().refresh(self.foca.iter_membership_state());
+        changes.grace_ends.iter().for_each(|end| self.timers.schedule(*end, TimerTask::EndGrace));
         changes.conflicts.iter().for_each(|conflict| self.log_conflict(conflict));
         if !changes.added.is_empty() || !changes.removed.is_empty() {
             changes.added.iter().for_each(|member| self.log_change(member));

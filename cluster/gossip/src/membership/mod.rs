@@ -3,7 +3,9 @@
 mod member_list;
 mod tags;
 
-use std::{net::SocketAddr, ops::Deref, sync::Arc};
+use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
+
+use usher_syntax::duration;
 
 pub use self::{member_list::MemberList, tags::MemberTags};
 
@@ -43,6 +45,14 @@ pub mod protocol {
 /// Tag with a client agent's own reconnect timeout: how long others try to reach it after it failed. The name is
 /// Consul's.
 pub const RECONNECT_TIMEOUT: &str = "rc_tm";
+
+/// Tag of a member that has announced its stop, with its restart grace. It is published as `0s` once that is over.
+pub(crate) const STOPPING: &str = "stopping";
+/// Longest restart grace that counts.
+pub const MAX_RESTART_GRACE: Duration = Duration::from_secs(30 * 60);
+
+/// Tag of a member that reaches others, but receives nothing at its advertised address. They list it as failed.
+pub(crate) const UNREACHABLE: &str = "unreachable";
 
 /// A member of a gossip pool. Clones share the description, because every change of one member creates a new list of
 /// all.
@@ -84,6 +94,26 @@ impl MemberInfo {
     /// Whether it is a server, and not a client agent.
     pub fn is_server(&self) -> bool {
         self.tags.get("role").is_some_and(|role| role == "consul")
+    }
+
+    /// Whether it has announced that it stops without leaving.
+    pub fn has_announced_stop(&self) -> bool {
+        self.tags.contains_key(STOPPING)
+    }
+
+    /// Whether it has announced its stop, and may still return within its restart grace.
+    pub fn is_restarting(&self) -> bool {
+        self.restart_grace().is_some()
+    }
+
+    pub(crate) fn restart_grace(&self) -> Option<Duration> {
+        let nanos = duration::parse(self.tags.get(STOPPING)?).ok().filter(|nanos| *nanos > 0)?;
+        Some(duration::from_nanos(nanos).min(MAX_RESTART_GRACE))
+    }
+
+    /// Whether it reports that nobody reaches it at its advertised address.
+    pub fn is_unreachable(&self) -> bool {
+        self.tags.contains_key(UNREACHABLE)
     }
 
     /// Address of its server port, if it is a server.

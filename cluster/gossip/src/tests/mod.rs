@@ -1,5 +1,6 @@
 //! Tests of several pool members: over real sockets, and many simulated ones in virtual time.
 
+mod announcements;
 mod convergence;
 mod coordinates;
 mod departed;

@@ -48,6 +48,13 @@ impl Reaper {
         self.due.set(key, at);
     }
 
+    /// Gives a check its full time again.
+    pub(super) fn start_again(&mut self, key: &str, spec: &CheckSpec, now: Instant) {
+        if let Some(after) = reap_after(spec, Duration::ZERO) {
+            self.due.set(key, now + after);
+        }
+    }
+
     /// Extends all deadlines by `time`, for which this process was paused and could not accept reports.
     pub(super) fn stalled(&mut self, time: Duration) {
         self.due.postpone(time);

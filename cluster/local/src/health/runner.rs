@@ -304,6 +304,10 @@ impl CheckRunner {
         let Some(spec) = self.seen.get(&*key).cloned() else { return };
         let shared = self.shared.clone();
         self.reaping.spawn(async move {
+            if shared.local.may_be_failing_open(&spec.service_id).await {
+                shared.timers.lock().reaper.start_again(&key, &spec, Instant::now());
+                return shared.timers_changed.notify_one();
+            }
             match shared.local.reap(&key, &spec).await {
                 Ok(true) => tracing::info!(
                     target: "agent",
@@ -434,7 +438,7 @@ impl CheckRunner {
         let is_critical = *new_status.as_ref().unwrap_or(&known) == HealthStatus::Critical;
         active.overdue_since.take_if(|_| !is_critical);
         let is_given_up =
-            outcome.status == HealthStatus::Critical && active.overdue_since.is_some_and(|since| began >= since);
+            outcome.status == HealthStatus::Critical && active.overdue_since.take_if(|since| began >= *since).is_some();
         if let Some(status) = new_status {
             // A new check is critical before it has run, so its first failure is no change.
             if status != known || (is_first && status != HealthStatus::Passing) {

@@ -11,7 +11,10 @@ use usher_gossip::{
     membership::{Member, MemberList, MemberStatus},
 };
 
-use crate::{agent::Inner, outage::roll_call::RollCall};
+use crate::{
+    agent::Inner,
+    outage::{hold_back::is_gone, roll_call::RollCall},
+};
 
 /// Hosts in a roll call. Every agent may hold one at the same time.
 const SAMPLE_SIZE: usize = 8;
@@ -51,8 +54,10 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeS
     let publish =
         |known: &BTreeSet<String>| dead.send_if_modified(|dead| std::mem::replace(dead, known.clone()) != *known);
     publish(&known);
-    let mut doubted: Vec<Member> =
-        with_status(MemberStatus::Failed).filter(|it| !known.contains(&name(it))).cloned().collect();
+    let mut doubted: Vec<Member> = with_status(MemberStatus::Failed)
+        .filter(|it| !it.is_restarting() && !known.contains(&name(it)))
+        .cloned()
+        .collect();
     if !doubted.is_empty() {
         let state = agent.node.catalog.state();
         let healthy: BTreeSet<_> =
@@ -62,13 +67,18 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeS
     if doubted.is_empty() {
         return;
     }
-    let witnesses: Vec<Member> = with_status(MemberStatus::Alive).chain(&doubted).cloned().collect();
+    let witnesses = with_status(MemberStatus::Alive).chain(&doubted).filter(|member| !member.has_announced_stop());
+    let witnesses: Vec<Member> = witnesses.cloned().collect();
     let roll_call = RollCall::hold(&agent.lan, &witnesses, SAMPLE_SIZE, &doubted, |_| false).await;
-    let is_cut_off = roll_call.silent * 100 >= agent.node.options.hold_back.percent * roll_call.asked;
-    let is_dead =
-        |result: &ProbeResult| *result == ProbeResult::Refused || *result == ProbeResult::Silent && !is_cut_off;
-    known.extend(
-        roll_call.doubted.iter().filter(|(_, result)| is_dead(result)).map(|(name, _)| name.to_ascii_lowercase()),
-    );
+    let rule = agent.node.options.hold_back;
+    let doubts_itself = |probe| match probe {
+        // However few hosts there are: an agent that hears none of them is more likely cut off itself.
+        ProbeResult::Silent => roll_call.silent * 100 >= rule.percent * roll_call.asked,
+        _ => rule.is_nearly_all(roll_call.silent_among(witnesses.len()), witnesses.len()),
+    };
+    let is_dead = |member: &&Member| {
+        roll_call.doubted.get(&member.name).is_some_and(|probe| is_gone(member, Some(*probe), doubts_itself(*probe)))
+    };
+    known.extend(doubted.iter().filter(is_dead).map(name));
     publish(&known);
 }

@@ -158,6 +158,7 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
         skip_node_update: fields.bool("SkipNodeUpdate")?,
         service: fields.object("Service")?.map(decode_service).transpose()?,
         checks,
+        keeps_sessions: false,
     };
     fields.ignore(&["WriteRequest", "Locality"]);
     fields.finish()?;

@@ -47,7 +47,7 @@ pub struct DataDirError {
 pub struct DataDir {
     path: PathBuf,
     lock: File,
-    _space: Option<space_monitor::SpaceMonitor>,
+    space: Option<space_monitor::SpaceMonitor>,
 }
 
 impl DataDir {
@@ -57,7 +57,12 @@ impl DataDir {
         let lock = lock(path)?;
         // Renames by a process that crashed are visible here, but perhaps not on disk yet.
         sync_directory(path).map_err(|source| data_dir_error(path, source.to_string()))?;
-        Ok(Self { path: path.to_owned(), lock, _space: space_monitor::SpaceMonitor::start(path) })
+        Ok(Self { path: path.to_owned(), lock, space: space_monitor::SpaceMonitor::start(path) })
+    }
+
+    /// Whether the last measurement found little free space on its disk.
+    pub fn is_space_low(&self) -> bool {
+        self.space.as_ref().is_some_and(space_monitor::SpaceMonitor::is_low)
     }
 
     /// The node's UUID: the configured one, else the stored one, else `new_id`, which is then stored.

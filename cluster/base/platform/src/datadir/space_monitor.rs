@@ -2,6 +2,10 @@
 
 use std::{
     path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -19,25 +23,33 @@ const MIB: u64 = 1024 * 1024;
 
 /// Runs the measurements until it is dropped.
 #[derive(Debug)]
-pub(super) struct SpaceMonitor(AbortHandle);
+pub(super) struct SpaceMonitor {
+    task: AbortHandle,
+    is_low: Arc<AtomicBool>,
+}
 
 impl SpaceMonitor {
     /// Starts the measurements; `None` outside of a Tokio runtime.
     pub(super) fn start(data_dir: &Path) -> Option<Self> {
-        let task = Handle::try_current().ok()?.spawn(monitor(data_dir.to_owned()));
-        Some(Self(task.abort_handle()))
+        let is_low = Arc::<AtomicBool>::default();
+        let task = Handle::try_current().ok()?.spawn(monitor(data_dir.to_owned(), is_low.clone()));
+        Some(Self { task: task.abort_handle(), is_low })
+    }
+
+    pub(super) fn is_low(&self) -> bool {
+        self.is_low.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for SpaceMonitor {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }
 
-async fn monitor(data_dir: PathBuf) {
-    let mut warned = false;
+async fn monitor(data_dir: PathBuf, is_low: Arc<AtomicBool>) {
     loop {
+        let warned = is_low.load(Ordering::Relaxed);
         let folder = data_dir.clone();
         // Errors are ignored: a failed write will show that the disk is full.
         if let Ok(Ok(Some(free))) = crate::blocking::run(move || free_space(&folder)).await {
@@ -57,7 +69,7 @@ async fn monitor(data_dir: PathBuf) {
                     "the disk of the data directory has free space again: {} MiB", free / MIB
                 );
             }
-            warned = is_little;
+            is_low.store(is_little, Ordering::Relaxed);
         }
         tokio::time::sleep(INTERVAL).await;
     }

@@ -37,7 +37,7 @@ pub use self::{
     signal::Signal,
     system::{
         OutputPipe, ProcessGroup, SignalListener, exit_signal, forget_variable, is_ignored, is_in_foreground,
-        open_file_limit, raise_open_file_limit, shell, signal_number, user_shell, with_main_stack,
+        open_file_limit, raise_open_file_limit, restart_in_place, shell, signal_number, user_shell, with_main_stack,
     },
 };
 

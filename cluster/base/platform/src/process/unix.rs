@@ -200,6 +200,14 @@ pub fn raise_open_file_limit(wanted: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Replaces this process by a new start of its program, with the same process id and arguments. Returns only if that fails.
+pub fn restart_in_place() -> io::Result<std::convert::Infallible> {
+    let mut arguments = env::args_os();
+    let mut command = std::process::Command::new(env::current_exe()?);
+    std::os::unix::process::CommandExt::arg0(&mut command, arguments.next().unwrap_or_default());
+    Err(std::os::unix::process::CommandExt::exec(command.args(arguments)))
+}
+
 /// Removes a variable from the environment, so that children do not get it. Must be called before a second thread starts.
 pub fn forget_variable(name: &str) {
     // SAFETY: the process has no other thread yet that could read or change its environment.

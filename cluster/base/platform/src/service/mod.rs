@@ -24,3 +24,8 @@ pub use self::systemd::{notify, socket_store, status_of};
 pub use self::unix::{SyslogSocket, run};
 #[cfg(windows)]
 pub use self::windows::{SyslogSocket, notify, run, status_of};
+
+/// Whether systemd runs this process. It may keep its sockets, and passes them only to a process that it starts itself.
+pub fn is_run_by_systemd() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}

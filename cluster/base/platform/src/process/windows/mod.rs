@@ -154,6 +154,11 @@ pub fn raise_open_file_limit(_wanted: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Windows cannot replace a process.
+pub fn restart_in_place() -> io::Result<std::convert::Infallible> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Removes a variable from the environment, so that children do not get it.
 pub fn forget_variable(name: &str) {
     // SAFETY: Windows locks the environment.

@@ -1,0 +1,118 @@
+//! A member's way through a restart: it announces its stop, keeps the known members on disk, and rejoins them.
+
+use std::{net::SocketAddr, path::PathBuf, sync::atomic::Ordering, time::Duration};
+
+use futures_util::future::{BoxFuture, join_all};
+use rand::seq::{IteratorRandom, SliceRandom};
+use tokio::{sync::oneshot, time::sleep};
+use usher_platform::backoff::Backoff;
+use usher_syntax::duration;
+
+use crate::{
+    Gossip, LeaveGuard, MAX_SERVERS,
+    driver::DriverCommand,
+    membership::{Member, MemberStatus, STOPPING},
+    rng,
+    snapshot::MemberSnapshot,
+    table,
+};
+
+/// Shortest interval between writes of the member snapshot, and the members for which it is longer by that again: the
+/// larger a pool, the more often it changes, and the less one member matters for rejoining it.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
+const MEMBERS_PER_INTERVAL: usize = 20;
+const MAX_SNAPSHOT_INTERVALS: usize = 30;
+/// Longest pause between attempts to rejoin.
+const MAX_REJOIN_PAUSE: Duration = Duration::from_secs(30);
+/// Time in which a member that has left joins only its configured addresses: it may have been moved to another cluster.
+const CONFIGURED_JOIN_TIME: Duration = Duration::from_secs(2);
+/// Client agents that are told of a stop directly, beside the servers. They spread it if no server does.
+const STOP_WITNESSES: usize = 3;
+/// Timeout for telling them.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Gossip {
+    /// Announces that this member stops without leaving. It counts as restarting for `grace` after it has failed.
+    pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.set_tag(STOPPING, Some(duration::format(grace)));
+            let (sender, request) = oneshot::channel();
+            self.command(DriverCommand::SpreadOwnRecord(sender)).await;
+            let Ok(request) = request.await else { return };
+            let members = self.members();
+            let is_other = |member: &&Member| member.status == MemberStatus::Alive && *member.name != *self.name;
+            let clients = members.iter().filter(is_other).filter(|member| !member.is_server());
+            let mut witnesses = clients.sample(&mut rng(), STOP_WITNESSES);
+            witnesses.extend(members.servers().iter().filter(is_other).take(MAX_SERVERS));
+            let notify = async |member: &Member| {
+                let address = SocketAddr::new(member.address, member.port);
+                if let Err(error) = self.shared.transport.exchange(address, &request, ANNOUNCE_TIMEOUT).await {
+                    pool_log!(self.shared.pool, debug, "announcing the stop to {address}: {error}");
+                }
+            };
+            let notifications: Vec<_> = witnesses.into_iter().map(|member| notify(member)).collect();
+            join_all(notifications).await;
+        })
+    }
+
+    /// Has this member rejoin the known members at its next start, even if it leaves before.
+    pub fn plan_return(&self) {
+        self.returns.store(true, Ordering::Relaxed);
+    }
+
+    /// Saves the member snapshot whenever it changes, and once more at shutdown.
+    pub(super) async fn write_snapshots(mut self, path: PathBuf, started: u64, own: SocketAddr, guard: LeaveGuard) {
+        let mut written = None;
+        loop {
+            let snapshot = MemberSnapshot {
+                servers: self.server_addresses(),
+                signed_leaves: guard.fingerprints(),
+                returns: self.returns.load(Ordering::Relaxed),
+                ..MemberSnapshot::of(started, own, &self.members.borrow_and_update())
+            };
+            if written.as_ref() != Some(&snapshot) {
+                let (path, snapshot) = (path.clone(), snapshot.clone());
+                // Runs elsewhere, since a slow disk must not hold up gossip. It fails only if the runtime ends.
+                let _ = usher_platform::blocking::run(move || snapshot.write(&path)).await;
+            }
+            let stopped = self.shared.stop.is_cancelled();
+            if stopped && written.as_ref() == Some(&snapshot) {
+                return;
+            }
+            written = Some(snapshot);
+            if stopped {
+                continue;
+            }
+            let stop = self.shared.stop.clone();
+            let next_change = async {
+                let _ = self.members.changed().await;
+                let intervals = (self.members.borrow().len() / MEMBERS_PER_INTERVAL).clamp(1, MAX_SNAPSHOT_INTERVALS);
+                sleep(SNAPSHOT_INTERVAL.mul_f64(intervals as f64)).await;
+            };
+            stop.run_until_cancelled(next_change).await;
+        }
+    }
+
+    /// Tries to join the members known before the restart, until one is found.
+    pub(super) async fn rejoin(self, mut known: Vec<SocketAddr>, has_left: bool) {
+        known.shuffle(&mut rng());
+        let (pool, mut pauses) = (self.shared.pool, Backoff::new(Duration::from_secs(1), MAX_REJOIN_PAUSE));
+        let is_alone = || self.members.borrow().iter().filter(|it| table::is_active(it.status)).count() <= 1;
+        let search = async {
+            if has_left {
+                sleep(CONFIGURED_JOIN_TIME).await;
+            }
+            while is_alone() {
+                for address in &known {
+                    match self.join(*address).await {
+                        Ok(()) => return pool_log!(pool, info, "rejoined {address}, which this agent knew before"),
+                        Err(error) => pool_log!(pool, debug, "rejoining: {error}"),
+                    }
+                }
+                pauses.wait().await;
+            }
+        };
+        let stop = self.shared.stop.clone();
+        stop.run_until_cancelled(search).await;
+    }
+}
