@@ -1,12 +1,12 @@
 //! The facts with which an agent corrects an old copy of the catalog, and the record of those corrections in a state.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
 };
 
-use super::{entry::NodeEntry, folded_name::FoldedName};
+use super::{entry::NodeEntry, folded_name::FoldedName, unreported::UnreportedChanges};
 
 /// An agent's knowledge besides its copy of the catalog.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,6 +18,10 @@ pub struct HostKnowledge {
     /// Nodes that gossip has as alive and that may have been healthy when the doubt began, in lower case. Servers that
     /// were cut off from them may have marked them as failed.
     pub living_nodes: BTreeSet<String>,
+    /// The changes that other hosts list in gossip, by their names in lower case.
+    pub unreported: BTreeMap<String, UnreportedChanges>,
+    /// Whether the copy is from before a long downtime. What it lacks may exist.
+    pub is_old_file: bool,
     /// The networks of the members, each as [`network_of`] gives it.
     pub networks: BTreeSet<IpAddr>,
     /// Whether no server can be reached for what the copy lacks.
@@ -34,6 +38,8 @@ pub(crate) struct CopyCorrections {
     pub(crate) is_too_old: bool,
     /// Services that differ from the copy.
     pub(crate) overruled: HashSet<FoldedName>,
+    /// Services with an instance that has changed in a way that the copy cannot show.
+    pub(crate) uncertain: HashSet<FoldedName>,
     /// Services of which only this host's instances are known.
     pub(crate) incomplete: HashSet<FoldedName>,
 }

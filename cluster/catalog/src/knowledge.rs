@@ -20,7 +20,7 @@ use std::{
 
 use arc_swap::{ArcSwapOption, Guard};
 use tokio::sync::watch::Sender;
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 pub use super::host_knowledge::{HostKnowledge, network_of};
 use super::{
@@ -30,6 +30,7 @@ use super::{
     host_knowledge::CopyCorrections,
     state::CatalogState,
     subscription::{AddressNames, SubscriptionMeta},
+    virtual_node::VirtualNode,
 };
 
 /// Reasons not to take the copy of the catalog as it is.
@@ -122,6 +123,9 @@ impl CatalogState {
         let mut state = if is_too_old { Self::new_subscribed() } else { self.clone() };
         let mut corrections =
             CopyCorrections { knowledge: knowledge.clone(), is_too_old, ..CopyCorrections::default() };
+        if knowledge.is_old_file {
+            state.forget_absences();
+        }
         state.correct_instances(&mut corrections);
         if let Some(own) = &knowledge.own_node {
             let is_alone = knowledge.is_cut_off || is_too_old;
@@ -133,7 +137,19 @@ impl CatalogState {
         Self { corrections: Some(Arc::new(corrections)), ..state }
     }
 
-    /// Removes the instances that this host no longer has, and sets the health of other hosts.
+    /// Removes all that says that a name does not exist.
+    fn forget_absences(&mut self) {
+        let (services, nodes) = (self.services.clone(), self.nodes.clone());
+        let subscribed = self.subscribed_mut();
+        subscribed.service_names = None;
+        subscribed.services.retain(|name, _| services.contains_key(name));
+        // Answers for names that exist read the TXT records of DNS updates, too.
+        subscribed.nodes.retain(|name, _| nodes.contains_key(name) || **name == *VirtualNode::DNS_TXT.name());
+        subscribed.addresses.retain(|_, (_, names)| **names != AddressNames::default());
+        subscribed.queries.retain(|_, (_, held)| held.query.is_some());
+    }
+
+    /// Removes the instances that this host does not have, and applies what gossip says of other hosts.
     fn correct_instances(&mut self, corrections: &mut CopyCorrections) {
         let knowledge = &corrections.knowledge;
         if knowledge.own_node.is_none() && knowledge.dead_nodes.is_empty() && knowledge.living_nodes.is_empty() {
@@ -142,20 +158,23 @@ impl CatalogState {
         for (name, copied) in &self.services.clone() {
             let mut entry = None;
             for instance in &copied.instances {
-                match knowledge.judge(instance) {
-                    InstanceCorrection::None => {}
-                    InstanceCorrection::Remove => {
-                        entry
-                            .get_or_insert_with(|| copied.to_changeable())
-                            .instances
-                            .remove(&instance.node.name, &instance.service.id);
+                let corrected = match knowledge.judge(instance) {
+                    InstanceCorrection::None => continue,
+                    InstanceCorrection::Remove => None,
+                    InstanceCorrection::HostHealth(status, output) => Some(with_host_health(instance, status, output)),
+                    InstanceCorrection::Unusable => {
+                        corrections.uncertain.insert(name.clone());
+                        Some(with_unreported_check(instance))
                     }
-                    InstanceCorrection::HostHealth(status, output) => {
-                        entry
-                            .get_or_insert_with(|| copied.to_changeable())
-                            .instances
-                            .put(with_host_health(instance, status, output));
+                    InstanceCorrection::UnknownTags => {
+                        corrections.uncertain.insert(name.clone());
+                        Some(without_tags(instance, |_| true))
                     }
+                };
+                let instances = &mut entry.get_or_insert_with(|| copied.to_changeable()).instances;
+                match corrected {
+                    Some(corrected) => _ = instances.put(corrected),
+                    None => _ = instances.remove(&instance.node.name, &instance.service.id),
                 }
             }
             let Some(entry) = entry else { continue };
@@ -186,16 +205,31 @@ impl CatalogState {
         }
         let copied = self.services.get(&name).and_then(|entry| entry.instance(&own.node.name, &service.id));
         let mut instance = ServiceInstance::new(own, service);
+        let mut gained_tags = Vec::new();
         if let Some(copied) = copied {
             let Service { create_index, modify_index, .. } = *copied.service;
             let tags = if service.enable_tag_override { &copied.service.tags } else { &service.tags }.clone();
+            if tags != copied.service.tags {
+                gained_tags.extend(tags.iter().filter(|tag| !copied.service.tags.contains(tag)).cloned());
+                corrections.uncertain.insert(name.clone());
+            }
             instance.service = Arc::new(Service { create_index, modify_index, tags, ..Service::clone(service) });
             if instance.service == copied.service && instance.status == copied.status {
                 return;
             }
         }
         self.service_ancestors.add(&name);
-        ServiceEntry::make_mut(self.services.entry(name.clone()).or_default()).instances.put(Arc::new(instance));
+        let instances = &mut ServiceEntry::make_mut(self.services.entry(name.clone()).or_default()).instances;
+        for tag in gained_tags {
+            // A tag that one instance had, such as `primary`, has probably moved here.
+            let holders: Vec<_> = instances.iter().filter(|other| other.service.tags.contains(&tag)).cloned().collect();
+            if let [former] = holders.as_slice()
+                && !former.node.name.eq_ignore_ascii_case(&own.node.name)
+            {
+                instances.put(without_tags(former, |other| *other == tag));
+            }
+        }
+        instances.put(Arc::new(instance));
         corrections.overruled.insert(name);
     }
 
@@ -243,6 +277,12 @@ impl CatalogState {
         self.corrections.as_ref().is_some_and(|it| it.incomplete.contains(service))
     }
 
+    /// Whether a query may match instances of the service with that name (lower case) although it matches none here.
+    pub fn may_lack_instances(&self, service: &str) -> bool {
+        let is_uncertain = |it: &Arc<CopyCorrections>| it.knowledge.is_old_file || it.uncertain.contains(service);
+        self.has_only_own_instances(service) || self.corrections.as_ref().is_some_and(is_uncertain)
+    }
+
     /// Whether no server can be asked for an address, and no member is in its network.
     pub fn is_in_other_network(&self, address: IpAddr) -> bool {
         let has_member = |it: &Arc<CopyCorrections>| it.knowledge.networks.contains(&network_of(address));
@@ -256,6 +296,10 @@ enum InstanceCorrection {
     Remove,
     /// Another status and output of `serfHealth`.
     HostHealth(HealthStatus, &'static str),
+    /// Its host says that it has failed, is gone or has moved.
+    Unusable,
+    /// Its host says that it has other tags.
+    UnknownTags,
 }
 
 impl HostKnowledge {
@@ -270,7 +314,14 @@ impl HostKnowledge {
             };
         }
         let is_among = |nodes: &BTreeSet<String>| nodes.contains(&*fold_case(&node.name));
+        let unreported = self.unreported.get(&*fold_case(&node.name));
         match instance.host_health() {
+            _ if unreported.is_some_and(|changes| changes.unusable.contains(&service.id)) => {
+                InstanceCorrection::Unusable
+            }
+            _ if unreported.is_some_and(|changes| changes.retagged.contains(&service.id)) => {
+                InstanceCorrection::UnknownTags
+            }
             Some(HealthStatus::Critical) if is_among(&self.living_nodes) => {
                 InstanceCorrection::HostHealth(HealthStatus::Passing, "Agent alive and reachable from this agent")
             }
@@ -289,4 +340,34 @@ fn with_host_health(instance: &ServiceInstance, status: HealthStatus, output: &s
     };
     let checks = instance.checks.iter().map(corrected).collect();
     Arc::new(ServiceInstance::from_parts(instance.node.clone(), instance.service.clone(), checks))
+}
+
+fn with_unreported_check(instance: &ServiceInstance) -> Arc<ServiceInstance> {
+    let check = Arc::new(unreported_check(&instance.node.name, &instance.service.id));
+    let checks = instance.checks.iter().filter(|other| other.id != check.id).cloned().chain([check.clone()]).collect();
+    Arc::new(ServiceInstance::from_parts(instance.node.clone(), instance.service.clone(), checks))
+}
+
+/// The critical check of an instance that its host lists in gossip.
+pub fn unreported_check(node: &str, service_id: &str) -> Check {
+    Check {
+        node: node.to_owned(),
+        id: format!("{UNREPORTED_PREFIX}{service_id}"),
+        name: "Status by gossip".to_owned(),
+        status: HealthStatus::Critical,
+        output: "The agent reaches no server, and says in gossip that this instance has failed, changed or is gone"
+            .to_owned(),
+        service_id: service_id.to_owned(),
+        ..Check::default()
+    }
+}
+
+fn without_tags(instance: &ServiceInstance, is_removed: impl Fn(&String) -> bool) -> Arc<ServiceInstance> {
+    let mut service = Service::clone(&instance.service);
+    service.tags.retain(|tag| !is_removed(tag));
+    Arc::new(ServiceInstance::from_parts(
+        instance.node.clone(),
+        Arc::new(service),
+        instance.checks.iter().cloned().collect(),
+    ))
 }

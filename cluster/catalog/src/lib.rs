@@ -83,6 +83,7 @@ mod table_indexes;
 mod tests;
 mod tombstones;
 pub mod transaction;
+pub mod unreported;
 pub mod virtual_node;
 mod watch;
 

@@ -10,7 +10,7 @@
 //! | alive, but the node is another agent's | is replaced with everything on it (see `node_takeover`) |
 //! | alive, but the node is another agent's or has another address, with access control | has `serfHealth` critical until |
 //! | | the agent has registered the node with a token that may write it: gossip alone proves neither id nor address |
-//! | alive, but it reaches no server | has `serfHealth` warning, and a critical check on each instance that it lists as failed |
+//! | alive, but it reaches no server | has `serfHealth` warning, and a critical check on each instance that it lists |
 //! | failed | has `serfHealth` critical, so that DNS omits its instances |
 //! | left, reaped | is removed with everything on it |
 //! | leaving | stays until the member has left |
@@ -24,11 +24,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, split_into_batches},
+    knowledge::unreported_check,
     transaction::TxnOp,
 };
 use usher_gossip::membership::{Member, MemberStatus, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 use super::{
     node_takeover::{is_other_agents_node, remove_node},
@@ -152,22 +153,15 @@ fn register_alive(
 }
 
 /// The commands for the instances of an agent that reaches no server: a critical check for each that it lists in gossip as
-/// failed or gone. The agent removes these checks when it has reported the real ones.
+/// failed, changed or gone. The agent removes these checks when it has reported the real ones.
 fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec<Command> {
     let (node, mut checks, mut commands) = (&entry.node, Vec::new(), Vec::new());
+    let changes = tags::unreported_changes(member).unwrap_or_default();
     for service in &entry.services {
+        let is_listed = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
-        match (tags::is_unreported(member, &service.id), entry.check(&check_id)) {
-            (true, None) => checks.push(Check {
-                node: node.name.clone(),
-                id: check_id,
-                name: "Status by gossip".to_owned(),
-                status: HealthStatus::Critical,
-                output: "The agent reaches no server, and says in gossip that this instance has failed or is gone"
-                    .to_owned(),
-                service_id: service.id.clone(),
-                ..Check::default()
-            }),
+        match (is_listed, entry.check(&check_id)) {
+            (true, None) => checks.push(unreported_check(&node.name, &service.id)),
             (false, Some(_)) => {
                 let removal = Deregistration { node: node.name.clone(), check_id, ..Deregistration::default() };
                 commands.push(Command::Deregister(removal));

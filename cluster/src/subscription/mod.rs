@@ -18,6 +18,7 @@
 mod datacenter_relay;
 mod partial_catalog;
 mod saved_copy;
+mod saved_rights;
 mod server_monitor;
 pub(crate) mod server_selector;
 mod subscriber_acl;

@@ -5,7 +5,8 @@
 //!                                                                              and published if no server sends them
 //! ```
 //!
-//! The file has what the agent's own tokens may read, and counts only with the same tokens. It does not have their secrets.
+//! The file has what the agent's own tokens may read, and counts only with the same tokens. It also has the permissions
+//! of the tokens that programs use here, such as for heartbeats. It has no secret.
 
 use std::{
     collections::HashSet,
@@ -25,7 +26,8 @@ use usher_model::msgpack;
 use usher_platform::{blocking, clock, datadir::write_atomically};
 
 use super::{
-    SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, partial_catalog::StoredPart, subscriber_acl::own_tokens,
+    SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, partial_catalog::StoredPart, saved_rights::rights_key,
+    subscriber_acl::own_tokens,
 };
 
 /// File name.
@@ -40,6 +42,9 @@ struct SavedCopy {
     #[serde(with = "usher_model::binary")]
     fetched_with: Vec<u8>,
     parts: Vec<SavedPart>,
+    /// The permissions of other tokens than the agent's own. Each key has a [`rights_key`] in place of the secret.
+    #[serde(default)]
+    caller_rights: Vec<SavedPart>,
 }
 
 /// The data of one subscription.
@@ -92,7 +97,10 @@ impl CopyFile {
         };
         let path = file.path.clone();
         let parts = match blocking::run(move || read(&path)).await.and_then(|read| read) {
-            Ok(saved) if saved.fetched_with == file.digest() => saved.parts,
+            Ok(saved) if saved.fetched_with == file.digest() => {
+                file.cache.saved_rights.replace(saved.caller_rights.into_iter().map(|part| part.into_stored(false)));
+                saved.parts
+            }
             Ok(_) => {
                 tracing::info!(target: "agent", "Ignoring the stored copy of the catalog: the tokens or the datacenter differ");
                 Vec::new()
@@ -123,18 +131,14 @@ impl CopyFile {
     pub(crate) fn fall_back(&mut self) {
         let Some(parts) = self.reserve.take() else { return };
         let has_same_log = self.cache.writes().is_first_history();
-        let stored = |part: SavedPart| StoredPart {
-            age: part.age(),
-            applied_index: if has_same_log { part.applied_index } else { 0 },
-            key: part.key,
-            content: part.content,
-        };
-        self.cache.context.catalog.fall_back(parts.into_iter().map(stored).collect());
+        self.cache.context.catalog.fall_back(parts.into_iter().map(|part| part.into_stored(has_same_log)).collect());
     }
 
     /// Records that the copy is current.
     pub(crate) fn mark_current(&mut self) {
         self.tokens = tokens_of(&self.acl_resolver);
+        // A server knows better.
+        self.cache.saved_rights.replace([]);
     }
 
     /// Whether servers have sent data since the last write.
@@ -158,17 +162,26 @@ impl CopyFile {
         let (keys, state, now) = (catalog.filled_keys(), catalog.published().state(), clock::now());
         self.saved_services = usable_services(&state).map(str::to_owned).collect();
         // The agent compares its registrations with its own node, which therefore has to come from a server.
-        let keys = keys.into_iter().filter(|key| key != catalog.own_node());
-        let dated: Vec<_> = keys
-            .filter_map(|key| Some((self.without_secret(&key)?, seconds(now - self.cache.age(&key)?), key)))
-            .collect();
+        let mut dated = Vec::new();
+        let mut dated_rights = Vec::new();
+        for key in keys.into_iter().filter(|key| key != catalog.own_node()) {
+            let Some(current_at) = self.cache.age(&key).map(|age| seconds(now - age)) else { continue };
+            match (self.without_secret(&key), &key) {
+                (Some(saved_key), _) => dated.push((saved_key, current_at, key)),
+                (None, SubscriptionKey::Rights(secret)) => dated_rights.push((rights_key(secret), current_at, key)),
+                (None, _) => {}
+            }
+        }
         let (path, fetched_with) = (self.path.clone(), self.digest());
         let written = blocking::run(move || {
             let part = |(key, current_at, real_key)| {
                 let applied_index = state.subscription_index(&real_key)?;
                 Some(SavedPart { content: state.held_snapshot(&real_key)?, key, current_at, applied_index })
             };
-            write(&path, &SavedCopy { fetched_with, parts: dated.into_iter().filter_map(part).collect() })
+            let parts = dated.into_iter().filter_map(part).collect();
+            let caller_rights =
+                dated_rights.into_iter().filter_map(part).filter(|it| !it.content.is_absent()).collect();
+            write(&path, &SavedCopy { fetched_with, parts, caller_rights })
         });
         match written.await.and_then(|written| written) {
             Ok(()) => self.has_warned = false,
@@ -207,6 +220,12 @@ impl CopyFile {
 }
 
 impl SavedPart {
+    /// Its index counts only if the servers still have the same log.
+    fn into_stored(self, has_same_log: bool) -> StoredPart {
+        let applied_index = if has_same_log { self.applied_index } else { 0 };
+        StoredPart { age: self.age(), applied_index, key: self.key, content: self.content }
+    }
+
     /// Zero if the clock was set back.
     fn age(&self) -> Duration {
         Duration::from_secs(seconds(clock::now()).saturating_sub(self.current_at))

@@ -19,6 +19,7 @@ use usher_platform::tasks::Tasks;
 use super::{
     SubscriptionContext, SubscriptionKey,
     partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, names_of_all},
+    saved_rights::SavedRights,
     server_monitor,
     server_selector::ServerSelector,
     subscription_task,
@@ -55,6 +56,7 @@ pub(crate) struct RemoteCacheOptions {
 /// The subscriptions of an agent to one datacenter.
 pub struct SubscriptionCache {
     pub(super) context: Arc<SubscriptionContext>,
+    pub(super) saved_rights: SavedRights,
     /// Held during a fetch, so that concurrent callers share its result.
     fetching: tokio::sync::Mutex<()>,
     tasks: Tasks,
@@ -97,6 +99,7 @@ impl SubscriptionCache {
         let context = Arc::new(SubscriptionContext { catalog, servers, writes: WriteHistory::default() });
         let cache = Arc::new(Self {
             context: Arc::clone(&context),
+            saved_rights: SavedRights::default(),
             fetching: tokio::sync::Mutex::new(()),
             tasks: tasks.clone(),
             stop: stop.clone(),
@@ -179,6 +182,15 @@ impl SubscriptionCache {
         progress
     }
 
+    /// Publishes the permissions that a token had before the restart, since no server sends them.
+    fn pin_saved_rights(&self, key: &SubscriptionKey) -> Result<SubscriptionPin, NoServers> {
+        if let Some(part) = self.saved_rights.take(key) {
+            self.start_subscription(key);
+            self.context.catalog.fall_back(vec![part]);
+        }
+        self.context.catalog.published().load().pin_subscription(key).ok_or(NoServers)
+    }
+
     /// Number of subscriptions.
     #[cfg(test)]
     pub(super) fn subscription_count(&self) -> usize {
@@ -202,7 +214,7 @@ impl SubscriptionSource for SubscriptionCache {
             }
             let is_cut_off = catalog.published().doubt().is_some_and(|doubt| doubt.knowledge.is_cut_off);
             if is_cut_off || !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
-                return Err(NoServers);
+                return self.pin_saved_rights(&key);
             }
             let mut progress = self.start_subscription(&key);
             tokio::select! {
@@ -210,7 +222,7 @@ impl SubscriptionSource for SubscriptionCache {
                 () = catalog.published().wait_until_cut_off() => {}
                 () = tokio::time::sleep(SUBSCRIBE_DEADLINE) => {}
             }
-            catalog.published().load().pin_subscription(&key).ok_or(NoServers)
+            catalog.published().load().pin_subscription(&key).map_or_else(|| self.pin_saved_rights(&key), Ok)
         }
         .boxed()
     }

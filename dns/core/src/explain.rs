@@ -309,6 +309,10 @@ fn describe_freshness(service: &str, context: &AnswerContext<'_>) -> impl Iterat
     let age = context.stale_seconds.map(|seconds| format!("this agent's copy of the catalog is {seconds} s old"));
     let notes = [
         (catalog.has_only_own_instances(service), "instances on other hosts are not known"),
+        (
+            catalog.may_lack_instances(service) && !catalog.has_only_own_instances(service),
+            "instances may have changed since, so a query that matches none gets SERVFAIL",
+        ),
         (catalog.is_overruled(service), "this agent's own checks and gossip overrule the copy"),
         (catalog.is_held_back(), "most hosts are silent for the servers, which hold back and mark none of them"),
     ];

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use usher_catalog::{
-    NodeEntry,
+    CatalogState, ChangeSet, NodeEntry, SubscriptionKey,
     command::{Command, Registration},
     fail_open::{FailOpenChange, FailOpenRule},
     knowledge::HostKnowledge,
@@ -128,5 +128,22 @@ fn an_agent_corrects_an_old_copy_by_what_it_knows() {
         fixture.state = copy.overruled_by(&knowledge, is_too_old);
         assert_eq!(nodes(&fixture, WEB), expected, "{knowledge:?}");
         assert_eq!(fixture.state.is_overruled("web"), expected != "123", "{knowledge:?}");
+    }
+}
+
+#[test]
+fn a_copy_from_before_a_long_downtime_denies_nothing() {
+    let mut copy = CatalogState::new_subscribed();
+    let whole = fixture().state;
+    for key in [SubscriptionKey::Services, SubscriptionKey::service("web"), SubscriptionKey::service("pay")] {
+        copy.apply_subscription(&key, 1, whole.subscription_snapshot(&key), true, &mut ChangeSet::default());
+    }
+    for is_old_file in [false, true] {
+        let state = copy.overruled_by(&Arc::new(HostKnowledge { is_old_file, ..HostKnowledge::default() }), false);
+        assert_eq!(
+            ["web", "pay", "other"].map(|name| state.is_service_loaded(name)),
+            [true, !is_old_file, !is_old_file]
+        );
+        assert_eq!(state.may_lack_instances("web"), is_old_file);
     }
 }

@@ -151,7 +151,26 @@ pub(crate) async fn read<T>(
             is_over = !cx.wait(deadline, watch.changed()).await?;
             continue;
         }
+        let found = match (query.consistency, &topic) {
+            (Consistency::Stale, Topic::Service(_)) => as_dns_knows_it(datacenter, found, read),
+            _ => found,
+        };
         return refresh_if_too_old(cx, datacenter, query, found, &read).await;
+    }
+}
+
+/// Applies the corrections that this agent's DNS makes to an old catalog. They have no index of their own.
+fn as_dns_knows_it<T>(
+    datacenter: &Datacenter,
+    found: Indexed<T>,
+    read: impl Fn(&CatalogState) -> Indexed<T>,
+) -> Indexed<T> {
+    let catalog = datacenter.catalog();
+    match catalog.doubt() {
+        Some(doubt) if !doubt.is_outdated => {
+            Indexed { value: read(&catalog.known(Duration::MAX).state).value, ..found }
+        }
+        _ => found,
     }
 }
 

@@ -1,17 +1,16 @@
 //! A client agent's contact with the servers: the age of its copy, when that is saved and fallen back on, and what the agent
 //! says in gossip if only the server port fails.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_catalog::knowledge::CatalogDoubt;
-use usher_model::{Check, HealthStatus, UNREPORTED_PREFIX};
+use usher_catalog::knowledge::{CatalogDoubt, HostKnowledge};
 use usher_platform::backoff::Backoff;
 
 use super::LeaderContact;
 use crate::{
     agent::Inner,
-    outage::tags::{self, CUT_OFF, UNREPORTED},
+    outage::tags::CUT_OFF,
     role::ClientRole,
     subscription::{CopyFile, server_selector::ServerSelector as _},
 };
@@ -20,6 +19,8 @@ use crate::{
 const START_GRACE: Duration = Duration::from_secs(1);
 /// A copy that is younger counts as current: the agent changes servers.
 const MIN_AGE: Duration = Duration::from_secs(1);
+/// A copy on disk that is older at the start proves no absence.
+const OLD_FILE_AGE: Duration = Duration::from_secs(600);
 /// Time in which all calls fail, after which queries do not wait for a server.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
 /// Further time after which the agent says so in gossip. Servers that are dead have failed there by then.
@@ -43,6 +44,8 @@ pub(super) struct ClientContact {
     next_save: Instant,
     /// Whether the copy is from the file, and has not been current since.
     is_from_file: bool,
+    /// Whether that file was old at the start.
+    is_old_file: bool,
     /// Since when a server is alive and none is reached, and when that was last logged.
     half_dead: Option<(Instant, Option<Instant>)>,
 }
@@ -66,6 +69,7 @@ impl ClientContact {
             last_save: started,
             next_save: started + START_GRACE,
             is_from_file: false,
+            is_old_file: false,
             half_dead: None,
         }
     }
@@ -74,8 +78,14 @@ impl ClientContact {
         let has_started = self.started.elapsed() >= START_GRACE;
         if let Some(file) = self.file.as_mut().filter(|_| has_started) {
             if let Some(age) = file.reserve_age() {
+                self.is_old_file = age >= OLD_FILE_AGE;
+                let knowledge = Arc::new(HostKnowledge { is_old_file: self.is_old_file, ..HostKnowledge::default() });
                 // Readers must not take the copy for current, even for a moment.
-                agent.node.catalog.set_doubt(Some(CatalogDoubt { age: Some(age), ..CatalogDoubt::default() }));
+                agent.node.catalog.set_doubt(Some(CatalogDoubt {
+                    age: Some(age),
+                    knowledge,
+                    ..CatalogDoubt::default()
+                }));
                 self.is_from_file = true;
             }
             file.fall_back();
@@ -88,6 +98,7 @@ impl ClientContact {
         if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
             file.mark_current();
             self.is_from_file = false;
+            self.is_old_file = false;
         }
         match (std::mem::replace(&mut self.is_stale, age.is_some()), self.is_stale) {
             // The host may go down next.
@@ -97,7 +108,14 @@ impl ClientContact {
         }
         self.announce(agent, is_cut_off && has_server);
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
-        LeaderContact { age, is_outdated: false, is_cut_off, has_stalled_writes, is_from_file: self.is_from_file }
+        LeaderContact {
+            age,
+            is_outdated: false,
+            is_cut_off,
+            has_stalled_writes,
+            is_from_file: self.is_from_file,
+            is_old_file: self.is_old_file && age.is_some_and(|age| age >= OLD_FILE_AGE),
+        }
     }
 
     /// Says in gossip and in the log that this agent reaches no living server, once that has lasted.
@@ -106,7 +124,6 @@ impl ClientContact {
         if !is_half_dead {
             if let Some((_, Some(_))) = self.half_dead.take() {
                 agent.lan.set_tag(CUT_OFF, None);
-                agent.lan.set_tag(UNREPORTED, None);
                 agent.local.request_full_sync();
             }
             return;
@@ -124,7 +141,6 @@ impl ClientContact {
             );
         }
         agent.lan.set_tag(CUT_OFF, Some("1".to_owned()));
-        agent.lan.set_tag(UNREPORTED, unreported_instances(agent));
     }
 
     pub(super) async fn save_if_due(&mut self) {
@@ -141,18 +157,4 @@ impl ClientContact {
             file.save().await;
         }
     }
-}
-
-/// The tag that lists the instances which the servers may return, although they have failed or are gone.
-fn unreported_instances(agent: &Inner) -> Option<String> {
-    let (own, state) = (agent.local.node_entry(&agent.local.state()), agent.node.catalog.state());
-    let copied = state.node_entry(&own.node.name.to_ascii_lowercase());
-    let is_critical =
-        |check: &Arc<Check>| check.status == HealthStatus::Critical && !check.id.starts_with(UNREPORTED_PREFIX);
-    let failed = own.services.iter().filter(|service| own.checks_of(&service.id).any(is_critical));
-    let gone = copied.iter().flat_map(|entry| &entry.services).filter(|service| own.service(&service.id).is_none());
-    let is_known = |id: &String| copied.is_some_and(|entry| entry.checks_of(id).any(is_critical));
-    let ids: BTreeSet<String> =
-        failed.chain(gone).map(|service| service.id.clone()).filter(|id| !is_known(id)).collect();
-    tags::encode_unreported(&ids, own.checks_of("").any(is_critical))
 }

@@ -3,12 +3,15 @@
 //! ```text
 //!   client_contact | server_contact: the age of the copy ─┐
 //!   local registrations and check results ────────────────┼─► CatalogDoubt ─► Catalog::known ─► DNS, forwards, page
-//!   gossip ─► dead_hosts ─────────────────────────────────┘
+//!   gossip ─► dead_hosts, the changes that hosts list ────┘
+//!
+//!   local registrations × the copy ─► unreported ─► gossip
 //! ```
 
 mod client_contact;
 mod dead_hosts;
 mod server_contact;
+mod unreported;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -16,8 +19,9 @@ use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     Catalog, NodeEntry,
     knowledge::{CatalogDoubt, HostKnowledge, network_of},
+    unreported::UnreportedChanges,
 };
-use usher_gossip::membership::{MemberList, MemberStatus};
+use usher_gossip::membership::{Member, MemberList, MemberStatus};
 use usher_local::LocalState;
 use usher_raft::Leadership;
 
@@ -34,6 +38,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const AFTERMATH: Duration = Duration::from_secs(10);
 /// A shorter time without a leader is an election, and has no aftermath.
 const MIN_OUTAGE: Duration = Duration::from_secs(2);
+/// Duration of an outage after which the agent lists its unreported changes in gossip.
+const ANNOUNCE_CHANGES_AFTER: Duration = Duration::from_secs(5);
 /// Seconds since the copy of the catalog was last known to be current; 0 while it is.
 const AGE_GAUGE: &str = "usher.catalog.stale_seconds";
 
@@ -50,6 +56,8 @@ struct LeaderContact {
     has_stalled_writes: bool,
     /// Whether the copy is from the disk. Hosts that it has as failed may have returned before the outage.
     is_from_file: bool,
+    /// See [`HostKnowledge::is_old_file`].
+    is_old_file: bool,
 }
 
 /// The way in which an agent follows its leader.
@@ -96,6 +104,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             };
             let dead = dead_nodes.borrow_and_update().clone();
             agent.node.catalog.set_doubt(tracker.doubt(contact, &current, &local, dead));
+            tracker.announce_changes(contact, &local);
             metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.outage.is_some();
             doubts.send_if_modified(|doubts| std::mem::replace(doubts, has_outage) != has_outage);
@@ -153,12 +162,34 @@ impl FreshnessTracker<'_> {
             knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
             (knowledge.dead_nodes, knowledge.is_cut_off) = (dead_nodes, contact.is_cut_off);
             knowledge.own_node = Some(self.own_node(local));
+            knowledge.is_old_file = contact.is_old_file;
+            // A current copy has these changes from the leader.
+            if contact.age.is_some() {
+                let listed =
+                    |member: &Member| Some((member.name.to_ascii_lowercase(), tags::unreported_changes(member)?));
+                knowledge.unreported = members.iter().filter_map(listed).collect();
+            }
         }
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::OldCopyIsTrusted.is_reintroduced() {
             (knowledge.dead_nodes, knowledge.own_node) = (BTreeSet::new(), None);
+            knowledge.unreported.clear();
         }
         Some(CatalogDoubt { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
+    }
+
+    /// Lists in gossip what this agent cannot report, once its outage has lasted.
+    fn announce_changes(&mut self, contact: LeaderContact, local: &Arc<LocalState>) {
+        let has_lasted = self.outage.as_ref().is_some_and(|outage| outage.began.elapsed() >= ANNOUNCE_CHANGES_AFTER);
+        let mut changes = UnreportedChanges::default();
+        if has_lasted && contact.age.is_some() {
+            let own = self.own_node(local);
+            let state = self.agent.node.catalog.state();
+            let copied = state.node_entry(&own.node.name.to_ascii_lowercase());
+            changes = unreported::find_changes(&own, copied.map(AsRef::as_ref));
+        }
+        self.agent.lan.set_tag(tags::UNREPORTED, changes.unusable.into_tag());
+        self.agent.lan.set_tag(tags::RETAGGED, changes.retagged.into_tag());
     }
 
     fn follow_outage(&mut self, contact: LeaderContact, now: Instant) {

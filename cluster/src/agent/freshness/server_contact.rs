@@ -22,7 +22,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(15);
 pub(super) struct ServerContact {
     consensus: Consensus,
     path: Option<PathBuf>,
-    /// The last look at which there was a leader, or the start, and the age of the data then.
+    /// The last look, or the start, and the age of the data then.
     known: (Instant, Duration),
     /// When the file was last written; `None` if it is due.
     saved: Option<Instant>,
@@ -50,6 +50,8 @@ impl ServerContact {
             self.saved = None;
         }
         let age = self.age().max(leadership.last_contact.unwrap_or_default());
+        // The file has to give the same age after a restart.
+        self.known = (Instant::now(), age);
         LeaderContact { age: Some(age), is_outdated: leadership.misses_entries, ..LeaderContact::default() }
     }
 

@@ -84,7 +84,7 @@ pub(super) fn answer<'a>(
         fail_open::add_failing(&service, (entry, rendered_service), health, context, picker, out);
     }
     let Some((entry, rendered_service)) = found.filter(|_| !picker.order.is_empty()) else {
-        if context.catalog.has_only_own_instances(&service) {
+        if context.catalog.may_lack_instances(&service) {
             return out.need_subscription(SubscriptionKey::service(&service));
         }
         out.is_unavailable = true;

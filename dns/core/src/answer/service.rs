@@ -98,7 +98,7 @@ pub(super) fn answer<'a>(
         if try_failover(name, query, context, out) {
             return;
         }
-        if context.catalog.has_only_own_instances(name) {
+        if context.catalog.may_lack_instances(name) {
             return out.need_subscription(SubscriptionKey::Service(name.to_owned()));
         }
         if visible.is_some() {

@@ -1,0 +1,45 @@
+//! The changes that a host cannot report to the servers, as it lists them in gossip tags.
+
+/// Stands for all instances of a host.
+const ALL: &str = "*";
+
+/// Instances of one host, by the checksums of their ids.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InstanceSet(String);
+
+impl InstanceSet {
+    pub fn all() -> Self {
+        Self(ALL.to_owned())
+    }
+
+    pub fn of<'i>(service_ids: impl Iterator<Item = &'i str>) -> Self {
+        Self(service_ids.map(checksum).collect::<Vec<_>>().join(","))
+    }
+
+    pub fn from_tag(value: Option<&str>) -> Self {
+        Self(value.unwrap_or_default().to_owned())
+    }
+
+    /// The value of its tag; `None` if it is empty.
+    pub fn into_tag(self) -> Option<String> {
+        Some(self.0).filter(|value| !value.is_empty())
+    }
+
+    pub fn contains(&self, service_id: &str) -> bool {
+        let checksum = checksum(service_id);
+        self.0 == ALL || self.0.split(',').any(|item| item == checksum)
+    }
+}
+
+/// The instances of one host that the catalog has wrong.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UnreportedChanges {
+    /// Those that have failed, are gone, or have another name, address or port.
+    pub unusable: InstanceSet,
+    /// Those that have other tags.
+    pub retagged: InstanceSet,
+}
+
+fn checksum(service_id: &str) -> String {
+    format!("{:08x}", crc32fast::hash(service_id.to_ascii_lowercase().as_bytes()))
+}

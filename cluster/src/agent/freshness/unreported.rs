@@ -1,0 +1,66 @@
+//! Compares this host's registrations with its copy of the catalog, for the gossip tags that list the differences. Pure.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use usher_catalog::{
+    NodeEntry,
+    unreported::{InstanceSet, UnreportedChanges},
+};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service, UNREPORTED_PREFIX};
+
+/// Instances that both tags list together. With them a member's record still fits into a datagram.
+const MAX_LISTED: usize = 64;
+
+/// The instances that others may return wrongly. `copied` is the catalog's entry of the `own` node, as far as it is known.
+pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>) -> UnreportedChanges {
+    let is_critical =
+        |check: &Arc<Check>| check.status == HealthStatus::Critical && !check.id.starts_with(UNREPORTED_PREFIX);
+    if own.checks_of("").any(is_critical) {
+        return UnreportedChanges { unusable: InstanceSet::all(), ..UnreportedChanges::default() };
+    }
+    let failed = own.services.iter().filter(|service| own.checks_of(&service.id).any(is_critical));
+    let mut unusable: BTreeSet<&str> = failed.map(|service| service.id.as_str()).collect();
+    let mut retagged = BTreeSet::new();
+    for known in copied.iter().flat_map(|entry| &entry.services).filter(|known| known.id != CONSUL_SERVICE) {
+        match own.service(&known.id).filter(|service| has_endpoint_of(service, known)) {
+            None => _ = unusable.insert(&known.id),
+            Some(service) if service.tags != known.tags && !service.enable_tag_override => {
+                retagged.insert(known.id.as_str());
+            }
+            Some(_) => {}
+        }
+    }
+    let is_news = |id: &&str| !copied.is_some_and(|entry| entry.checks_of(id).any(is_critical));
+    let unusable: Vec<&str> = unusable.into_iter().filter(is_news).take(MAX_LISTED).collect();
+    UnreportedChanges {
+        retagged: InstanceSet::of(retagged.into_iter().filter(is_news).take(MAX_LISTED - unusable.len())),
+        unusable: InstanceSet::of(unusable.into_iter()),
+    }
+}
+
+fn has_endpoint_of(service: &Service, other: &Service) -> bool {
+    service.name.eq_ignore_ascii_case(&other.name) && service.address == other.address && service.port == other.port
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(services: &[(&str, i64, &str)]) -> NodeEntry {
+        let service = |(id, port, tag): &(&str, i64, &str)| {
+            let tags = vec![(*tag).to_owned()];
+            Arc::new(Service { id: (*id).to_owned(), name: "db".to_owned(), port: *port, tags, ..Service::default() })
+        };
+        NodeEntry::new(Arc::default(), services.iter().map(service), [])
+    }
+
+    #[test]
+    fn moved_removed_and_retagged_instances_are_listed() {
+        let copied = node(&[("gone", 1, "a"), ("moved", 1, "a"), ("retagged", 1, "a"), ("same", 1, "a")]);
+        let own = node(&[("moved", 2, "a"), ("new", 1, "a"), ("retagged", 1, "b"), ("same", 1, "a")]);
+        let changes = find_changes(&own, Some(&copied));
+        assert_eq!(changes.unusable, InstanceSet::of(["gone", "moved"].into_iter()));
+        assert_eq!(changes.retagged, InstanceSet::of(["retagged"].into_iter()));
+        assert_eq!(find_changes(&own, None), UnreportedChanges::default());
+    }
+}
