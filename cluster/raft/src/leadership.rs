@@ -135,6 +135,21 @@ impl Consensus {
         self.leader_from(&latest_metrics(&mut self.raft.metrics()))
     }
 
+    /// Waits until this server knows a leader with another address than `known`, and returns that address.
+    pub async fn wait_for_other_leader(&self, known: Option<SocketAddr>) -> SocketAddr {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            let leader = metrics.borrow_and_update().current_leader;
+            let address = leader.and_then(|id| self.addresses.address_of(id)?.parse().ok());
+            if let Some(address) = address.filter(|address| Some(*address) != known) {
+                return address;
+            }
+            if metrics.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
     /// Replication progress of all other servers. Empty if this server is not the leader.
     pub fn peer_progress(&self) -> Vec<PeerProgress> {
         let metrics = latest_metrics(&mut self.raft.metrics());

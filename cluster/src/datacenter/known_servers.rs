@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::membership::{MemberList, MemberStatus};
 
-use crate::{server_member::ServerMember, subscription::server_selector::ServerSelector};
+use crate::{outage::tags, server_member::ServerMember, subscription::server_selector::ServerSelector};
 
 /// How long an agent stays with one server (Consul: two minutes, and more in large clusters).
 const KEEP: Duration = Duration::from_secs(120);
@@ -70,8 +70,11 @@ impl KnownServers {
         })
     }
 
+    /// A former leader that is silent is left out, even before gossip lists it as failed.
     fn alive(&self) -> Vec<SocketAddr> {
-        self.all().into_iter().filter(ServerMember::is_alive).map(|server| server.address).collect()
+        let alive = self.all().into_iter().filter(ServerMember::is_alive).map(|server| server.address);
+        let members = self.members.borrow();
+        alive.filter(|server| !tags::is_deposed(&members, *server)).collect()
     }
 }
 

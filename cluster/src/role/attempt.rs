@@ -1,8 +1,9 @@
 //! Attempts to have a request done by a server: the one rule for which errors get another.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, pin::pin, time::Duration};
 
-use tokio::time::Instant;
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep};
 use usher_catalog::proposal::{AppliedCommand, ClusterError};
 use usher_platform::backoff::{Backoff, Retries};
 
@@ -20,15 +21,22 @@ pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);
 const API_TIME: Duration = Duration::from_secs(11 * 60);
 /// Pauses between attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
+/// Age from which a call watches for the replacement of its server. Most end before.
+const WATCH_AFTER: Duration = Duration::from_millis(100);
+/// Time in which a replaced server may still respond, as it does after a leadership transfer.
+const LAST_RESPONSE_TIME: Duration = Duration::from_millis(400);
 /// The error of an attempt for which no server is known.
 pub(super) const NO_SERVER: ClusterError = ClusterError::NotLeader(None);
 
 /// The way of an agent's requests to the server that responds to them.
-pub(super) trait RequestRoute {
+pub(super) trait RequestRoute: Sync {
     fn node(&self) -> &NodeContext;
 
     /// The server for the next attempt; `None` while none is known.
     fn pick_server(&self) -> Option<SocketAddr>;
+
+    /// Waits until another server has taken the place of this one.
+    fn wait_until_replaced(&self, server: SocketAddr) -> BoxFuture<'_, ()>;
 
     /// Takes note of a server that has not responded.
     fn avoid(&self, _server: SocketAddr) {}
@@ -76,14 +84,19 @@ impl RequestAttempts {
     }
 }
 
-/// Makes one call, and avoids the server if it does not respond.
-async fn call(
+/// Makes one call, and avoids the server if it does not respond. The call ends soon after the server is replaced.
+pub(super) async fn call(
     route: &impl RequestRoute,
     server: SocketAddr,
     request: &RpcRequest,
     deadline: Duration,
 ) -> Result<RpcResponse, ClusterError> {
-    let result = route.node().connections.call(server, request, deadline).await;
+    let replaced = pin!(async {
+        sleep(WATCH_AFTER).await;
+        route.wait_until_replaced(server).await;
+        sleep(LAST_RESPONSE_TIME).await;
+    });
+    let result = route.node().connections.call_until(server, request, deadline, replaced).await;
     if result.as_ref().is_err_and(ClusterError::is_unanswered) {
         route.avoid(server);
     }

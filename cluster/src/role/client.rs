@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use usher_catalog::{
@@ -44,6 +44,16 @@ impl RequestRoute for ClientRole {
         self.node.servers.pick()
     }
 
+    fn wait_until_replaced(&self, server: SocketAddr) -> BoxFuture<'_, ()> {
+        let has_only_others =
+            move |alive: Vec<SocketAddr>| std::future::ready(!alive.is_empty() && !alive.contains(&server));
+        Box::pin(async move {
+            if !self.node.servers.watch_alive().any(has_only_others).await {
+                std::future::pending().await
+            }
+        })
+    }
+
     fn avoid(&self, server: SocketAddr) {
         self.node.servers.notify_failed(server);
     }
@@ -82,28 +92,13 @@ impl ClientRole {
                 token: caller.secret(&self.node.catalog),
                 client: client.map(str::to_owned),
             };
-            let proposed = tokio::select! {
-                biased;
-                proposed = propose_at(self, server, &request, left) => proposed,
-                () = self.wait_until_failed(server) => Err(ClusterError::OutcomeUnknown),
-            };
-            match proposed {
+            match propose_at(self, server, &request, left).await {
                 Ok(applied) => {
                     self.cache.record_write(begun, applied.index);
                     return Ok(applied);
                 }
                 Err(error) => attempts.after(error, self).await?,
             }
-        }
-    }
-
-    /// Waits until a write is stalled, and gossip has only other servers as alive. Later changes of health wait behind it.
-    async fn wait_until_failed(&self, server: SocketAddr) {
-        tokio::time::sleep(STALL_TIME).await;
-        let has_only_others =
-            |alive: Vec<SocketAddr>| std::future::ready(!alive.is_empty() && !alive.contains(&server));
-        if !self.node.servers.watch_alive().any(has_only_others).await {
-            std::future::pending().await
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::{FutureExt as _, future::BoxFuture};
 use usher_catalog::{
     authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
@@ -13,7 +14,7 @@ use usher_raft::Consensus;
 
 use super::{
     CommandCaller,
-    attempt::{COMMIT_TIME, NO_SERVER, RepetitionSafety, RequestAttempts, RequestRoute, propose_at},
+    attempt::{COMMIT_TIME, NO_SERVER, RepetitionSafety, RequestAttempts, RequestRoute, call, propose_at},
 };
 use crate::{
     context::NodeContext,
@@ -36,6 +37,10 @@ pub(crate) struct ServerRole {
 impl RequestRoute for ServerRole {
     fn pick_server(&self) -> Option<SocketAddr> {
         self.consensus.leader().map(|(_, address)| address)
+    }
+
+    fn wait_until_replaced(&self, server: SocketAddr) -> BoxFuture<'_, ()> {
+        self.consensus.wait_for_other_leader(Some(server)).map(drop).boxed()
     }
 
     fn node(&self) -> &NodeContext {
@@ -195,7 +200,7 @@ impl ServerRole {
             Err(ClusterError::NotLeader(Some(leader))) => leader,
             result => return result,
         };
-        match self.node.connections.call(leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
+        match call(self, leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
             Ok(RpcResponse::Index(index)) => Ok(index),
             _ => Err(NO_SERVER),
         }

@@ -2,6 +2,7 @@
 
 use std::{
     net::SocketAddr,
+    pin::{Pin, pin},
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -54,6 +55,12 @@ const CALLS: usize = 4096;
 const MAX_WATCHES: usize = 4000;
 /// Updates of a subscription that the server may send before it gets new credit.
 pub(super) const WINDOW: u32 = 4;
+
+/// The reason why a call ends early.
+const REPLACED: &str = "no response, and another server has taken its place";
+
+/// Resolves when another server has taken the place of the one that is called.
+type Replacement<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send + 'a)>;
 
 /// Counters of calls, and of calls without a response.
 static CALL_COUNTERS: LazyLock<[Counter; 2]> =
@@ -123,13 +130,24 @@ impl ServerConnections {
         request: &RpcRequest,
         deadline: Duration,
     ) -> Result<RpcResponse, ClusterError> {
+        self.call_until(server, request, deadline, pin!(std::future::pending())).await
+    }
+
+    /// Like [`Self::call`], but gives up when the server is `replaced`.
+    pub(crate) async fn call_until(
+        &self,
+        server: SocketAddr,
+        request: &RpcRequest,
+        deadline: Duration,
+        replaced: Replacement<'_>,
+    ) -> Result<RpcResponse, ClusterError> {
         let watch = match request.is_watch().then(|| self.watches.clone().try_acquire_owned()).transpose() {
             Ok(permit) => permit,
             Err(_) => return Ok(RpcResponse::Api(ApiResponse::too_many_watches(MAX_WATCHES))),
         };
         let [calls, failed] = &*CALL_COUNTERS;
         calls.increment(1);
-        let answer = self.call_uncounted(server, request, deadline, watch).await;
+        let answer = self.call_uncounted(server, request, deadline, watch, replaced).await;
         let mut outage = self.outage.lock();
         *outage = match &answer {
             Err(error) if error.is_unanswered() => {
@@ -150,7 +168,7 @@ impl ServerConnections {
         request: &RpcRequest,
         deadline: Duration,
     ) -> Result<RpcResponse, ClusterError> {
-        self.call_uncounted(server, request, deadline, None).await
+        self.call_uncounted(server, request, deadline, None, pin!(std::future::pending())).await
     }
 
     /// The failures since a server has last responded to a call, if there are any.
@@ -169,6 +187,7 @@ impl ServerConnections {
         request: &RpcRequest,
         deadline: Duration,
         watch: Option<OwnedSemaphorePermit>,
+        mut replaced: Replacement<'_>,
     ) -> Result<RpcResponse, ClusterError> {
         let until = Instant::now() + deadline;
         let unreachable = |reason: String| ClusterError::unreachable(server, reason);
@@ -187,8 +206,15 @@ impl ServerConnections {
             let begun = Instant::now();
             let link = self.pool.link(&self.transport, server, self.handshake, self.link_config);
             let mut pending = PendingCall::new(&link, request, body.clone());
-            let answer = match timeout_at(until, pending.answer()).await {
-                Ok(answer) => answer,
+            let answer = tokio::select! {
+                biased;
+                answer = timeout_at(until, pending.answer()) => answer.map(Some),
+                () = &mut replaced => Ok(None),
+            };
+            let answer = match answer {
+                Ok(Some(answer)) => answer,
+                Ok(None) if pending.is_sent() => return Err(ClusterError::lost(server, REPLACED.to_owned())),
+                Ok(None) => return Err(unreachable(REPLACED.to_owned())),
                 Err(_) if pending.is_sent() => return Err(ClusterError::deadline(server)),
                 Err(_) => return Err(unreachable("connection timed out".to_owned())),
             };

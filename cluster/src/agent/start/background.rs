@@ -21,6 +21,7 @@ use crate::{
         revisions,
     },
     leader::{self, LeaderContext, reconcile::LocalServer},
+    outage::takeover,
     role::{AgentRole, ServerRole},
     server_member::ServerMember,
 };
@@ -70,6 +71,7 @@ impl Inner {
         self.node.tasks.spawn(leader::run(self.leader_context(consensus, proposer), self.node.stop.clone()));
         let server_tracking = track_live_servers(members.clone(), consensus.clone());
         self.node.spawn(server_tracking);
+        self.node.spawn(takeover::announce_takeovers(consensus.clone(), self.lan.clone()));
         if options.bootstrap_expect > 0 && consensus.is_pristine() {
             let join_targets = self.join_targets();
             let bootstrap = Bootstrap {
