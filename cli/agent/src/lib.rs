@@ -18,6 +18,7 @@ mod file_stamps;
 pub mod forward_sockets;
 pub mod forwards;
 mod free_memory;
+mod host_address;
 mod listeners;
 pub mod open_files;
 mod pid_file;
@@ -27,7 +28,7 @@ mod signals;
 mod socket_handover;
 mod startup_hints;
 
-use std::{io::Write as _, process::ExitCode, sync::Arc};
+use std::{io::Write as _, net::IpAddr, process::ExitCode, sync::Arc};
 
 use usher_client::settings::process_environment;
 use usher_config::{self as config, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
@@ -38,7 +39,11 @@ use usher_telemetry::{
     logging::LogHub,
 };
 
-use self::{listeners::BindError, running_agent::RunningAgent, secure_setup::SecuredAgent};
+use self::{
+    listeners::BindError,
+    running_agent::{AgentEnd, RunningAgent},
+    secure_setup::SecuredAgent,
+};
 
 /// Reason why the agent did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]
@@ -126,6 +131,11 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error),
     };
+    let config = match host_address::wait_for_address(&flags, config) {
+        Ok(Some(config)) => config,
+        Ok(None) => return 0,
+        Err(error) => return fail(&error),
+    };
     let user = match change_user(&config) {
         Ok(user) => user,
         Err(error) => return fail(&error),
@@ -153,13 +163,25 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
     );
     log.flush();
     match result {
-        Ok(code) => code,
+        Ok(AgentEnd::Exit(code)) => code,
+        Ok(AgentEnd::AddressChanged(address)) => restart_at(address),
         Err(error) => {
             let advice = error.hint(&config).map(|advice| format!(" ({advice})"));
             print_error(&format!("{error}{}", advice.unwrap_or_default()));
             1
         }
     }
+}
+
+/// Starts the agent again, or exits with an error so that the service manager does.
+fn restart_at(address: IpAddr) -> u8 {
+    if usher_platform::service::is_run_by_systemd() {
+        print_error(&format!("The address of this host has changed to {address}: exiting, to be restarted by systemd"));
+    } else {
+        let Err(error) = usher_platform::process::restart_in_place();
+        print_error(&format!("The address of this host has changed to {address}: start the agent again ({error})"));
+    }
+    1
 }
 
 /// Loads the configuration, with the part that secures the agent.
@@ -220,7 +242,7 @@ fn run_with(
     start: impl Future<Output = Result<RunningAgent, AgentError>>,
     log: &LogHub,
     audit_gaps: &AuditGaps,
-) -> Result<u8, AgentError> {
+) -> Result<AgentEnd, AgentError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(async { Ok(start.await?.until_end().await) });
     log.flush();

@@ -1,6 +1,6 @@
 //! A running agent: its parts, its reloads and its end.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use tokio::{
@@ -30,8 +30,8 @@ use usher_telemetry::{
 
 use super::{
     AgentError, ReloadError, auto_reload, banner, certificates::AgentCertificates, dns_updates,
-    file_stamps::FileStamps, forwards::AgentForwards, free_memory, listeners, pid_file::PidFile, print_error, signals,
-    socket_handover, startup_hints,
+    file_stamps::FileStamps, forwards::AgentForwards, free_memory, host_address, listeners, pid_file::PidFile,
+    print_error, signals, socket_handover, startup_hints,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
@@ -40,6 +40,13 @@ const CONTROL_QUEUE: usize = 8;
 const LEAVE_TIME: Duration = Duration::from_secs(15);
 /// Maximum time that open HTTP requests may take to end.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
+
+/// The way in which an agent has ended.
+pub(crate) enum AgentEnd {
+    Exit(u8),
+    /// It has to start again, at this address.
+    AddressChanged(IpAddr),
+}
 
 /// All parts of a running agent.
 pub(crate) struct RunningAgent {
@@ -198,15 +205,19 @@ impl RunningAgent {
         notify_service_manager(OwnState::Ready);
     }
 
-    /// Runs until the agent has to end, stops every part and returns the exit code.
-    pub(crate) async fn until_end(mut self) -> u8 {
-        let code = self.handle_events().await;
+    /// Runs until the agent has to end, and stops every part.
+    pub(crate) async fn until_end(mut self) -> AgentEnd {
+        let end = self.handle_events().await;
         self.stop().await;
-        info!(target: "agent", code, "Exit code");
-        code
+        if let AgentEnd::Exit(code) = end {
+            info!(target: "agent", code, "Exit code");
+        }
+        end
     }
 
-    async fn handle_events(&mut self) -> u8 {
+    async fn handle_events(&mut self) -> AgentEnd {
+        let mut new_address =
+            pin!(host_address::watch(self.flags.clone(), &self.config, self.agent.conditions().clone()));
         loop {
             let agent = self.agent.clone();
             tokio::select! {
@@ -217,14 +228,14 @@ impl RunningAgent {
                             error!(target: "agent", %error, "Failed to reload the configuration");
                         }
                     }
-                    request => return self.handle_termination(request).await,
+                    request => return AgentEnd::Exit(self.handle_termination(request).await),
                 },
                 Some(request) = self.control.recv() => match request {
                     Control::Reload(sender) => reply(sender, self.reload().await.map_err(|it| it.to_string())),
                     Control::Leave(sender) => {
                         let left = self.leave().await;
                         reply(sender, ());
-                        return left;
+                        return AgentEnd::Exit(left);
                     }
                 },
                 Ok(()) = self.secrets_changed.changed() => self.reload_certificates().await,
@@ -232,7 +243,11 @@ impl RunningAgent {
                     error!(target: "agent", reason, "Fatal error, the agent exits");
                     self.log.flush();
                     print_error(&reason);
-                    return 1;
+                    return AgentEnd::Exit(1);
+                }
+                address = &mut new_address => {
+                    info!(target: "agent", %address, "Restarting at the new address of this host");
+                    return AgentEnd::AddressChanged(address);
                 }
             }
         }

@@ -66,6 +66,7 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> 
         dev,
         bootstrap,
         has_default_node_name,
+        awaits_address: addresses.awaits_address,
         forward: forward::forward_settings(
             &settings,
             part_options(&value, Default::default())?,

@@ -176,6 +176,8 @@ pub struct Config {
     pub contents: Vec<SourceContent>,
     /// The merged settings by canonical name, without services and checks.
     values: Map<String, Value>,
+    /// Whether the agent is to join others, and the host has no address yet at which they could reach it.
+    pub awaits_address: bool,
     /// The host's interfaces, from which addresses were resolved.
     interfaces: Vec<address::HostInterface>,
 }
@@ -234,6 +236,14 @@ pub struct ProcessSettings {
     pub skip_leave_on_interrupt: bool,
     /// Time for which a leaving agent continues to answer.
     pub leave_drain: Duration,
+}
+
+impl Config {
+    /// Whether other hosts may reach the advertised address: it is no loopback, link-local or bridge address of this host.
+    pub fn advertises_routable_address(&self) -> bool {
+        let mut advertised = self.interfaces.iter().filter(|each| each.address.addr() == self.agent.advertise);
+        !self.awaits_address && !advertised.any(address::is_host_local)
+    }
 }
 
 /// Omits all fields, because some contain secrets.

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
 use usher_forward::ListenAddress;
@@ -25,6 +25,8 @@ pub(crate) struct ListenAddresses {
     pub(crate) serf_lan: IpAddr,
     pub(crate) serf_wan: IpAddr,
     pub(crate) advertise: IpAddr,
+    /// Whether the host has no address yet with which to join. `advertise` is then a placeholder.
+    pub(crate) awaits_address: bool,
     pub(crate) advertise_wan: IpAddr,
     pub(crate) client: Vec<IpAddr>,
     pub(crate) dns_ips: Vec<IpAddr>,
@@ -43,12 +45,14 @@ impl ListenAddresses {
         let serf_lan = optional_ip("serf_lan", settings.serf_lan.as_deref(), host, warnings)?.unwrap_or(bind);
         let serf_wan = optional_ip("serf_wan", settings.serf_wan.as_deref(), host, warnings)?.unwrap_or(bind);
         let advertise = match optional_ip("advertise_addr", settings.advertise_addr.as_deref(), host, warnings)? {
-            Some(given) => given,
+            Some(given) => Some(given),
             None if bind.is_unspecified() => {
-                address::default_advertise_address(bind, host).map_err(|error| invalid(error.to_string()))?
+                detect_address(bind, settings, host).map_err(|error| invalid(error.to_string()))?
             }
-            None => bind,
+            None => Some(bind),
         };
+        let awaits_address = advertise.is_none();
+        let advertise = advertise.unwrap_or(Ipv4Addr::LOCALHOST.into());
         if advertise.is_unspecified() {
             return Err(invalid("Advertise address cannot be 0.0.0.0, :: or [::]"));
         }
@@ -82,6 +86,7 @@ impl ListenAddresses {
             serf_lan,
             serf_wan,
             advertise,
+            awaits_address,
             advertise_wan,
             http: http_listen_addrs(http, enabled_port(settings.ports.http)),
             https: http_listen_addrs(https, enabled_port(settings.ports.https)),
@@ -89,6 +94,15 @@ impl ListenAddresses {
             dns: socket_addrs(&dns, dns_port),
             dns_ips: dns,
         })
+    }
+}
+
+/// The address to advertise if none is configured; `None` if the agent has to wait for one.
+fn detect_address(bind: IpAddr, settings: &Settings, host: &[HostInterface]) -> Result<Option<IpAddr>, AddressError> {
+    let targets: Vec<&String> = settings.retry_join.iter().chain(&settings.start_join).collect();
+    match targets.is_empty() {
+        true => address::default_advertise_address(bind, host).map(Some),
+        false => address::address_for_joining(bind, host, &targets),
     }
 }
 

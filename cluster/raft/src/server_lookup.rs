@@ -61,14 +61,14 @@ impl LookupState {
     }
 }
 
-/// Resolves a server's address. Gossip's address counts if exactly one live server has the same node id and name:
-/// servers may have exchanged their addresses, so that the configured one is another server's now.
+/// Resolves a server's address. Gossip's address counts if exactly one live server has the same node id, whatever
+/// its name: servers may have exchanged their addresses, or have new host names in new containers.
 fn resolve_address(server: &RaftNode, live: &[RaftNode]) -> String {
     #[cfg(feature = "simulation")]
     if usher_platform::simulation::Bug::ConfiguredAddresses.is_reintroduced() {
         return server.address.clone();
     }
-    let is_same = |it: &&RaftNode| it.node_id.eq_ignore_ascii_case(&server.node_id) && it.name == server.name;
+    let is_same = |it: &&RaftNode| it.node_id.eq_ignore_ascii_case(&server.node_id);
     let mut same = live.iter().filter(is_same);
     match (same.next(), same.next()) {
         (Some(only), None) => only.address.clone(),
@@ -101,7 +101,7 @@ mod tests {
             "10.0.0.1:8300",
             "which one is it"
         );
-        let copy = RaftNode { name: "copy".to_owned(), ..live_server("a", "10.0.0.9:8300") };
-        assert_eq!(at(&[copy]), "10.0.0.1:8300", "a copy under another name");
+        let renamed = RaftNode { name: "renamed".to_owned(), ..live_server("a", "10.0.0.9:8300") };
+        assert_eq!(at(&[renamed]), "10.0.0.9:8300", "it has another name");
     }
 }

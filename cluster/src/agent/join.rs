@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::join_all, stream};
 use usher_gossip::{Gossip, JoinError};
 
 /// Addresses in one call; a longer list is refused.
@@ -61,8 +61,9 @@ async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usi
     };
     let mut joined = 0;
     let mut problems = Vec::new();
-    for candidate in candidates {
-        match gossip.join(candidate).await {
+    // All at once, so that a silent address delays no other.
+    for result in join_all(candidates.into_iter().map(|candidate| gossip.join(candidate))).await {
+        match result {
             Ok(()) => joined += 1,
             Err(error) => {
                 let refused = matches!(error, JoinError::Refused { .. });

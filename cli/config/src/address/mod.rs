@@ -2,6 +2,7 @@
 //!
 //! The host's interfaces are parameters, so everything here can be tested. The platform layer reads them.
 
+mod reachable;
 mod select;
 mod special_purpose;
 mod template;
@@ -15,6 +16,7 @@ use ipnet::IpNet;
 pub(crate) use usher_platform::net::HostInterface;
 use usher_platform::net::InterfaceFlags;
 
+pub(crate) use self::reachable::{address_for_joining, is_host_local};
 use super::{ConfigError, invalid};
 
 /// Address of a client listener.
