@@ -2559,10 +2559,14 @@ components:
 
     StatusReport:
       type: object
-      required: [Source, Healthy, Leader, Voters, LivingVoters, Hosts, Services, Instances, Problems, Omitted]
+      required: [Source, Healthy, Verdict, Leader, Voters, LivingVoters, Hosts, Services, Instances, Problems, Omitted]
       properties:
         Source: {$ref: '#/components/schemas/StatusSource'}
-        Healthy: {type: boolean, description: No problem is critical or a warning.}
+        Healthy: {type: boolean, description: The verdict is `healthy`.}
+        Verdict:
+          type: string
+          enum: [healthy, unhealthy, unknown]
+          description: Unhealthy if a problem is critical or a warning. Unknown if the caller may read no instance.
         Leader: {type: string}
         Voters: {type: integer}
         LivingVoters: {type: [integer, 'null']}

@@ -41,6 +41,7 @@ tests:
       - { series: 'consul_usher_members_cut_off{instance="a"}', values: "1x30" }
       - { series: 'consul_usher_services_down{instance="a"}', values: "2x30" }
       - { series: 'consul_usher_agent_without_server{instance="b"}', values: "1x30" }
+      - { series: 'consul_usher_condition{instance="b", kind="disk-full"}', values: "1x30" }
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 25m
@@ -53,6 +54,7 @@ tests:
           - { labels: '{alertname="UsherDiskIsFillingUp"}', value: 1 }
           - { labels: '{alertname="UsherCertificateEnds"}', value: 1 }
           - { labels: '{alertname="UsherAgentHasNoServer"}', value: 1 }
+          - { labels: '{alertname="UsherAgentHasCondition"}', value: 1 }
           - { labels: '{alertname="UsherServiceIsDown"}', value: 1 }
           - { labels: '{alertname="UsherNamesFail"}', value: 1 }
           - { labels: '{alertname="UsherNamesAreDropped"}', value: 1 }

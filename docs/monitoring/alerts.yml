@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "The agent at {{ $labels.instance }} reaches no server: it answers from what it last knew"
           action: "usher status on that host gives the reason. Mostly retry_join, or a firewall or TLS at the server port"
+      - alert: UsherAgentHasCondition
+        expr: consul_usher_condition > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The agent at {{ $labels.instance }} reports {{ $labels.kind }}"
+          action: "usher status on that host gives the details"
       # Services are named if the token of the job may read them. Otherwise there is one alert for all.
       - alert: UsherServiceIsDown
         expr: max by (service) (consul_usher_service_down) > 0 or on () max(consul_usher_services_down) > 0

@@ -23,7 +23,10 @@ use usher_net::tls::{
     CertificateAuthorities, ClientVerifier, TlsConfig, TlsConfigurator,
     certificate::{CertificateFiles, ReloadableCertificate},
 };
-use usher_platform::tasks;
+use usher_platform::{
+    conditions::{ConditionKind, Conditions},
+    tasks,
+};
 
 use super::ReloadError;
 use super::{AgentError, file_stamps::FileStamps};
@@ -60,6 +63,8 @@ enum CertificateSource {
 
 #[derive(Default)]
 struct ReloadState {
+    /// The reason why the changed files are not in use.
+    reload_error: Option<String>,
     /// Stamps of the files when they were last loaded.
     read: FileStamps,
     /// Stamps of the files at the last check.
@@ -139,21 +144,24 @@ impl AgentCertificates {
     }
 
     /// Reloads changed files and reports expiry until `stop`.
-    pub(crate) fn watch_files(&self, stop: CancellationToken) {
+    pub(crate) fn watch_files(&self, conditions: Conditions, stop: CancellationToken) {
         let uses = Arc::clone(&self.uses);
         tasks::spawn(async move {
             let mut ticks = tokio::time::interval(POLL_INTERVAL);
             while stop.run_until_cancelled(ticks.tick()).await.is_some() {
                 let uses = uses.lock().clone();
                 if uses.iter().all(|entry| entry.is_unused()) {
+                    conditions.clear(ConditionKind::CertificateInvalid, "");
                     continue;
                 }
                 let check = tokio::task::spawn_blocking(move || {
                     uses.iter().for_each(|entry| entry.reload_if_changed());
                     report_expiry(&uses);
+                    uses.iter().find_map(|entry| entry.fault())
                 });
-                if let Err(error) = check.await {
-                    error!(target: "agent", %error, "Checking the certificates failed");
+                match check.await {
+                    Ok(fault) => conditions.set(ConditionKind::CertificateInvalid, "", fault),
+                    Err(error) => error!(target: "agent", %error, "Checking the certificates failed"),
                 }
             }
         });
@@ -204,6 +212,7 @@ impl CertificateUse {
     }
 
     fn activate(&self, fresh: LoadedCertificate) {
+        self.state.lock().reload_error = None;
         match (&self.files, fresh) {
             (CertificateSource::Dns(_, certificate), LoadedCertificate::Dns(fresh)) => certificate.replace(&fresh),
             (CertificateSource::DnsClients(_, verifier), LoadedCertificate::DnsClients(fresh)) => {
@@ -241,8 +250,16 @@ impl CertificateUse {
             }
             Err(error) => {
                 error!(target: "agent", %error, "The changed certificates are invalid, keeping the current ones");
+                self.state.lock().reload_error = Some(error.to_string());
             }
         }
+    }
+
+    /// Describes changed files that cannot be used, or a certificate that has expired.
+    fn fault(&self) -> Option<String> {
+        let expired = self.expires_at().filter(|ends| *ends <= SystemTime::now());
+        let expiry = expired.map(|ends| format!("{} expired on {}", self.certificate_path().display(), date(ends)));
+        expiry.or_else(|| self.state.lock().reload_error.clone())
     }
 
     fn stamp(&self) -> FileStamps {

@@ -16,6 +16,7 @@ use usher_forward::{
     InstanceSet, InstanceStatus, ListenAddress, UnlistedState,
 };
 use usher_model::api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance, UnlistedReason};
+use usher_platform::conditions::{ConditionKind, Conditions};
 use usher_platform::tasks;
 
 use super::{
@@ -87,6 +88,7 @@ impl AgentForwards {
         config: &Config,
         OpenedSockets { opened, blocked }: OpenedSockets,
         dns: Option<&DnsHandle>,
+        conditions: &Conditions,
     ) -> io::Result<()> {
         let with_listeners = |forward: &ForwardSpec| {
             let listeners = opened.get(&forward.listen).map(ForwardSockets::listeners).transpose()?;
@@ -97,7 +99,9 @@ impl AgentForwards {
         let feeds = self.forwarder.replace(forwards, config.forward.options.clone())?;
         self.sockets.retain(|listen, _| config.forward.forwards.iter().any(|forward| forward.listen == *listen));
         self.sockets.extend(opened);
-        for ForwardReport { target, reason, .. } in blocked.values() {
+        conditions.retain(ConditionKind::ForwardDown, |_| false);
+        for ForwardReport { listen, target, reason, .. } in blocked.values() {
+            conditions.raise(ConditionKind::ForwardDown, listen, reason);
             error!(target: "agent", to = target, "Not forwarding: {reason}");
         }
         self.blocked.store(Arc::new(blocked));

@@ -22,6 +22,7 @@ mod host_address;
 mod listeners;
 pub mod open_files;
 mod pid_file;
+mod process_conditions;
 mod running_agent;
 mod secure_setup;
 mod signals;

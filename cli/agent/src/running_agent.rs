@@ -18,6 +18,7 @@ use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_file
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
 use usher_platform::{
+    conditions::ConditionKind,
     process::{Signal, SignalListener},
     service::{self, OwnState},
     tasks,
@@ -31,7 +32,7 @@ use usher_telemetry::{
 use super::{
     AgentError, ReloadError, auto_reload, banner, certificates::AgentCertificates, dns_updates,
     file_stamps::FileStamps, forwards::AgentForwards, free_memory, host_address, listeners, pid_file::PidFile,
-    print_error, signals, socket_handover, startup_hints,
+    print_error, process_conditions, signals, socket_handover, startup_hints,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
@@ -93,6 +94,8 @@ impl RunningAgent {
 
         let options = Options { tls: certificates.internal_rpc.clone(), secure, ..config.agent.clone() };
         let (agent, server_port) = Agent::start(options).await?;
+        let conditions = agent.conditions();
+        process_conditions::report_panics(conditions.clone());
         let secrets_changed = agent.watch_secrets();
         keep_audit_gaps(&log, &agent);
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.
@@ -108,7 +111,7 @@ impl RunningAgent {
         if is_handover {
             socket_handover::forget_inherited();
         }
-        forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref())?;
+        forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref(), conditions)?;
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
         let stop_http = CancellationToken::new();
         let api = Arc::new(ApiState {
@@ -130,7 +133,10 @@ impl RunningAgent {
             agent.start_query_reports(dns.clone());
         }
         let http = tasks::spawn(http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone()));
-        certificates.watch_files(stop_http.clone());
+        certificates.watch_files(conditions.clone(), stop_http.clone());
+        let observing =
+            process_conditions::observe(conditions.clone(), dns.as_ref().map(DnsServer::handle), audit_gaps.clone());
+        tasks::spawn(stop_http.clone().run_until_cancelled_owned(observing));
         tasks::spawn(free_memory::release_regularly(stop_http.clone()));
         if config.process.auto_reload {
             tasks::spawn(auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone()));
@@ -326,6 +332,7 @@ impl RunningAgent {
     async fn reload(&mut self) -> Result<ReloadedSettings, ReloadError> {
         notify_service_manager(OwnState::Reloading);
         let result = self.apply_changed_config().await;
+        self.agent.conditions().set(ConditionKind::ReloadFailed, "", result.as_ref().err().map(ToString::to_string));
         notify_service_manager(OwnState::Ready);
         result
     }
@@ -371,7 +378,7 @@ impl RunningAgent {
             dns.reconfigure(next.dns.policy.clone());
         }
         let dns = self.dns.as_ref().map(DnsServer::handle);
-        self.forwards.replace(&next, forward_sockets, dns.as_ref())?;
+        self.forwards.replace(&next, forward_sockets, dns.as_ref(), self.agent.conditions())?;
         self.certificates.activate(certificates);
         self.api.options.store(Arc::new(next.http.options.clone()));
         self.watches.update(&next.watches, &next.http.addrs);
@@ -435,6 +442,7 @@ async fn start_dns(
         subscriptions: agent.subscription_source(),
         datacenters: Some(agent.remote_datacenters()),
         updates: Some(dns_updates::route(agent, log)),
+        conditions: agent.conditions().clone(),
     };
     let policy = config.dns.policy.clone();
     let listeners = DnsListeners { plain: &config.dns.addrs, encrypted: encrypted.as_ref(), inherited };

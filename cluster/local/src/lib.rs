@@ -50,7 +50,10 @@ use usher_model::{
     Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded,
     permission::PermissionDenied,
 };
-use usher_platform::datadir::{DataDirError, data_dir_error};
+use usher_platform::{
+    conditions::Conditions,
+    datadir::{DataDirError, data_dir_error},
+};
 
 pub use self::{
     anti_entropy::run as run_anti_entropy,
@@ -200,6 +203,7 @@ pub struct Options {
     pub acl_resolver: Arc<AclResolver>,
     /// Fetches what the catalog of a client agent lacks.
     pub source: Option<Arc<dyn SubscriptionSource>>,
+    pub conditions: Conditions,
 }
 
 /// Registry of the services and checks of this agent.
@@ -259,6 +263,7 @@ impl LocalRegistry {
             check_schedule: check_schedule.clone(),
             declared_tags: declared_tags.clone(),
             store,
+            conditions: options.conditions.clone(),
         };
         tasks.spawn(writer.run(requests, stop));
         let sync = CatalogSync::new(SyncOptions {
@@ -270,6 +275,7 @@ impl LocalRegistry {
             registrations: registrations.clone(),
             check_schedule: check_schedule.clone(),
             declared_tags,
+            conditions: options.conditions,
         });
         Ok(Arc::new(Self {
             server: options.server,

@@ -97,6 +97,7 @@ impl Host {
             update_interval: Duration::ZERO,
             acl_resolver: Arc::default(),
             source: None,
+            conditions: Default::default(),
         };
         let local =
             LocalRegistry::start(options, consensus.catalog.clone(), consensus.clone(), &tasks, stop.clone()).await?;

@@ -6,6 +6,10 @@ use std::{io, sync::Arc};
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
+use usher_platform::{
+    conditions::{ConditionKind, Conditions},
+    datadir::is_disk_full,
+};
 
 use super::{
     CheckSpecs, LocalError, LocalState,
@@ -20,6 +24,9 @@ const MAX_BATCH: usize = 256;
 
 /// Requests queued for the writer; further callers wait.
 const MAX_REQUESTS: usize = 1024;
+
+/// Subject of the writer's conditions.
+const SUBJECT: &str = "registrations";
 
 /// A change, and the channel for its effect.
 struct WriteRequest {
@@ -68,6 +75,7 @@ pub(crate) struct RegistrationWriter {
     pub(crate) check_schedule: Arc<CheckSchedule>,
     pub(crate) declared_tags: Arc<DeclaredTags>,
     pub(crate) store: Option<RegistrationStore>,
+    pub(crate) conditions: Conditions,
 }
 
 impl RegistrationWriter {
@@ -140,6 +148,17 @@ impl RegistrationWriter {
             return Ok(());
         };
         let store = store.clone();
-        usher_platform::blocking::run(move || store.commit(files)).await?
+        let under_way = self.conditions.guard(ConditionKind::DiskHung, SUBJECT);
+        under_way.set(Some("a write of registrations does not return".to_owned()));
+        let written = usher_platform::blocking::run(move || store.commit(files)).await?;
+        for (kind, is_for_full) in [(ConditionKind::DiskFull, true), (ConditionKind::DiskError, false)] {
+            let error = written.as_ref().err().filter(|error| is_disk_full(error) == is_for_full);
+            self.conditions.set(
+                kind,
+                SUBJECT,
+                error.map(|error| format!("the last registration was not stored: {error}")),
+            );
+        }
+        written
     }
 }

@@ -166,6 +166,16 @@ impl Consensus {
             .collect()
     }
 
+    /// The error that showed the log's disk to be full, while it is.
+    pub fn disk_shortage(&self) -> Option<Arc<str>> {
+        self.log.shared().disk.space.shortage()
+    }
+
+    /// Whether a write to the log has not returned for seconds.
+    pub fn is_disk_stalled(&self) -> bool {
+        !self.log.shared().disk.stalled_for().is_zero()
+    }
+
     /// Whether the log's disk is full.
     pub fn is_disk_full(&self) -> bool {
         self.log.shared().disk.space.shortage().is_some()

@@ -21,6 +21,7 @@ use usher_gossip::{
     Gossip,
     membership::{Member, MemberList, MemberStatus},
 };
+use usher_platform::conditions::{ConditionKind, Conditions};
 use usher_platform::{clock, datadir::write_atomically};
 use usher_raft::{Consensus, RaftStatus};
 use uuid::{Builder, Uuid};
@@ -76,6 +77,7 @@ impl ClusterIdTracker {
         gossip: Gossip,
         consensus: Option<Consensus>,
         published: watch::Sender<Arc<MemberList>>,
+        conditions: Conditions,
         on_other_cluster: impl Fn() + Send,
     ) {
         metrics::gauge!(GAUGE).set(0.0);
@@ -101,6 +103,9 @@ impl ClusterIdTracker {
                 gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
             self.report_other_clusters(current.servers(), Instant::now());
+            let foreign: Vec<&str> = others(self.id.as_deref(), current.servers()).into_values().flatten().collect();
+            let detail = (!foreign.is_empty()).then(|| format!("its servers are {}", foreign.join(", ")));
+            conditions.set(ConditionKind::ForeignCluster, "", detail.filter(|_| consensus.is_some()));
             let visible = own_members(self.id.as_deref(), status.as_ref(), current);
             published.send_if_modified(|before| {
                 let differs = !Arc::ptr_eq(before, &visible) && *before != visible;

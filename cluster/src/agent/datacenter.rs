@@ -17,6 +17,7 @@ use usher_gossip::{
     membership::Member,
 };
 use usher_model::Check;
+use usher_platform::conditions::Condition;
 use usher_raft::{Leadership, RaftPeer, RaftStatus};
 use uuid::Uuid;
 
@@ -199,6 +200,11 @@ impl Datacenter {
     /// The reason why this client agent reaches no server; `None` if it does, and on a server.
     pub fn server_outage(&self) -> Option<String> {
         self.agent().server_outage()
+    }
+
+    /// The active conditions of this agent.
+    pub fn conditions(&self) -> Vec<Condition> {
+        self.inner.node.conditions.active()
     }
 
     /// Names of the client agents that gossip, but reach no server.

@@ -29,6 +29,7 @@ mod retry_join;
 mod revisions;
 mod rpc_handler;
 mod secrets;
+mod self_check;
 mod server_approval;
 mod snapshot_service;
 mod start;
@@ -71,6 +72,7 @@ pub use self::{
     datacenter::{CommandObserver, Datacenter},
     rpc_handler::ServerPort,
     secrets::{FirstStart, RotationError},
+    self_check::{CONDITIONS_TAG, published_conditions},
     snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
 };
 use crate::{
@@ -86,7 +88,7 @@ use crate::{
     server_member::ServerMember,
 };
 pub use crate::{
-    leader::{AclReplicationStatus, ClusterHealth, ServerHealth},
+    leader::{AclReplicationStatus, ClusterHealth, ServerHealth, is_only_restored},
     options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions, SecureOptions},
     outage::hold_back::HoldBackOptions,
 };

@@ -8,7 +8,10 @@ use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},
 };
-use usher_platform::backoff::Backoff;
+use usher_platform::{
+    backoff::Backoff,
+    conditions::{ConditionKind, Conditions},
+};
 
 use super::auto_join::JoinTargets;
 use crate::server_member::ServerMember;
@@ -24,6 +27,8 @@ pub(super) struct RetryJoinTask {
     pub(super) join_targets: JoinTargets,
     /// `LAN` or `WAN`, for the log.
     pub(super) pool: &'static str,
+    /// For the WAN pool. In the LAN pool a failure shows as a lack of servers.
+    pub(super) conditions: Option<Conditions>,
 }
 
 impl RetryJoinTask {
@@ -56,6 +61,7 @@ impl RetryJoinTask {
         tracing::info!(target: "agent", "Joining cluster...: cluster={pool}");
         let mut attempts = 0_usize;
         let mut soon = SOON;
+        let failing = self.conditions.as_ref().map(|conditions| conditions.guard(ConditionKind::WanJoinFailing, ""));
         loop {
             let error = match self.join_targets.join(&self.gossip, self.port).await {
                 // A provider may list only this agent: it is the first of its hosts.
@@ -73,6 +79,7 @@ impl RetryJoinTask {
                 }
                 Err(error) => error,
             };
+            failing.iter().for_each(|failing| failing.set(Some(error.clone())));
             attempts = attempts.saturating_add(1);
             if attempts == self.join_targets.options.max_attempts {
                 return Err(format!("agent: max join retry exhausted, exiting ({pool}): {error}"));

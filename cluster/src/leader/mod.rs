@@ -52,6 +52,7 @@ pub(crate) use self::{
 pub use self::{
     acl::AclReplicationStatus,
     health_report::{ClusterHealth, ServerHealth},
+    serf_health::is_only_restored,
 };
 use crate::context::NodeContext;
 

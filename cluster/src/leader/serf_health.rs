@@ -6,8 +6,8 @@ use usher_model::{Check, HealthStatus, SERF_HEALTH};
 /// Output for a node from a snapshot whose agent has not been a member since.
 pub(super) const RESTORED_OUTPUT: &str = "Restored from a snapshot, and its agent has not joined yet";
 
-/// Whether the node's check has that output.
-pub(super) fn is_only_restored(entry: &NodeEntry) -> bool {
+/// Whether a snapshot has brought the node, and its agent has not been a member since.
+pub fn is_only_restored(entry: &NodeEntry) -> bool {
     entry.check(SERF_HEALTH).is_some_and(|check| check.output == RESTORED_OUTPUT)
 }
 

@@ -193,6 +193,19 @@ impl Recursors {
         }
     }
 
+    /// The recursors of those domains of which none is usable.
+    pub(crate) fn unreachable(&self) -> Vec<SocketAddr> {
+        let now = Instant::now();
+        let is_unusable =
+            |upstream: &Upstream| upstream.health.lock().is_down(now) || upstream.loop_detector.lock().is_looping();
+        let domains = self.inner.upstreams.chunk_by(|one, other| one.domain == other.domain);
+        domains
+            .filter(|upstreams| upstreams.iter().all(is_unusable))
+            .flatten()
+            .map(|upstream| upstream.address)
+            .collect()
+    }
+
     /// Whether the policy has the same settings for recursors.
     pub(crate) fn has_settings_of(&self, policy: &DnsPolicy) -> bool {
         self.inner.settings == RecursorSettings::of(policy)
@@ -303,8 +316,7 @@ impl Inner {
             match &result {
                 Ok(_) => upstream.health.lock().on_reply(),
                 Err(UpstreamError::Timeout(_)) => upstream.health.lock().on_timeout(Instant::now()),
-                // These fail without a delay.
-                Err(UpstreamError::Io(_) | UpstreamError::Mismatch) => {}
+                Err(UpstreamError::Io(_) | UpstreamError::Mismatch) => upstream.health.lock().on_error(Instant::now()),
             }
             match result {
                 Ok(reply) if self.settings.retry_nxdomain && upstream_reply::rcode(&reply) == NXDOMAIN => {

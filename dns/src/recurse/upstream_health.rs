@@ -11,12 +11,17 @@ use tokio::time::Instant;
 const SILENT_MAX: u8 = 3;
 /// How long it is tried last. Then one query tries it in its normal position.
 const LAST: Duration = Duration::from_secs(10);
+/// Failures in a row after which a recursor counts as down, and the time for which it does after the last.
+const FAILURES_MAX: u8 = 5;
+const DOWN: Duration = Duration::from_secs(60);
 
-/// The recent timeouts of a recursor.
+/// The recent failures of a recursor.
 #[derive(Debug, Default)]
 pub(super) struct UpstreamHealth {
     silent: u8,
     last_until: Option<Instant>,
+    failures: u8,
+    down_until: Option<Instant>,
 }
 
 impl UpstreamHealth {
@@ -25,8 +30,20 @@ impl UpstreamHealth {
         *self = Self::default();
     }
 
+    /// Records a failure without a delay, which does not change the order.
+    pub(super) fn on_error(&mut self, now: Instant) {
+        self.failures = self.failures.saturating_add(1);
+        self.down_until = (self.failures >= FAILURES_MAX).then(|| now + DOWN);
+    }
+
+    /// Whether the recent queries have all failed.
+    pub(super) fn is_down(&self, now: Instant) -> bool {
+        self.down_until.is_some_and(|until| now < until)
+    }
+
     /// Records a timeout.
     pub(super) fn on_timeout(&mut self, now: Instant) {
+        self.on_error(now);
         self.silent = self.silent.saturating_add(1);
         if self.silent >= SILENT_MAX {
             self.last_until = Some(now + LAST);

@@ -103,10 +103,6 @@ impl DnsInspector for DnsHandle {
         self.state.secondary_statuses()
     }
 
-    fn failed_listeners(&self) -> Vec<String> {
-        self.state.failed_listeners.descriptions()
-    }
-
     fn answer_update<'a>(&'a self, packet: &'a [u8]) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move {
             let mut request = DnsRequest::default();
@@ -137,6 +133,11 @@ fn service_of(name: &str, context: &AnswerContext<'_>) -> Option<String> {
 }
 
 impl DnsHandle {
+    /// The recursors of those domains of which none responds, or all send queries back.
+    pub fn unreachable_recursors(&self) -> Vec<std::net::SocketAddr> {
+        self.state.recursors().unreachable()
+    }
+
     /// The query for the instances of `name`: a service, or a DNS name of one or of a prepared query.
     pub fn instance_query(&self, name: &str) -> Result<InstanceQuery, InstanceQueryError> {
         let snapshot = self.state.snapshot(None);

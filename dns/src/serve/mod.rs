@@ -16,7 +16,6 @@
 mod address_families;
 mod async_lookup;
 mod connection_limits;
-mod failed_listeners;
 mod failover_prefetch;
 mod frames;
 mod handle;

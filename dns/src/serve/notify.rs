@@ -19,6 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use usher_dns_core::wire::{HEADER, IN, flag, name::display_name, read_u16, rtype};
+use usher_platform::conditions::ConditionKind;
 
 use super::{secondaries::has_version, server_state::DnsServerState};
 
@@ -38,6 +39,8 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
     let mut accepted_serials: HashMap<Vec<u8>, u32> = HashMap::new();
     let mut was_accepted = true;
     let mut pause = FIRST_PAUSE;
+    let subject = server.to_string();
+    let failing = state.conditions().guard(ConditionKind::NotifyFailing, &subject);
     loop {
         published.borrow_and_update();
         let (mut reason, mut is_behind) = (None, false);
@@ -57,6 +60,7 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
             is_behind |= !has_version(read_serial(server, &state, &zone.origin).await, serial);
         }
         state.report_secondaries();
+        failing.set(reason.as_ref().map(|reason| format!("{server}: {reason}")));
         let is_accepted = reason.is_none();
         if !is_accepted {
             metrics::counter!("dns.notify.failed", "server" => server.to_string()).increment(1);

@@ -231,7 +231,7 @@ impl QuicAcceptor {
     async fn accept_connections(self: Arc<Self>, endpoint: Endpoint, tasks: TaskTracker) {
         while let Some(accepted) = self.ending.run_until_cancelled(endpoint.accept()).await {
             let Some(incoming) = accepted else {
-                self.state.failed_listeners.report("quic", self.address, &"its socket failed");
+                self.state.report_failed_listener("quic", self.address, &"its socket failed");
                 return;
             };
             let unproven = match incoming.remote_address_validated() {

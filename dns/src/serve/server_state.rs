@@ -36,9 +36,9 @@ use usher_dns_core::{
     zone_transfer::ZoneVersion,
 };
 use usher_model::api::{SecondaryStatus, format_time};
+use usher_platform::conditions::{ConditionKind, Conditions};
 
 use super::{
-    failed_listeners::FailedListeners,
     query_log::QueryLog,
     secondaries::{SecondaryTable, has_version},
     shared_counters::SharedCounters,
@@ -62,6 +62,8 @@ pub struct DnsSources {
     pub datacenters: Option<Arc<dyn RemoteDatacenters>>,
     /// Without it dynamic updates are refused.
     pub updates: Option<UpdateRoute>,
+    /// Gets the lasting faults of the server.
+    pub conditions: Conditions,
 }
 
 impl From<Arc<Catalog>> for DnsSources {
@@ -100,7 +102,6 @@ pub(crate) struct DnsServerState {
     /// sooner than the queries for it.
     pub(crate) queried_services: parking_lot::Mutex<HashMap<String, String>>,
     pub(super) query_log: Arc<QueryLog>,
-    pub(super) failed_listeners: FailedListeners,
     /// The newest version of each zone that may be transferred, by the zone's labels.
     zone_versions: ArcSwap<BTreeMap<Vec<u8>, Arc<ZoneVersion>>>,
     pub(crate) transfers: Arc<Semaphore>,
@@ -198,6 +199,17 @@ impl AnswerSnapshot {
 }
 
 impl DnsServerState {
+    pub(super) fn conditions(&self) -> &Conditions {
+        &self.sources.conditions
+    }
+
+    /// Reports a listener that has stopped serving. It does not recover before the agent restarts.
+    pub(super) fn report_failed_listener(&self, protocol: &str, address: SocketAddr, reason: &dyn std::fmt::Display) {
+        tracing::error!(protocol, %address, %reason, "a DNS listener has failed, restart the agent");
+        let listener = format!("{protocol} {address}");
+        self.conditions().raise(ConditionKind::ListenerDown, &listener, format!("{listener}: {reason}"));
+    }
+
     /// Creates the state. Must be called within the runtime that its tasks are to run in.
     pub(crate) fn new(
         policy: DnsPolicy,
@@ -232,7 +244,6 @@ impl DnsServerState {
             udp_lookup_counters: Arc::default(),
             query_stats: QueryStatsTable::default(),
             queried_services: parking_lot::Mutex::default(),
-            failed_listeners: FailedListeners::default(),
             query_log,
             zone_versions: ArcSwap::default(),
             transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),

@@ -8,6 +8,7 @@ use std::{
 use tokio::time::sleep;
 use usher_catalog::{SubscriptionKey, Topic};
 use usher_dns_core::dnssec::ZoneSigner;
+use usher_platform::conditions::ConditionKind;
 
 use super::server_state::DnsServerState;
 
@@ -20,9 +21,11 @@ const LOOK: Duration = Duration::from_secs(3600);
 pub(super) async fn run(state: Arc<DnsServerState>) {
     let mut reloads = state.reloads.subscribe();
     let mut has_warned = false;
+    let unsigned = state.conditions().guard(ConditionKind::DnssecUnsigned, "");
     loop {
         let mut changed = state.catalog().watch(Topic::Signing);
         if !state.signs() {
+            unsigned.set(None);
             state.set_signer(None);
             if reloads.changed().await.is_err() {
                 return;
@@ -43,10 +46,13 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let keys = state.catalog().state().signing_keys().cloned();
         // On a server, missing keys may only mean that its catalog is not loaded yet.
-        if keys.is_none() && lease.is_some() && !std::mem::replace(&mut has_warned, true) {
+        let keys_are_hidden = keys.is_none() && lease.is_some();
+        if keys_are_hidden && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!("DNS answers are not signed: this agent's token lacks keyring:read");
         }
         let signer = keys.and_then(|keys| ZoneSigner::new(&keys.keys, now));
+        let reason = if keys_are_hidden { "this agent's token lacks keyring:read" } else { "there is no usable key" };
+        unsigned.set(signer.is_none().then(|| reason.to_owned()));
         let pause = signer
             .as_ref()
             .and_then(ZoneSigner::expires_at)

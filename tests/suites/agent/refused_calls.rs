@@ -157,7 +157,9 @@ fn a_listener_that_cannot_serve_is_a_problem_in_the_status() {
     UdpSocket::bind("127.0.0.1:0").unwrap().send_to(b"?", ("127.0.0.1", ports.quic)).unwrap();
     agent.wait_for_output("a DNS listener has failed");
     let problem = eventually("the problem", || match agent.get("/v1/status/problems").json() {
-        report if report["Problems"][0]["Kind"] == "failed-listener" => Ok(report["Problems"][0].clone()),
+        report if report["Problems"][0]["ID"] == "critical agent-condition listener-down" => {
+            Ok(report["Problems"][0].clone())
+        }
         report => Err(report),
     });
     assert!(problem["Cause"].as_str().unwrap().starts_with(&format!("quic 127.0.0.1:{}: ", ports.quic)));

@@ -101,7 +101,7 @@ fn definitions_that_were_left_out_follow_access_control() {
     agent.put_ok(&format!("/v1/acl/policy?token={secret}"), &rules);
     let reader =
         agent.put(&format!("/v1/acl/token?token={secret}"), &json!({"Policies": [{"Name": "services"}]})).json();
-    has(&page(&format!("?token={}", reader["SecretID"].as_str().unwrap())).unwrap(), &[NO_PROBLEMS]);
+    has(&page(&format!("?token={}", reader["SecretID"].as_str().unwrap())).unwrap(), &[">Status unknown<"]);
 }
 
 #[test]

@@ -6,10 +6,10 @@ use std::{process::ExitCode, time::Duration};
 
 use serde::de::DeserializeOwned;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget};
-use usher_model::api::{ReadinessView, StatusReport};
+use usher_model::api::{ReadinessView, StatusReport, StatusVerdict};
 
 pub use self::render::{describe_source, time_since};
-use super::{access_hint, error::CommandError, format::FormatFlags};
+use super::{error::CommandError, format::FormatFlags};
 use crate::output::{Output, style::TextStyle};
 
 /// Exit code if there are problems. 1 is that of errors.
@@ -64,9 +64,6 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             if !args.format.print_if_json(out, &report)? {
                 out.styled(&render::render(&report))?;
             }
-            if report.healthy && report.instances.total() == 0 {
-                access_hint::explain_empty(client, out).await;
-            }
             Ok(if report.healthy { ExitCode::SUCCESS } else { ExitCode::from(HAS_PROBLEMS) })
         }
     }
@@ -110,10 +107,10 @@ async fn watch(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Exit
 }
 
 async fn fetch_report(client: &ApiClient) -> Result<StatusReport, CommandError> {
-    let report: StatusReport = fetch(client, client.cluster_request("/v1/status/problems")).await?;
-    // Each datacenter has a host, and the servers' own service. A caller who sees none cannot tell that all is well.
-    let is_blind = report.instances.total() == 0 && (report.hosts.total() == 0 || report.source.filtered);
-    if report.healthy && is_blind {
+    let mut report: StatusReport = fetch(client, client.cluster_request("/v1/status/problems")).await?;
+    // Older agents send no verdict.
+    report.set_verdict(report.source.filtered || !report.healthy);
+    if report.verdict == StatusVerdict::Unknown {
         return Err(CommandError::Other(
             "The status is not known: it needs node:read and service:read. Set a token that has them \
              with -token or USHER_HTTP_TOKEN."

@@ -15,7 +15,7 @@ use usher_model::{
     api::{StatusSource, format_time},
     permission::{Permission, Resource},
 };
-use usher_platform::clock;
+use usher_platform::{clock, conditions::Condition};
 use usher_raft::RaftPeer;
 
 use crate::handler::context::{ItemPermission, RequestContext};
@@ -36,6 +36,8 @@ pub(crate) struct ClusterFacts<'a> {
     /// Names of the client agents that gossip, but reach no server.
     pub(super) cut_off: Vec<String>,
     pub(super) is_held_back: bool,
+    /// Those of this agent, ordered by kind.
+    pub(super) conditions: Vec<Condition>,
     /// `None` on a client agent.
     pub(super) raft: Option<RaftFacts>,
     /// The reason why this client agent has no report from a server.
@@ -71,6 +73,12 @@ pub(super) trait CallerView {
     /// Whether the caller has `operator:read`.
     fn is_operator(&self) -> bool;
 
+    /// Whether the caller has `agent:read` for that node.
+    fn may_read_agent(&self, node: &str) -> bool;
+
+    /// Whether something was left out.
+    fn has_hidden_items(&self) -> bool;
+
     /// Whether something was left out, and the caller may know that.
     fn is_filtered(&self) -> bool;
 }
@@ -84,9 +92,17 @@ impl CallerView for &RequestContext {
         self.authorizer.may(&Permission::read(Resource::Operator, ""))
     }
 
+    fn may_read_agent(&self, node: &str) -> bool {
+        self.authorizer.may(&Permission::read(Resource::Agent, node))
+    }
+
+    fn has_hidden_items(&self) -> bool {
+        self.filtered_by_acls.load(Ordering::Relaxed)
+    }
+
     fn is_filtered(&self) -> bool {
         let has_token = self.authorizer.accessor().is_some_and(|it| it != AclToken::ANONYMOUS);
-        has_token && self.filtered_by_acls.load(Ordering::Relaxed)
+        has_token && self.has_hidden_items()
     }
 }
 
@@ -112,6 +128,7 @@ impl<'a> ClusterFacts<'a> {
             members: datacenter.members(),
             cut_off: datacenter.cut_off_agents(),
             is_held_back: datacenter.is_held_back(),
+            conditions: datacenter.conditions(),
             raft,
             server_error: datacenter.server_outage(),
             history,

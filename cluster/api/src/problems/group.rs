@@ -7,8 +7,10 @@ use std::{
 
 use usher_catalog::ServiceInstance;
 use usher_model::api::{InstanceName, ProblemKind, ProblemSeverity, ProblemView, format_time};
+use usher_platform::conditions::ConditionKind;
 
 use super::{
+    condition_text,
     facts::ClusterFacts,
     timeline::FLAP_WINDOW,
     wording::{by_number, command, counted, listed},
@@ -96,12 +98,21 @@ impl<'a> ProblemGroup<'a> {
             node: it.node.name.clone(),
         };
         let (advice, commands) = self.next_steps(kind, severity, facts);
+        let condition =
+            ConditionKind::named(key).filter(|_| kind == ProblemKind::AgentCondition).map(condition_text::text_of);
+        let (summary, advice) = match condition {
+            Some(text) => (
+                format!("{} on {}", text.summary, listed(self.nodes.iter().copied())),
+                format!("{} On each host, usher status shows its details.", text.advice),
+            ),
+            None => (self.summary(kind, severity), advice.to_owned()),
+        };
         let kind_name = serde_json::to_value(kind).unwrap_or_default();
         ProblemView {
             id: format!("{} {} {key}", severity.as_str(), kind_name.as_str().unwrap_or_default()).trim_end().to_owned(),
             kind,
             severity,
-            summary: self.summary(kind, severity),
+            summary,
             cause: self.cause.clone(),
             since: self.since.or(start).map(format_time).unwrap_or_default(),
             began_earlier: start.is_some(),
@@ -111,7 +122,7 @@ impl<'a> ProblemGroup<'a> {
             node_count: self.nodes.len(),
             instances: self.instances.iter().take(MAX_NAMED).map(name_instance).collect(),
             instance_count: self.instances.len(),
-            advice: advice.to_owned(),
+            advice,
             commands: commands.into_iter().flatten().collect(),
         }
     }
@@ -130,7 +141,10 @@ impl<'a> ProblemGroup<'a> {
         let member_count = if self.instances.is_empty() { self.nodes.len() } else { self.instances.len() };
         let by_members = |singular, plural| by_number(member_count, singular, plural);
         match kind {
-            ProblemKind::FailedListener => format!("A DNS listener of {nodes} has stopped serving"),
+            ProblemKind::RestoredHosts => {
+                format!("{hosts} of a restored snapshot {} not joined", by_nodes("has", "have"))
+            }
+            ProblemKind::RestartingHosts => format!("{hosts} {} restarting", by_nodes("is", "are")),
             ProblemKind::NoServer => "This agent has no answer from a server".to_owned(),
             ProblemKind::NoLeader => "The servers have no leader".to_owned(),
             ProblemKind::HeldBack => "Nearly all hosts are silent, so the leader marks none as failed".to_owned(),
@@ -157,7 +171,7 @@ impl<'a> ProblemGroup<'a> {
             ),
             ProblemKind::InvalidDefinition => format!("{hosts} left out an invalid definition"),
             ProblemKind::Maintenance => format!("{members} {} in maintenance", by_members("is", "are")),
-            ProblemKind::FailingChecks | ProblemKind::Unknown => members.clone(),
+            ProblemKind::FailingChecks | ProblemKind::AgentCondition | ProblemKind::Unknown => members.clone(),
         }
     }
 
@@ -172,7 +186,9 @@ impl<'a> ProblemGroup<'a> {
         let for_service = |words: &str| self.services.first().and_then(|service| command(words, service));
         let history = for_service("dns history").filter(|_| facts.history.is_some());
         match kind {
-            ProblemKind::FailedListener => ("Restart the agent there.", Vec::new()),
+            ProblemKind::AgentCondition => ("", Vec::new()),
+            ProblemKind::RestoredHosts => ("Their instances leave DNS 30 s after the restore.", Vec::new()),
+            ProblemKind::RestartingHosts => ("Instances and sessions stay for restart_grace.", Vec::new()),
             ProblemKind::NoServer => (
                 "Check retry_join, and the firewall and TLS of the server port. DNS answers from what this agent knows.",
                 vec![plain("members")],

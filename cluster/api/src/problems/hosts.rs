@@ -12,6 +12,8 @@ use super::facts::ClusterFacts;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostState {
     Alive,
+    /// It has announced its stop, and its instances stay for its restart grace.
+    Restarting,
     /// It gossips, but reaches no server.
     CutOff,
     Failed,
@@ -33,7 +35,11 @@ impl<'a> HostTable<'a> {
         }
         for member in &facts.members {
             let (key, name) = (member.name.to_ascii_lowercase(), member.name.as_str());
+            let is_marked = hosts.get(&key).is_some_and(|(_, state)| *state == HostState::Failed);
             match member.status {
+                MemberStatus::Alive | MemberStatus::Failed if member.is_restarting() && !is_marked => {
+                    hosts.insert(key, (name, HostState::Restarting))
+                }
                 MemberStatus::Failed => hosts.insert(key, (name, HostState::Failed)),
                 MemberStatus::Left => hosts.remove(&key),
                 // A current catalog has the leader's view, by which DNS answers.
@@ -60,6 +66,6 @@ impl<'a> HostTable<'a> {
     pub(super) fn counts(&self) -> HealthCounts {
         let [passing, warning, critical] =
             [HostState::Alive, HostState::CutOff, HostState::Failed].map(|state| self.names_in(state).count());
-        HealthCounts { passing, warning, critical }
+        HealthCounts { passing: passing + self.names_in(HostState::Restarting).count(), warning, critical }
     }
 }

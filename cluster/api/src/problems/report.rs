@@ -1,6 +1,7 @@
 //! The one function from the facts of a datacenter to its summary and its problems. Pure.
 
 use usher_catalog::NodeEntry;
+use usher_cluster::agent::is_only_restored;
 use usher_model::{
     INVALID_DEFINITIONS, NODE_MAINTENANCE_ID,
     api::{
@@ -12,6 +13,7 @@ use usher_model::{
 
 use super::{
     cause::CheckCause,
+    conditions,
     diagnosis::{is_failing, maintenance_reason},
     facts::ClusterFacts,
     group::ProblemGroups,
@@ -31,6 +33,10 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     let mut report = StatusReport { hosts: hosts.counts(), ..StatusReport::default() };
     let mut groups = ProblemGroups::default();
     servers::examine(facts, &mut report, &mut groups);
+    conditions::examine(facts, &mut groups);
+    for name in hosts.names_in(HostState::Restarting) {
+        groups.entry(Notice, ProblemKind::RestartingHosts, "", "").nodes.insert(name);
+    }
     for name in hosts.names_in(HostState::Failed) {
         groups.entry(Critical, ProblemKind::FailedHosts, "", "").nodes.insert(name);
     }
@@ -46,19 +52,8 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
         }
     }
     (report.problems, report.omitted) = groups.into_problems(facts, MAX_OF_KIND);
-    report.healthy = report.problems.iter().all(|problem| problem.severity == Notice);
+    report.set_verdict(facts.caller.has_hidden_items());
     StatusReport { source: facts.source(), ..report }
-}
-
-/// Adds the failed DNS listeners of the agent that has gathered `facts` to a report, which may be another agent's.
-pub(crate) fn add_failed_listeners(report: &mut StatusReport, facts: &ClusterFacts<'_>, listeners: &[String]) {
-    if listeners.is_empty() || !facts.may_read_node(&facts.node) {
-        return;
-    }
-    let mut groups = ProblemGroups::default();
-    groups.entry(Critical, ProblemKind::FailedListener, &facts.node, &listeners.join("; ")).nodes.insert(&facts.node);
-    report.problems.splice(..0, groups.into_problems(facts, MAX_OF_KIND).0);
-    report.healthy = false;
 }
 
 /// Adds the problems of a node's own checks. Its instances, if it has any, are in the same groups.
@@ -69,6 +64,9 @@ fn examine_node<'a>(entry: &'a NodeEntry, groups: &mut ProblemGroups<'a>) {
     for reason in entry.check(INVALID_DEFINITIONS).iter().flat_map(|check| check.notes.lines()) {
         let reason = shortened(reason, MAX_REASON_CHARS);
         add(Warning, ProblemKind::InvalidDefinition, &reason, &reason);
+    }
+    if is_only_restored(entry) {
+        add(Warning, ProblemKind::RestoredHosts, "", "");
     }
     if let Some(reason) = entry.check(NODE_MAINTENANCE_ID).map(|check| maintenance_reason(check)) {
         return add(Notice, ProblemKind::Maintenance, &reason, &reason);

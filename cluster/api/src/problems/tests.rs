@@ -33,6 +33,14 @@ impl CallerView for CallerWithout {
         true
     }
 
+    fn may_read_agent(&self, node: &str) -> bool {
+        node != self.0
+    }
+
+    fn has_hidden_items(&self) -> bool {
+        self.is_filtered()
+    }
+
     fn is_filtered(&self) -> bool {
         !self.0.is_empty()
     }
@@ -99,6 +107,7 @@ impl IncidentFixture {
             members: Vec::new(),
             cut_off: Vec::new(),
             is_held_back: false,
+            conditions: Vec::new(),
             raft: None,
             server_error: None,
             history: Some(HistoryFacts { start: ago(3600), changes_of: Box::new(changes_of) }),

@@ -1,7 +1,7 @@
 //! The problems of a [`StatusReport`], each in one line that unfolds to what it affects and what to do.
 
 use maud::{Markup, html};
-use usher_model::api::{ProblemKind, ProblemSeverity, ProblemView, StatusReport, parse_time};
+use usher_model::api::{ProblemKind, ProblemSeverity, ProblemView, StatusReport, StatusVerdict, parse_time};
 
 use super::{frame::Site, time, widgets};
 
@@ -16,6 +16,7 @@ pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Markup {
     let state = match (critical, warning) {
         (1.., _) => "critical",
         (0, 1..) => "warning",
+        (0, 0) if report.verdict == StatusVerdict::Unknown => "unknown",
         (0, 0) => "passing",
     };
     html! {
@@ -24,6 +25,9 @@ pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Markup {
                 @if report.healthy {
                     h2 { (widgets::marked(state, "No problems")) }
                     @if report.source.filtered { span.quiet { "in what this token may read" } }
+                } @else if report.verdict == StatusVerdict::Unknown {
+                    h2 { (widgets::marked(state, "Status unknown")) }
+                    span.quiet { "it needs a token with node:read and service:read" }
                 } @else {
                     h2 { (widgets::marked(state, &widgets::counted(critical + warning + report.omitted, "problem"))) }
                     span.quiet.extra { "grouped by cause, as in " code { "usher status" } }
@@ -41,7 +45,7 @@ pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Markup {
     }
 }
 
-fn row(site: &Site<'_>, problem: &ProblemView) -> Markup {
+pub(super) fn row(site: &Site<'_>, problem: &ProblemView) -> Markup {
     let state = match (problem.kind, problem.severity) {
         (ProblemKind::FailedHosts, _) => "failed",
         (ProblemKind::Maintenance, _) => "maintenance",

@@ -18,6 +18,7 @@ use crate::{
         reply::{ApiError, Reply},
         response,
     },
+    problems::{ClusterFacts, own_conditions},
     v1::catalog::fail_open::failing_open,
 };
 
@@ -38,6 +39,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
     let known = agent.catalog().known(Duration::MAX);
     let may_see_agent = cx.may_read_item(&ItemPermission::node(node));
     let age = known.age.map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();
+    let conditions = own_conditions(&ClusterFacts::gather(&cx, &agent.datacenter("", &cx.authorizer)?));
     let content = html! {
         @if let Some(reason) = agent.server_outage() {
             p.notice.critical role="status" {
@@ -46,6 +48,12 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
             }
         } @else {
             p.lead { "This page needs no server. The whole catalog is at " a href=(site.link(&["services"])) { "Services" } "." }
+        }
+        @if !conditions.is_empty() {
+            section.card.problems data-key="conditions" {
+                div.head { h2 { "Problems of this agent" } }
+                @for problem in &conditions { (super::problems::row(&site, problem)) }
+            }
         }
         (widgets::card("Services of this host", "", &own_services(&cx, &site, node)))
         (widgets::card("Its copy of the catalog", &age, &known_services(&cx, &site, &known.state)))

@@ -67,11 +67,16 @@ impl CatalogSync {
                 _ => self.push_results_with(token.reveal(), std::slice::from_ref(key)).await,
             };
             match alone {
-                Err(ClusterError::Denied(denied)) => tracing::warn!(
-                    target: "agent",
-                    error = %denied,
-                    "The result of a check is blocked by access control, and the catalog has an older one: check={key}"
-                ),
+                Err(ClusterError::Denied(denied)) => {
+                    tracing::warn!(
+                        target: "agent",
+                        error = %denied,
+                        "The result of a check is blocked by access control, and the catalog has an older one: check={key}"
+                    );
+                    if let Some(target) = self.registrations.load().target_of_check(key) {
+                        self.raise_refusal(&target, &denied);
+                    }
+                }
                 pushed => pushed?,
             }
         }

@@ -19,7 +19,7 @@ mod own_writes;
 mod parts;
 mod report;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, fmt::Display, sync::Arc};
 
 use arc_swap::ArcSwap;
 use futures_util::{StreamExt, stream};
@@ -32,7 +32,8 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
     transaction,
 };
-use usher_model::{msgpack::encoded_length, permission::PermissionDenied};
+use usher_model::msgpack::encoded_length;
+use usher_platform::conditions::{ConditionKind, Conditions};
 
 use self::{
     comparison::{SyncComparison, SyncMode, SyncPlan},
@@ -87,6 +88,7 @@ pub(crate) struct CatalogSync {
     full_sync_requested: Notify,
     /// The error of the last change that could not be sent, until one can.
     unsent_reason: parking_lot::Mutex<Option<String>>,
+    conditions: Conditions,
 }
 
 /// Dependencies of a [`CatalogSync`].
@@ -99,6 +101,7 @@ pub(crate) struct SyncOptions {
     pub(crate) registrations: RegistrationEditor,
     pub(crate) check_schedule: Arc<CheckSchedule>,
     pub(crate) declared_tags: Arc<DeclaredTags>,
+    pub(crate) conditions: Conditions,
 }
 
 impl CatalogSync {
@@ -117,6 +120,7 @@ impl CatalogSync {
             writes: OwnWrites::default(),
             full_sync_requested: Notify::new(),
             unsent_reason: parking_lot::Mutex::default(),
+            conditions: options.conditions,
         }
     }
 
@@ -186,6 +190,8 @@ impl CatalogSync {
         targets.extend(self.former_tokens.targets());
         targets.sort_unstable();
         targets.dedup();
+        let differing: BTreeSet<String> = targets.iter().map(describe).collect();
+        self.conditions.retain(ConditionKind::SyncRefused, |subject| differing.contains(subject));
         self.push_targets(targets, SyncMode::AntiEntropy).await?;
         *self.unsent_reason.lock() = None;
         Ok(())
@@ -218,14 +224,9 @@ impl CatalogSync {
             .map(|group| async move {
                 for target in self.push_batched(group, mode).await? {
                     let _lock = self.lock(&target).await;
-                    match self.push_locked(&target, mode).await {
-                        Ok(None) => {}
-                        Ok(Some(refusal)) => log_rejected(&target, &refusal.to_string()),
-                        Err(ClusterError::Denied(denied)) => log_denied(&target, &denied),
-                        Err(error) => return Err(error),
-                    }
+                    self.push_and_report(&target, mode).await?;
                 }
-                Ok(())
+                Ok::<(), ClusterError>(())
             })
             .buffer_unordered(MAX_PUSHES);
         while let Some(pushed) = pushes.next().await {
@@ -295,14 +296,9 @@ impl CatalogSync {
     pub(crate) async fn push_effect(&self, effect: &OperationEffect) -> Result<(), String> {
         let mut outcome = Ok(());
         for target in &effect.targets {
-            match self.push_locked(target, SyncMode::Registration).await {
+            match self.push_and_report(target, SyncMode::Registration).await {
                 Ok(None) => {}
-                Ok(Some(refusal)) => {
-                    let reason = refusal.to_string();
-                    log_rejected(target, &reason);
-                    outcome = outcome.and(Err(reason));
-                }
-                Err(ClusterError::Denied(denied)) => log_denied(target, &denied),
+                Ok(Some(refusal)) => outcome = outcome.and(Err(refusal.to_string())),
                 Err(error) => {
                     tracing::warn!(
                         target: "agent",
@@ -322,6 +318,39 @@ impl CatalogSync {
     /// The same, but a refusal is only logged.
     pub(crate) async fn push_or_log(&self, effect: &OperationEffect) {
         let _ = self.push_effect(effect).await;
+    }
+
+    /// [`Self::push_locked`], with a refusal or a denial in the log and among the conditions. A denial is no error here.
+    async fn push_and_report(
+        &self,
+        target: &SyncTarget,
+        mode: SyncMode,
+    ) -> Result<Option<CommandRefusal>, ClusterError> {
+        match self.push_locked(target, mode).await {
+            Ok(None) => {
+                self.conditions.clear(ConditionKind::SyncRefused, &describe(target));
+                Ok(None)
+            }
+            Ok(Some(refusal)) => {
+                tracing::warn!(target: "agent", error = %refusal, "The catalog refused {}", describe(target));
+                self.raise_refusal(target, &refusal);
+                Ok(Some(refusal))
+            }
+            Err(ClusterError::Denied(denied)) => {
+                tracing::warn!(target: "agent", error = %denied, "Blocked by access control: {}", describe(target));
+                // The leader registers the node of an agent that may not.
+                if *target != SyncTarget::Node {
+                    self.raise_refusal(target, &denied);
+                }
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn raise_refusal(&self, target: &SyncTarget, reason: &dyn Display) {
+        let subject = describe(target);
+        self.conditions.raise(ConditionKind::SyncRefused, &subject, format!("{subject}: {reason}"));
     }
 
     /// Returns the refusal if the catalog refuses the target for good. After a denial every full sync tries again, since the
@@ -568,12 +597,4 @@ fn in_parts(command: Command) -> Vec<Command> {
         }
         other => vec![other],
     }
-}
-
-fn log_denied(target: &SyncTarget, denied: &PermissionDenied) {
-    tracing::warn!(target: "agent", error = %denied, "Blocked by access control: {}", describe(target));
-}
-
-fn log_rejected(target: &SyncTarget, reason: &str) {
-    tracing::warn!(target: "agent", error = %reason, "The catalog refused {}", describe(target));
 }

@@ -33,6 +33,7 @@ impl Host {
             update_interval,
             acl_resolver: Arc::default(),
             source: None,
+            conditions: Default::default(),
         };
         let catalog = consensus.catalog().clone();
         let local =

@@ -18,7 +18,7 @@ use crate::{
         cluster_id::CLUSTER_TAG,
         freshness, identity,
         retry_join::RetryJoinTask,
-        revisions,
+        revisions, self_check,
     },
     leader::{self, LeaderContext, reconcile::LocalServer},
     outage::takeover,
@@ -54,6 +54,7 @@ impl Inner {
         self.node.spawn(compare);
         self.node.tasks.spawn(local::run_repair(self.local.clone(), self.leaving.clone()));
         self.node.tasks.spawn(freshness::run(self.clone(), members.clone()));
+        self.node.spawn(self_check::run(self.clone()));
         self.start_secrets_tasks();
         self.retry_joins(members);
     }
@@ -127,8 +128,13 @@ impl Inner {
         let options = &self.node.options;
         let join_targets = self.join_targets();
         if !join_targets.is_empty() {
-            let retry =
-                RetryJoinTask { gossip: self.lan.clone(), port: options.serf_lan_port, join_targets, pool: "LAN" };
+            let retry = RetryJoinTask {
+                gossip: self.lan.clone(),
+                port: options.serf_lan_port,
+                join_targets,
+                pool: "LAN",
+                conditions: None,
+            };
             let inner = self.clone();
             self.node.tasks.spawn(async move {
                 inner.join_or_fail(&retry).await;
@@ -140,7 +146,13 @@ impl Inner {
             && let join_targets = self.join_targets_wan(port)
             && !join_targets.is_empty()
         {
-            let retry = RetryJoinTask { gossip: wan.clone(), port, join_targets, pool: "WAN" };
+            let retry = RetryJoinTask {
+                gossip: wan.clone(),
+                port,
+                join_targets,
+                pool: "WAN",
+                conditions: Some(self.node.conditions.clone()),
+            };
             let inner = self.clone();
             self.node.tasks.spawn(async move { inner.join_or_fail(&retry).await });
         }

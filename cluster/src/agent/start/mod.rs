@@ -155,6 +155,7 @@ async fn load_local(role: &AgentRole) -> Result<Arc<LocalRegistry>, AgentStartEr
         update_interval: options.health.update_interval,
         acl_resolver: node.acl_resolver.clone(),
         source: role.subscription_source(),
+        conditions: node.conditions.clone(),
     };
     let local =
         LocalRegistry::start(local_options, node.catalog.clone(), proposer, &node.tasks, node.stop.clone()).await?;

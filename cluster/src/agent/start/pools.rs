@@ -71,7 +71,10 @@ pub(super) fn start(
     published.send_replace(lan.members());
     let servers = role.client().cloned();
     let on_other_cluster = move || servers.iter().for_each(|servers| servers.begin_history());
-    tasks.spawn_until(stop, cluster_id.run(lan.clone(), consensus, published, on_other_cluster));
+    tasks.spawn_until(
+        stop,
+        cluster_id.run(lan.clone(), consensus, published, node.conditions.clone(), on_other_cluster),
+    );
     (lan, wan, events)
 }
 

@@ -36,6 +36,7 @@ use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_dns_core::client::{DnsClient, DnsTransport};
+use usher_platform::conditions::ConditionKind;
 use usher_platform::optional_call::TCP_NODELAY;
 
 use self::{connection::StreamConnection, tls::TlsHandshaker};
@@ -135,7 +136,13 @@ struct TcpAcceptor {
 
 impl TcpAcceptor {
     async fn accept_connections(self, listener: Arc<TcpListener>, ending: CancellationToken) {
+        let subject = listener.local_addr().map(|address| format!("tcp {address}")).unwrap_or_default();
+        let down = self.state.conditions().guard(ConditionKind::ListenerDown, &subject);
+        let mut has_failed = false;
         while let Some(accepted) = ending.run_until_cancelled(listener.accept()).await {
+            if std::mem::replace(&mut has_failed, accepted.is_err()) {
+                down.set(accepted.as_ref().err().map(|error| format!("{subject}: {error}")));
+            }
             match accepted {
                 Ok((stream, address)) => self.serve_connection(stream, address),
                 Err(error) => {

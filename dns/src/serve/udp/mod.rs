@@ -120,7 +120,7 @@ impl UdpWorker {
             return DatagramBackend::Mmsg;
         }
         if let Err(error) = hickory::run(&self) {
-            self.state.failed_listeners.report("udp", self.address, &error);
+            self.state.report_failed_listener("udp", self.address, &error);
         }
         DatagramBackend::Hickory
     }
@@ -130,7 +130,7 @@ impl Drop for UdpWorker {
     fn drop(&mut self) {
         // The socket stays open, and swallows its share of the queries.
         if std::thread::panicking() {
-            self.state.failed_listeners.report("udp", self.address, &"its thread panicked");
+            self.state.report_failed_listener("udp", self.address, &"its thread panicked");
         }
     }
 }

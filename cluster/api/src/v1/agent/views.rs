@@ -124,11 +124,13 @@ impl Default for EmptyDefinitionView {
 
 /// The protocol versions are those of a member of Consul 1.8.
 pub(super) fn member_view(member: Member) -> AgentMember {
+    // The report of problems has the conditions. A filter on tags should not depend on them.
+    let tags = member.tags.iter().filter(|(key, _)| *key != usher_cluster::agent::CONDITIONS_TAG);
     AgentMember {
         name: member.name.clone(),
         addr: member.address.to_string(),
         port: member.port,
-        tags: member.tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        tags: tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         status: member.status as i64,
         protocol_min: 1,
         protocol_max: 5,

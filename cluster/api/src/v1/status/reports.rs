@@ -11,6 +11,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Serialize;
 use usher_cluster::{agent::Destination, rpc::message::ApiRequest};
+use usher_model::api::StatusReport;
 
 use crate::{
     handler::{
@@ -29,16 +30,19 @@ const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// `GET /v1/status/problems`.
 pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
     let reply = answer(&mut cx, "/v1/status/problems", problems::find_problems).await?;
-    let listeners = problems::failed_listeners(&cx);
-    let is_remote = cx.api.agent.is_remote_datacenter(cx.params.datacenter());
-    if listeners.is_empty() || is_remote || reply.status != StatusCode::OK {
+    if cx.api.agent.is_remote_datacenter(cx.params.datacenter()) || reply.status != StatusCode::OK {
         return Ok(reply);
     }
-    // Only this agent knows of its listeners, whoever has written the report.
+    let conditions = problems::own_conditions(&ClusterFacts::gather(&cx, cx.datacenter()?));
+    if conditions.is_empty() {
+        return Ok(reply);
+    }
+    // Whoever has written the report, only this agent has the details of its conditions.
     let json = reply.body.collect().await.ok_or_else(|| ApiError::internal("the server has sent no report"))?;
     let parsed = serde_json::from_slice(&json);
-    let mut report = parsed.map_err(|error| ApiError::internal(format!("the server's report is invalid: {error}")))?;
-    problems::add_failed_listeners(&mut report, &ClusterFacts::gather(&cx, cx.datacenter()?), &listeners);
+    let mut report: StatusReport =
+        parsed.map_err(|error| ApiError::internal(format!("the server's report is invalid: {error}")))?;
+    problems::merge_conditions(&mut report, conditions);
     Reply::json(&report)
 }
 

@@ -31,9 +31,6 @@ pub trait DnsInspector: Send + Sync {
     /// The secondaries that this server notifies, with each zone that they may transfer.
     fn secondaries(&self) -> Vec<SecondaryStatus>;
 
-    /// Protocol, address and error of each listener that has stopped serving.
-    fn failed_listeners(&self) -> Vec<String>;
-
     /// Responds to a dynamic update that a client agent passes on; `None` if it is none. The client's address is not known
     /// here, so the update has to be signed.
     fn answer_update<'a>(&'a self, packet: &'a [u8]) -> Inspection<'a, Option<Vec<u8>>>;

@@ -4,8 +4,9 @@ api_types! {
     /// `/v1/status/problems`. Counts and lists have only what the caller may read.
     pub struct StatusReport {
         source: StatusSource,
-        /// Whether no problem is critical or a warning.
+        /// Whether the verdict is `healthy`.
         healthy: bool,
+        verdict: StatusVerdict,
         /// The leader's node name, or its address if the caller may not read the node. Empty if none is known.
         leader: String,
         /// Voters of the Raft configuration; 0 if that is not known, as on a client agent.
@@ -123,12 +124,39 @@ impl HealthCounts {
     }
 }
 
+/// The summary of a report in one word.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StatusVerdict {
+    /// No problem is critical or a warning.
+    Healthy,
+    Unhealthy,
+    /// The caller may read too little to tell.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl StatusReport {
+    /// Sets the verdict by the problems. `is_filtered` tells whether the caller may not read everything.
+    pub fn set_verdict(&mut self, is_filtered: bool) {
+        // Each datacenter has a host, and the servers' own service.
+        let is_blind = self.instances.total() == 0 && (self.hosts.total() == 0 || is_filtered);
+        self.verdict = match self.problems.iter().any(|problem| problem.severity != ProblemSeverity::Notice) {
+            true => StatusVerdict::Unhealthy,
+            false if is_blind => StatusVerdict::Unknown,
+            false => StatusVerdict::Healthy,
+        };
+        self.healthy = self.verdict == StatusVerdict::Healthy;
+    }
+}
+
 /// The kinds of problems, in the order in which those of one severity are listed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProblemKind {
-    /// A DNS listener of an agent that took part in the report has stopped serving.
-    FailedListener,
+    /// A fault that agents report of themselves. Its name is the last word of the id.
+    AgentCondition,
     /// The client agent that reports gets no report from a server.
     NoServer,
     NoLeader,
@@ -139,6 +167,8 @@ pub enum ProblemKind {
     FailedHosts,
     /// Client agents gossip, but reach no server.
     CutOffHosts,
+    /// Nodes from a snapshot are in DNS, although their agents have not joined.
+    RestoredHosts,
     /// Servers are alive, but lag behind the leader.
     LaggingServers,
     /// The quorum is lost with the next server.
@@ -148,6 +178,8 @@ pub enum ProblemKind {
     Flapping,
     InvalidDefinition,
     Maintenance,
+    /// Agents have announced their stop, and are within their restart grace.
+    RestartingHosts,
     /// A kind of a later version.
     #[default]
     #[serde(other)]

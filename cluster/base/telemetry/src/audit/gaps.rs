@@ -29,6 +29,8 @@ pub struct AuditGaps {
     /// Changes that have begun and are not recorded yet.
     pub(super) unrecorded: AtomicU64,
     file: Mutex<Option<PathBuf>>,
+    /// The error of each sink whose last write has failed.
+    pub(super) errors: Mutex<BTreeMap<String, String>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -44,6 +46,11 @@ impl AuditGaps {
             let gap = all.entry(sink.to_owned()).or_default();
             (gap.count, gap.at_least) = (gap.count + count, gap.at_least || at_least);
         }
+    }
+
+    /// Name and error of each sink whose last write has failed.
+    pub fn failing_sinks(&self) -> Vec<String> {
+        self.errors.lock().iter().map(|(sink, error)| format!("{sink}: {error}")).collect()
     }
 
     pub(super) fn take(&self, sink: &str) -> Option<AuditGap> {

@@ -250,9 +250,13 @@ impl AuditFile {
         };
         let (name, has_failed) = (&self.name, std::mem::replace(&mut self.fails, written.is_err()));
         match written {
-            Ok(()) if has_failed => tracing::info!(target: "agent", name, "Writing the audit log works again"),
+            Ok(()) if has_failed => {
+                self.gaps.errors.lock().remove(name);
+                tracing::info!(target: "agent", name, "Writing the audit log works again");
+            }
             Ok(()) => {}
             Err(error) => {
+                self.gaps.errors.lock().insert(name.clone(), error.to_string());
                 self.gaps.add(name, gap.unwrap_or_default());
                 self.gaps.add(name, AuditGap { count: lines.len() as u64, at_least: false });
                 if !has_failed {
@@ -264,6 +268,14 @@ impl AuditFile {
                     );
                 }
             }
+        }
+    }
+}
+
+impl Drop for AuditFile {
+    fn drop(&mut self) {
+        if self.fails {
+            self.gaps.errors.lock().remove(&self.name);
         }
     }
 }

@@ -1,0 +1,43 @@
+//! The severity and the words of each kind of condition.
+
+use usher_model::api::ProblemSeverity::{self, Critical, Warning};
+use usher_platform::conditions::ConditionKind;
+
+pub(super) struct ConditionText {
+    pub(super) severity: ProblemSeverity,
+    /// The names of the hosts follow it.
+    pub(super) summary: &'static str,
+    pub(super) advice: &'static str,
+}
+
+pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
+    use ConditionKind::*;
+    let (severity, summary, advice) = match kind {
+        AddressLost => (Critical, "The agent's address is gone", "Restore it, or change bind_addr and advertise_addr."),
+        AddressUnreachable => (Critical, "No member reaches the agent", "Check advertise_addr and the firewall."),
+        AuditLogFailing => (Critical, "Audit events are dropped", "Make the audit log writable."),
+        CertificateInvalid => (Warning, "A certificate has expired or cannot be loaded", "Replace its files."),
+        DiskError => (Critical, "A write to the data directory has failed", "Check the disk and its permissions."),
+        DiskFull => (Critical, "The disk is full", "Free space in the data directory's file system."),
+        DiskHung => (Critical, "The disk does not respond", "Check the disk of the data directory."),
+        DiskSpaceLow => (Warning, "Less than 256 MiB of disk space is free", "Free space, or enlarge the disk."),
+        DnssecUnsigned => (Warning, "DNS answers are not signed", "Check usher dnssec status and the agent's token."),
+        ForeignCluster => (Warning, "Another cluster is among the members", "The log names the steps to take."),
+        ForwardDown => (Critical, "A forwarded port is not open", "Free the port, and run usher reload."),
+        LeaderUnreachable => (Critical, "Requests do not reach the leader", "Check the firewall of the server port."),
+        LeasesHeld => (Critical, "No lease expires, since nearly all renewals have stopped", "Check the network."),
+        ListenerDown => (Critical, "A DNS listener has stopped serving", "Restart the agent."),
+        NotifyFailing => (Warning, "A secondary name server does not accept NOTIFY", "Check that server."),
+        RecursorsUnreachable => (Critical, "No recursor responds", "Check the recursors, and the way to them."),
+        ReloadFailed => (Warning, "The last reload has failed", "Correct the files, and run usher reload."),
+        ReplicationFailing => (Warning, "ACL replication fails", "Check its token and the primary datacenter."),
+        SecretsOutdated => (Critical, "The agent cannot renew its secrets", "Run usher secure check."),
+        SyncRefused => (Critical, "The servers refuse registrations", "Check their tokens, and the agent's own."),
+        TaskEnded => (Critical, "A task has ended with a panic", "Restart the agent, and report the bug."),
+        TokenInvalid => {
+            (Critical, "A token of the agent does not exist", "Set a valid one with usher acl set-agent-token.")
+        }
+        WanJoinFailing => (Warning, "No server of retry_join_wan can be joined", "Check the addresses and port 8302."),
+    };
+    ConditionText { severity, summary, advice }
+}

@@ -1,0 +1,62 @@
+//! The conditions that agents report of themselves: the kinds of all members by gossip, and the details of this agent. Pure.
+
+use usher_cluster::agent::published_conditions;
+use usher_gossip::membership::MemberStatus;
+use usher_model::api::{ProblemKind, ProblemView, StatusReport};
+
+use super::{condition_text::text_of, facts::ClusterFacts, group::ProblemGroups, wording::shortened};
+
+/// Characters of one detail, and details of one kind that a cause has.
+const MAX_DETAIL_CHARS: usize = 300;
+const MAX_DETAILS: usize = 3;
+
+/// Adds the conditions of all members, and those of this agent with their details.
+pub(super) fn examine<'a>(facts: &'a ClusterFacts<'_>, groups: &mut ProblemGroups<'a>) {
+    add_own(facts, groups);
+    for member in facts.members.iter().filter(|member| member.name != facts.node) {
+        let is_running = member.status == MemberStatus::Alive || member.is_unreachable();
+        for kind in published_conditions(member).filter(|_| is_running && facts.may_read_node(&member.name)) {
+            groups
+                .entry(text_of(kind).severity, ProblemKind::AgentCondition, kind.name(), "")
+                .nodes
+                .insert(&member.name);
+        }
+    }
+}
+
+/// The conditions of the agent that has gathered `facts`.
+pub(crate) fn own_conditions(facts: &ClusterFacts<'_>) -> Vec<ProblemView> {
+    let mut groups = ProblemGroups::default();
+    add_own(facts, &mut groups);
+    groups.into_problems(facts, usize::MAX).0
+}
+
+/// Adds these to the report of another agent, which has at most their kinds.
+pub(crate) fn merge_conditions(report: &mut StatusReport, own: Vec<ProblemView>) {
+    for problem in own {
+        match report.problems.iter_mut().find(|known| known.id == problem.id) {
+            Some(known) => known.cause = problem.cause,
+            None => report.problems.push(problem),
+        }
+        report.set_verdict(false);
+    }
+    report.problems.sort_by_key(|problem| (problem.severity, problem.kind));
+}
+
+fn add_own<'a>(facts: &'a ClusterFacts<'_>, groups: &mut ProblemGroups<'a>) {
+    if facts.conditions.is_empty() || !facts.may_read_node(&facts.node) {
+        return;
+    }
+    for same in facts.conditions.chunk_by(|one, other| one.kind == other.kind) {
+        let Some(kind) = same.first().map(|condition| condition.kind) else { continue };
+        let mut details: Vec<String> =
+            same.iter().take(MAX_DETAILS).map(|it| shortened(&it.detail, MAX_DETAIL_CHARS)).collect();
+        details.extend((same.len() > MAX_DETAILS).then(|| format!("and {} more", same.len() - MAX_DETAILS)));
+        // Details name files and services.
+        let cause = if facts.caller.may_read_agent(&facts.node) { details.join("; ") } else { String::new() };
+        groups
+            .entry(text_of(kind).severity, ProblemKind::AgentCondition, kind.name(), &cause)
+            .nodes
+            .insert(&facts.node);
+    }
+}

@@ -1,0 +1,145 @@
+//! Raises the conditions that follow from the state of the agent's parts, and publishes all conditions.
+//!
+//! ```text
+//!   Raft, gossip, tokens, the disk ─► Conditions ◄─ parts that raise their own
+//!                                         ├─► a metric for each kind
+//!                                         └─► a gossip tag with the kinds ─► the servers' report
+//! ```
+//!
+//! Gossip carries them because an agent without a valid token, or without a way to the server port, can send nothing else.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep};
+use usher_catalog::{
+    acl::Secret,
+    authz::{EntryPoint, NeedsSubscription},
+};
+use usher_gossip::membership::Member;
+use usher_platform::{
+    conditions::{ConditionKind, Conditions},
+    datadir::DataDir,
+};
+use usher_raft::Consensus;
+
+use super::Inner;
+use crate::rpc::message::RpcRequest;
+
+/// Gossip tag with the names of the active kinds, separated by commas.
+pub const CONDITIONS_TAG: &str = "conditions";
+/// 1 while a condition of the kind in its label is active, else 0.
+const GAUGE: &str = "usher.condition";
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Shortest time between two changes of the tag, each of which goes to all members.
+const TAG_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval and timeout of a follower's test of its way to the leader.
+const LEADER_TEST_TIME: Duration = Duration::from_secs(4);
+
+/// The kinds of the conditions that a member has published, without those of later versions.
+pub fn published_conditions(member: &Member) -> impl Iterator<Item = ConditionKind> {
+    member.tags.get(CONDITIONS_TAG).unwrap_or_default().split(',').filter_map(ConditionKind::named)
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(agent: Arc<Inner>) {
+    let testing_tokens = async {
+        while agent.node.acl_resolver.settings().enabled {
+            sleep(INTERVAL).await;
+            test_tokens(&agent).await;
+        }
+    };
+    let testing_leader = async {
+        while let Some(consensus) = agent.role.consensus() {
+            sleep(LEADER_TEST_TIME).await;
+            test_leader(&agent, consensus).await;
+        }
+    };
+    tokio::join!(observe_and_publish(&agent), testing_tokens, testing_leader);
+}
+
+async fn observe_and_publish(agent: &Inner) {
+    let gauges: Vec<_> =
+        ConditionKind::ALL.iter().map(|kind| (kind, metrics::gauge!(GAUGE, "kind" => kind.name()))).collect();
+    let mut tagged = BTreeSet::new();
+    let mut next_tag = Instant::now();
+    loop {
+        observe_parts(agent, &agent.node.conditions);
+        let active: BTreeSet<ConditionKind> = agent.node.conditions.active().iter().map(|it| it.kind).collect();
+        gauges.iter().for_each(|(kind, gauge)| gauge.set(u8::from(active.contains(kind))));
+        if active != tagged && Instant::now() >= next_tag {
+            let names: Vec<&str> = active.iter().map(|kind| kind.name()).collect();
+            agent.lan.set_tag(CONDITIONS_TAG, (!names.is_empty()).then(|| names.join(",")));
+            tagged = active;
+            next_tag = Instant::now() + TAG_INTERVAL;
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+fn observe_parts(agent: &Inner, conditions: &Conditions) {
+    let options = &agent.node.options;
+    if let Some(consensus) = agent.role.consensus() {
+        conditions.set(ConditionKind::DiskFull, "raft", consensus.disk_shortage().map(|reason| reason.to_string()));
+        let stalled = consensus.is_disk_stalled().then(|| "a write to the Raft log does not return".to_owned());
+        conditions.set(ConditionKind::DiskHung, "raft", stalled);
+    }
+    let is_space_low = agent.data_dir.lock().as_ref().is_some_and(DataDir::is_space_low);
+    let low_directory = options.data_dir.as_ref().filter(|_| is_space_low).map(|path| path.display().to_string());
+    conditions.set(ConditionKind::DiskSpaceLow, "", low_directory);
+    let is_unreachable = agent.lan.members().named(&options.node_name).is_some_and(|own| own.is_unreachable());
+    let unreachable = is_unreachable.then(|| format!("no probe arrives at {}", options.advertise));
+    conditions.set(ConditionKind::AddressUnreachable, "", unreachable);
+    let problem = agent.node.secrets_problem.lock().clone();
+    conditions.set(ConditionKind::SecretsOutdated, "", Some(problem).filter(|problem| !problem.is_empty()));
+    let replication = agent.acl_replication.get();
+    let is_failing = replication.running && replication.failed > replication.succeeded;
+    conditions.set(ConditionKind::ReplicationFailing, "", is_failing.then_some(replication.error));
+}
+
+/// Looks up the agent's own tokens in a current catalog.
+async fn test_tokens(agent: &Inner) {
+    if agent.node.catalog.doubt().is_some_and(|doubt| doubt.age.is_some()) {
+        return;
+    }
+    let tokens = Arc::clone(&agent.node.acl_resolver.agent_tokens());
+    let own = [
+        ("agent", &tokens.agent),
+        ("default", &tokens.default),
+        ("dns", &tokens.dns),
+        ("config_file_service_registration", &tokens.config_file_registration),
+    ];
+    let of_clients = tokens.dns_clients.iter().map(|(_, secret)| ("dns_clients", secret));
+    let mut invalid = BTreeSet::new();
+    for (name, secret) in own.into_iter().chain(of_clients) {
+        if !secret.is_empty() && is_unknown(agent, secret).await {
+            invalid.insert(name);
+        }
+    }
+    let detail = (!invalid.is_empty()).then(|| format!("acl.tokens: {}", Vec::from_iter(invalid).join(", ")));
+    agent.node.conditions.set(ConditionKind::TokenInvalid, "", detail);
+}
+
+/// Whether the servers are known not to have the token. One that is not held here is subscribed to for the next test.
+async fn is_unknown(agent: &Inner, secret: &Secret) -> bool {
+    let resolved = agent.node.acl_resolver.resolve_token(&agent.node.catalog.load(), secret.reveal(), EntryPoint::Http);
+    match (resolved, agent.role.subscription_source()) {
+        (Ok(authorizer), _) => authorizer.require_known_token().is_err(),
+        (Err(NeedsSubscription(key)), Some(source)) => {
+            let _without_servers = source.subscribe(key).await;
+            false
+        }
+        (Err(_), None) => false,
+    }
+}
+
+/// A follower may get the log, and yet be unable to forward requests.
+async fn test_leader(agent: &Inner, consensus: &Consensus) {
+    let mut failure = None;
+    if let Some((_, leader)) = consensus.leader().filter(|(id, _)| *id != consensus.raft_id()) {
+        let response = agent.node.connections.call_aside(leader, &RpcRequest::Identify, LEADER_TEST_TIME).await;
+        let is_still_leader = consensus.leader().is_some_and(|(_, address)| address == leader);
+        failure = response.err().filter(|error| error.is_unanswered() && is_still_leader);
+    }
+    agent.node.conditions.set(ConditionKind::LeaderUnreachable, "", failure.map(|error| error.to_string()));
+}
