@@ -35,6 +35,10 @@ impl Gossip {
     /// Announces that this member stops without leaving. It counts as restarting for `grace` after it has failed.
     pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            #[cfg(feature = "simulation")]
+            if usher_platform::simulation::Bug::UnannouncedStops.is_reintroduced() {
+                return;
+            }
             self.set_tag(STOPPING, Some(duration::format(grace)));
             let (sender, request) = oneshot::channel();
             self.command(DriverCommand::SpreadOwnRecord(sender)).await;
@@ -50,7 +54,7 @@ impl Gossip {
                     pool_log!(self.shared.pool, debug, "announcing the stop to {address}: {error}");
                 }
             };
-            let notifications: Vec<_> = witnesses.into_iter().map(|member| notify(member)).collect();
+            let notifications: Vec<_> = witnesses.into_iter().map(&notify).collect();
             join_all(notifications).await;
         })
     }

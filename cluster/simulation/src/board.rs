@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use usher_catalog::CatalogState;
 use usher_cluster::agent::Agent;
 use usher_gossip::{Gossip, membership::Member};
 use usher_tests::linearizability::{CallHistory, CallResult, RegisterKey, RegisterOperation, RegisterValue};
@@ -53,6 +54,8 @@ struct BoardState {
     renewals: Cell<Option<u32>>,
     /// Whether the gossip key is being replaced.
     is_rotating: Cell<bool>,
+    /// The catalog that an operator has saved.
+    snapshot: RefCell<Option<CatalogState>>,
     /// Agents that ended by themselves, with the reason.
     ended: RefCell<Vec<(Host, String)>>,
 }
@@ -64,6 +67,10 @@ pub(super) enum HostCommand {
     Jump(Duration),
     /// Its agent leaves the cluster and stops.
     Leave,
+    /// Its agent stops without leaving.
+    Stop,
+    /// Its agent restores [`SimulationBoard::snapshot`].
+    Restore,
     /// Its agent writes and reads every register.
     Probe,
     /// Its agent creates a session and a leased instance, and renews them.
@@ -274,6 +281,15 @@ impl SimulationBoard {
     /// The entries of shared names that must exist, and those that must not.
     pub(super) fn shared_entries(&self) -> (BTreeSet<SharedEntry>, BTreeSet<SharedEntry>) {
         (self.0.kept.borrow().clone(), self.0.removed.borrow().clone())
+    }
+
+    pub(super) fn save_snapshot(&self, state: CatalogState) {
+        self.0.snapshot.replace(Some(state));
+    }
+
+    /// The catalog that an operator has saved.
+    pub(super) fn snapshot(&self) -> CatalogState {
+        self.0.snapshot.borrow().clone().unwrap()
     }
 
     pub(super) fn target(&self) -> Option<Host> {

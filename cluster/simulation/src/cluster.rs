@@ -388,11 +388,12 @@ impl ClusterSimulation {
                 others.iter().for_each(|other| self.sim.partition(self.address(host), self.address(*other)));
                 self.crash(host);
             }
-            Fault::Leave(host) => {
+            Fault::Leave(host) | Fault::Stop(host) => {
                 if !self.is_down(host) && !self.leaving.contains(&host) {
                     self.leaving.push(host);
                     self.shared.agent_gone(host);
-                    self.shared.send_command(host, HostCommand::Leave);
+                    let leaves = planned.fault == Fault::Leave(host);
+                    self.shared.send_command(host, if leaves { HostCommand::Leave } else { HostCommand::Stop });
                 }
             }
             Fault::SlowDisk(host, longest) => self.disks[host].set_sync_time(longest / 4, longest),
@@ -407,7 +408,8 @@ impl ClusterSimulation {
             Fault::Exchange => self.exchange_addresses(),
             Fault::ForgetGuard(host, guard) => self.forget_guard(host, guard),
             Fault::Maintenance(host) => self.shared.send_command(host, HostCommand::Maintenance(true)),
-            Fault::Split(_) | Fault::OneWay(..) | Fault::Firewall(..) | Fault::Loss(_) | Fault::Delay(_) => {}
+            Fault::Split(_) | Fault::OneWay(..) | Fault::Firewall(..) | Fault::Reject(..) => {}
+            Fault::Loss(_) | Fault::Delay(_) => {}
         }
     }
 
@@ -422,7 +424,7 @@ impl ClusterSimulation {
             Fault::Recover | Fault::Renumber | Fault::Exchange => self.start_servers(),
             Fault::SetBack(host) => self.set_back(host),
             Fault::Disk(host, _) => self.disks[host].set_health(DiskHealth::Good),
-            Fault::Leave(host) if self.leaving.contains(&host) => {
+            Fault::Leave(host) | Fault::Stop(host) if self.leaving.contains(&host) => {
                 self.crash(host);
                 self.restart(host);
             }
@@ -556,8 +558,12 @@ impl ClusterSimulation {
     }
 
     fn drop_rules(&self, fault: &Fault) -> Vec<DropRule> {
-        let Fault::Firewall(senders, receivers, port) = fault else { return Vec::new() };
-        let rule = |from: Host, to: Host| DropRule { from: self.address(from), to: self.address(to), port: *port };
+        let (senders, receivers, port, rejects) = match fault {
+            Fault::Firewall(senders, receivers, port) => (senders, receivers, *port, false),
+            Fault::Reject(senders, receivers) => (senders, receivers, None, true),
+            _ => return Vec::new(),
+        };
+        let rule = |from: Host, to: Host| DropRule { from: self.address(from), to: self.address(to), port, rejects };
         let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (*from, *to)));
         pairs.filter(|(from, to)| from != to).map(|(from, to)| rule(from, to)).collect()
     }

@@ -24,12 +24,16 @@ pub(super) enum Fault {
     PowerLoss(Host),
     /// The agent leaves the cluster and stops. It restarts at the fault's end.
     Leave(Host),
+    /// The agent stops without leaving, as on SIGTERM. It restarts at the fault's end.
+    Stop(Host),
     /// Network partition between these hosts and the others. Streams continue afterwards.
     Split(Vec<Host>),
     /// Partition in one direction only. Bytes sent in the meantime are lost, and with them their streams.
     OneWay(Host, Host),
     /// A firewall drops the packets from the first hosts to the second: those of one port, or all.
     Firewall(Vec<Host>, Vec<Host>, Option<u16>),
+    /// A firewall rejects all packets from the first hosts to the second.
+    Reject(Vec<Host>, Vec<Host>),
     /// The service of the host's agent is in maintenance.
     Maintenance(Host),
     /// Share of datagrams lost.
@@ -72,7 +76,7 @@ impl Fault {
     /// Whether it justifies that members are declared failed.
     pub(super) fn may_look_like_death(&self) -> bool {
         match self {
-            Self::Kill(_) | Self::PowerLoss(_) | Self::Leave(_) => true,
+            Self::Kill(_) | Self::PowerLoss(_) | Self::Leave(_) | Self::Stop(_) | Self::Reject(..) => true,
             Self::Split(_) | Self::OneWay(..) | Self::Firewall(..) | Self::ClockJump(..) => true,
             Self::Wipe(..) | Self::Clone(..) | Self::Recover | Self::Disk(_, DiskHealth::Failing) => true,
             Self::SetBack(_) | Self::Move(_) | Self::Renumber | Self::Exchange | Self::ForgetGuard(..) => true,
@@ -136,6 +140,7 @@ impl PlannedFault {
             Fault::Kill(host)
             | Fault::PowerLoss(host)
             | Fault::Leave(host)
+            | Fault::Stop(host)
             | Fault::OneWay(host, _)
             | Fault::SlowDisk(host, _)
             | Fault::ClockJump(host, _)
@@ -147,7 +152,7 @@ impl PlannedFault {
             | Fault::ForgetGuard(host, _) => *host = leader,
             Fault::Split(part) => *part = vec![leader],
             Fault::Loss(_) | Fault::Delay(_) | Fault::Recover | Fault::Renumber | Fault::Exchange => {}
-            Fault::Firewall(..) | Fault::Maintenance(_) => {}
+            Fault::Firewall(..) | Fault::Reject(..) | Fault::Maintenance(_) => {}
         }
     }
 }

@@ -25,7 +25,7 @@ use super::{
     closed_cluster::{self, MANAGEMENT},
     cluster::{address, both_addresses, folder, name, own_service},
     faults::{FaultIntensity, Host},
-    key_holder, renewals, replacement, workload,
+    key_holder, renewals, replacement, routine, workload,
 };
 
 /// Options for the next start of each host's agent. An address belongs to the host whose options have it.
@@ -107,6 +107,14 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup:
                 agent.shutdown().await;
                 shared.note(format_args!("host {host} has left"));
                 return Ok(());
+            }
+            Some(HostCommand::Stop) => {
+                agent.shutdown().await;
+                shared.note(format_args!("host {host} has stopped"));
+                return Ok(());
+            }
+            Some(HostCommand::Restore) => {
+                drop(tokio::task::spawn_local(routine::restore(shared.clone(), agent.clone())))
             }
             Some(HostCommand::Probe) => {
                 let (shared, agent) = (shared.clone(), agent.clone());

@@ -17,6 +17,7 @@
 //!   updates and Eureka's clients make them, and what lasts only while it is renewed. `replacement`: crashes within
 //!   a registration.
 //! - `outages`: a run in which hosts lose their servers, and have to go on answering.
+//! - `routine`: a run with restarts, scale-ins, new addresses and restores, also during an outage.
 //! - `secrets`: a run with tickets, rotations, revocations and restores.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
@@ -46,6 +47,7 @@ mod operators;
 mod outages;
 mod renewals;
 mod replacement;
+mod routine;
 mod run;
 mod secrets;
 mod shared_names;

@@ -81,7 +81,7 @@ impl ClusterSimulation {
     }
 
     /// Runs until every agent has answered every service for a while.
-    fn until_all_answer(&mut self, availability: &mut AvailabilityCheck) -> Result<(), Violated> {
+    pub(super) fn until_all_answer(&mut self, availability: &mut AvailabilityCheck) -> Result<(), Violated> {
         let began = self.sim.elapsed();
         let mut last_gap = began;
         while self.sim.elapsed() < last_gap + CALM {
@@ -98,7 +98,7 @@ impl ClusterSimulation {
     }
 
     /// Runs one tick. Returns whether the agents were asked in it.
-    fn step_and_ask(&mut self, availability: &mut AvailabilityCheck) -> Result<bool, Violated> {
+    pub(super) fn step_and_ask(&mut self, availability: &mut AvailabilityCheck) -> Result<bool, Violated> {
         self.step()?;
         let is_due = self.sim.elapsed().as_millis().is_multiple_of(100);
         if is_due {

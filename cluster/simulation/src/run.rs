@@ -15,7 +15,7 @@ use usher_platform::simulation::Bug;
 use crate::{
     ClusterSetup,
     cluster::{self, SimulationReport},
-    datacenters, entropy, log, outages, secrets, time,
+    datacenters, entropy, log, outages, routine, secrets, time,
 };
 
 /// Lines of the trace in the report of a violation.
@@ -33,6 +33,8 @@ pub enum Scenario {
     Cluster,
     /// One cluster whose hosts lose their servers.
     Outages,
+    /// One cluster whose hosts are restarted, replaced and moved.
+    Routine,
     /// Several datacenters.
     Datacenters,
     /// One secured cluster whose secrets change.
@@ -88,6 +90,7 @@ impl SimulationRun {
             match self.scenario {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed))),
+                Scenario::Routine => self.judge(routine::run(&ClusterSetup::for_outages(seed))),
                 Scenario::Datacenters => datacenters::run(seed),
                 Scenario::Secrets => secrets::run(seed),
             }

@@ -22,6 +22,8 @@ const CLUSTER_SEEDS: Range<u64> = 0..8;
 const DATACENTER_SEEDS: Range<u64> = 3..6;
 const SECRETS_SEEDS: Range<u64> = 0..4;
 const OUTAGE_SEEDS: Range<u64> = 0..4;
+/// One for each operation.
+const ROUTINE_SEEDS: Range<u64> = 0..6;
 /// Seeds of which one must find a reintroduced bug. Few bugs need more than three.
 const FINDERS: Range<u64> = 0..40;
 /// Variable with the arguments of the simulation that a child process runs, one on each line.
@@ -67,6 +69,23 @@ fn no_outage_takes_a_working_service_away() {
 }
 
 #[test]
+fn routine_operations_never_make_dns_wrong_in_silence() {
+    first_seed_passes(Scenario::Routine, ROUTINE_SEEDS);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_scale_in_that_looks_like_a_cut_is_found() {
+    finds_by(Scenario::Routine, Bug::UnannouncedStops, &["hold-back: "]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_firewall_that_empties_dns_is_found() {
+    finds_by(Scenario::Routine, Bug::RefusalsAreBelieved, &["availability: ", "denies the working"]);
+}
+
+#[test]
 fn no_secret_comes_back_and_no_host_is_locked_out() {
     first_seed_passes(Scenario::Secrets, SECRETS_SEEDS);
 }
@@ -90,6 +109,7 @@ fn further_seeds_pass() {
         (Scenario::Cluster, CLUSTER_SEEDS),
         (Scenario::Datacenters, DATACENTER_SEEDS),
         (Scenario::Outages, OUTAGE_SEEDS),
+        (Scenario::Routine, ROUTINE_SEEDS),
         (Scenario::Secrets, SECRETS_SEEDS),
     ] {
         all_pass(seeds.start + 1..seeds.end, |seed| SimulationRun::new(scenario, seed));

@@ -44,6 +44,10 @@ impl HoldBackOptions {
 /// Whether a member that gossip lists as failed is gone, for an observer that `doubts_itself` or not. The leader and client
 /// agents judge alike.
 pub(crate) fn is_gone(member: &Member, probe: Option<ProbeResult>, doubts_itself: bool) -> bool {
+    #[cfg(feature = "simulation")]
+    if usher_platform::simulation::Bug::RefusalsAreBelieved.is_reintroduced() && probe == Some(ProbeResult::Refused) {
+        return true;
+    }
     match probe {
         _ if member.is_restarting() => false,
         Some(ProbeResult::Answered) => false,

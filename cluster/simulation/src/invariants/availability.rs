@@ -33,7 +33,7 @@ pub(crate) struct OutageVictims {
 
 /// The response of DNS for the service of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum InstanceAnswer {
+pub(super) enum InstanceAnswer {
     Returned,
     /// NXDOMAIN.
     Denied,
@@ -107,11 +107,11 @@ impl AvailabilityCheck {
     }
 }
 
-fn answer(agent: &Agent, host: Host) -> InstanceAnswer {
+pub(super) fn answer(agent: &Agent, host: Host) -> InstanceAnswer {
     let (state, service) = (agent.catalog().known(Duration::MAX).state, own_service(&name(host)));
     match state.service_entry(&service) {
         Some(entry) if !entry.non_critical().is_empty() => InstanceAnswer::Returned,
-        _ if state.is_service_loaded(&service) => InstanceAnswer::Denied,
+        _ if state.is_service_loaded(&service) && !state.may_lack_instances(&service) => InstanceAnswer::Denied,
         _ => InstanceAnswer::Unknown,
     }
 }

@@ -7,6 +7,7 @@ pub(super) mod availability;
 pub(super) mod closed;
 pub(super) mod completeness;
 pub(super) mod convergence;
+pub(super) mod explained;
 pub(super) mod false_death;
 pub(super) mod linearizable;
 pub(super) mod log_matching;

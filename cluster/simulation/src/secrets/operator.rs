@@ -1,13 +1,12 @@
 //! An operator's actions in a secured cluster, at one of its servers.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, time::Duration};
 
 use rand::seq::IteratorRandom as _;
 use usher_catalog::{
     acl::{AclChange, AclToken, Secret, ServiceIdentity},
     authz::EntryPoint,
     command::Command,
-    restore::{RestoreStep, SnapshotPiece},
 };
 use usher_cluster::{
     agent::{Agent, RotationError},
@@ -177,14 +176,7 @@ async fn restore(server: Host, agent: &Agent) -> ActionResult {
     let Some(former) = board(|board| board.snapshots.iter().choose(&mut rand::rng()).cloned()) else {
         return Ok(false);
     };
-    let (restore, index) = (Uuid::new_v4(), former.client_index());
-    let piece = Arc::new(SnapshotPiece::pack(former.records().collect())?);
-    let checksum = piece.extend_checksum(0);
-    for step in [
-        RestoreStep::Begin { restore },
-        RestoreStep::Piece { restore, number: 0, piece },
-        RestoreStep::Finish { restore, pieces: 1, checksum, index, keeps_members: false, wants_notes: true },
-    ] {
+    for step in crate::routine::restore_steps(&former)? {
         write(server, agent, Command::Restore(step)).await?;
     }
     Ok(true)

@@ -58,6 +58,9 @@ pub async fn listen_udp(address: SocketAddr) -> io::Result<UdpSocket> {
 pub async fn connect_from(source: IpAddr, address: SocketAddr) -> io::Result<TcpStream> {
     #[cfg(feature = "simulation")]
     if crate::simulation::is_running() {
+        if crate::simulation::packet_loss::is_rejected(source, address) {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         while crate::simulation::packet_loss::is_handshake_dropped(source, address) {
             // As TCP repeats its first packet.
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;

@@ -79,6 +79,10 @@ bugs! {
     CopyIsForgotten,
     /// An old copy of the catalog counts more than the agent's own checks and gossip.
     OldCopyIsTrusted,
+    /// An agent stops without announcing it.
+    UnannouncedStops,
+    /// A refused connection proves that an agent is gone.
+    RefusalsAreBelieved,
 }
 
 impl Bug {

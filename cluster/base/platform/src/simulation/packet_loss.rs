@@ -11,13 +11,15 @@ use std::{
 /// Bytes sent, by sender, second byte of the receiver's IPv4 address, and whether over TCP.
 pub type Sent = HashMap<(IpAddr, u8, bool), u64>;
 
-/// A rule of a firewall: it drops packets without a word.
+/// A rule of a firewall: it drops packets.
 #[derive(Clone, Copy, Debug)]
 pub struct DropRule {
     pub from: IpAddr,
     pub to: IpAddr,
     /// The port at either end; `None` for all.
     pub port: Option<u16>,
+    /// Whether it refuses new connections, instead of ignoring them.
+    pub rejects: bool,
 }
 
 thread_local! {
@@ -67,6 +69,11 @@ pub(crate) fn is_handshake_dropped(from: IpAddr, to: SocketAddr) -> bool {
     is_dropped(from, to) || is_dropped(to, from)
 }
 
+/// Whether a firewall refuses a connection.
+pub(crate) fn is_rejected(from: IpAddr, to: SocketAddr) -> bool {
+    RULES.with_borrow(|rules| rules.iter().any(|rule| rule.rejects && rule.matches(SocketAddr::new(from, 0), to)))
+}
+
 /// Whether bytes written to a stream are dropped. A stream that has lost some is reset once the firewall is open.
 pub(super) fn are_bytes_dropped(from: SocketAddr, to: SocketAddr) -> io::Result<bool> {
     BROKEN.with_borrow_mut(|broken| {
@@ -79,6 +86,13 @@ pub(super) fn are_bytes_dropped(from: SocketAddr, to: SocketAddr) -> io::Result<
 }
 
 fn is_dropped(from: SocketAddr, to: SocketAddr) -> bool {
-    let has_port = |rule: &DropRule| rule.port.is_none_or(|port| port == from.port() || port == to.port());
-    RULES.with_borrow(|rules| rules.iter().any(|rule| rule.from == from.ip() && rule.to == to.ip() && has_port(rule)))
+    RULES.with_borrow(|rules| rules.iter().any(|rule| rule.matches(from, to)))
+}
+
+impl DropRule {
+    fn matches(&self, from: SocketAddr, to: SocketAddr) -> bool {
+        self.from == from.ip()
+            && self.to == to.ip()
+            && self.port.is_none_or(|port| port == from.port() || port == to.port())
+    }
 }
