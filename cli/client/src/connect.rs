@@ -6,7 +6,7 @@ use rustls::{CertificateError, ClientConfig, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use usher_net::error_text::handshake_error;
-use usher_platform::net::{ClientTcpStream, connect_tcp};
+use usher_platform::net::{ClientStream, ClientTcpStream, connect_tcp, local};
 
 use super::{address::ApiAddress, error::ClientError};
 
@@ -37,7 +37,7 @@ impl Connector {
         let unreachable = |source| ClientError::Unreachable { address: self.address.to_string(), source };
         match &self.address {
             ApiAddress::Unix(path) => {
-                Ok(Box::new(usher_platform::net::local::connect(path).await.map_err(unreachable)?))
+                Ok(Box::new(ClientStream::from(local::connect(path).await.map_err(unreachable)?)))
             }
             ApiAddress::Tcp { host, port, .. } => {
                 let stream = connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;

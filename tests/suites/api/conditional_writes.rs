@@ -12,6 +12,7 @@ use hickory_proto::{
     rr::{DNSClass, RData, Record, RecordType, rdata::TXT},
 };
 use serde_json::{Value, json};
+use socket2::{Domain, Socket, Type};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     cluster::TestCluster,
@@ -41,7 +42,14 @@ fn update(server: SocketAddr, changes: Vec<Record>) -> String {
     let mut message = Message::new(7, MessageType::Query, OpCode::Update);
     message.add_query(Query::query(dns::parse_name("consul.").unwrap(), RecordType::SOA));
     message.authorities = changes;
-    let reply = dns::exchange_at(server, &message.to_vec().unwrap(), true, dns::TIMEOUT * 2).unwrap();
+    // Records belong to their client, and gVisor would select another source address for each server.
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    socket.connect(&server.into()).unwrap();
+    socket.set_read_timeout(Some(dns::TIMEOUT * 2)).unwrap();
+    let mut stream = socket.into();
+    dns::send_framed(&mut stream, &message.to_vec().unwrap()).unwrap();
+    let reply = dns::read_framed(&mut stream).unwrap();
     dns::code_text(dns::parse(&reply).unwrap().metadata.response_code)
 }
 

@@ -18,6 +18,7 @@ use usher_tests::{
 use super::{HeldConnection, forwarding, hold, listen, register};
 
 #[test]
+#[ignore = "needs TCP urgent data, which gVisor lacks"]
 fn bytes_behind_an_urgent_one_arrive() {
     let (port, (listener, instance)) = (free_port(), listen());
     let mut agent = forwarding(port).start();
@@ -40,6 +41,7 @@ fn bytes_behind_an_urgent_one_arrive() {
 }
 
 #[test]
+#[ignore = "needs SO_LINGER, which gVisor lacks"]
 fn a_reset_by_the_instance_is_passed_on_although_a_write_finds_it() {
     let (port, (listener, instance)) = (free_port(), listen());
     let mut agent = forwarding(port).start();
@@ -63,6 +65,7 @@ fn a_reset_by_the_instance_is_passed_on_although_a_write_finds_it() {
 }
 
 #[test]
+#[ignore = "needs SO_LINGER, which gVisor lacks"]
 fn both_ends_are_reset_if_the_agent_is_killed() {
     let (port, (listener, instance)) = (free_port(), listen());
     let mut agent = forwarding(port).start();

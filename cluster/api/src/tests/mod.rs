@@ -170,7 +170,13 @@ async fn over_the_network_and_over_a_unix_socket() {
     let path = directory.path().join("http.sock");
     let server = start_server(Options::default(), Some(&path)).await;
     let tcp = server.ask("GET", "/v1/status/leader", "").await;
-    let unix = ask(local::connect(&path).await.unwrap(), "GET", "/v1/status/leader", "").await;
+    let unix = ask(
+        usher_platform::net::ClientStream::from(local::connect(&path).await.unwrap()),
+        "GET",
+        "/v1/status/leader",
+        "",
+    )
+    .await;
     assert_eq!((tcp.status, tcp.header("Content-Type")), (200, "application/json"));
     assert_eq!(tcp.json(), unix.json());
     assert!(!tcp.json().as_str().unwrap().is_empty());

@@ -16,7 +16,7 @@ use usher_net::{
     http::{ResponseBody, exchange},
 };
 use usher_platform::net::{
-    ClientTcpStream,
+    ClientStream, ClientTcpStream,
     local::{self, LocalStream},
 };
 
@@ -136,11 +136,14 @@ impl DockerEngine {
         Ok((status.as_u16(), answer))
     }
 
-    async fn connect(&self, limit: TimeLimit) -> Result<Either<LocalStream, ClientTcpStream>, EngineError> {
+    async fn connect(
+        &self,
+        limit: TimeLimit,
+    ) -> Result<Either<ClientStream<LocalStream>, ClientTcpStream>, EngineError> {
         match self {
             Self::Tcp(address) => Ok(Either::Right(address.connect(limit).await?)),
             Self::Unix(path) => {
-                let connected = local::connect(Path::new(&**path)).await;
+                let connected = local::connect(Path::new(&**path)).await.map(ClientStream::from);
                 connected.map(Either::Left).map_err(|source| EngineError::Connect { path: path.to_string(), source })
             }
         }

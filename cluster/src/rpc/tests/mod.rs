@@ -541,6 +541,21 @@ async fn a_caller_that_does_not_read_is_not_read_from() {
     served.stop().await;
 }
 
+#[tokio::test]
+async fn a_call_ends_when_its_server_is_replaced() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut open = None;
+    let received = std::pin::pin!(async {
+        let stream = open.insert(listener.accept().await.unwrap().0);
+        handshake::receive(stream).await.unwrap().unwrap();
+        handshake::accept(stream).await.unwrap();
+        stream.read_u8().await.unwrap();
+    });
+    let answer = ServerConnections::default().call_until(address, &RpcRequest::Identify, DEADLINE, received).await;
+    assert!(matches!(&answer, Err(ClusterError::Lost(text)) if text.ends_with("has taken its place")), "{answer:?}");
+}
+
 /// The server sends nothing, and the link ends by itself.
 #[tokio::test]
 async fn a_server_without_a_sign_of_life_is_given_up() {

@@ -60,6 +60,7 @@ fn an_instance_that_refuses_gets_neither_the_header_nor_early_bytes() {
 }
 
 #[test]
+#[ignore = "needs the timers in /proc/net/tcp, which gVisor lacks"]
 #[cfg(target_os = "linux")]
 fn a_connection_that_lasts_gets_keepalive_to_its_instance() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,84 +1,17 @@
 //! TCP connections to servers that may be on this host.
 
-use std::{
-    io::{self, IoSlice},
-    net::SocketAddr,
-    pin::Pin,
-    task::{Context, Poll, ready},
-};
+use std::{io, net::SocketAddr};
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host},
-};
+use tokio::net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host};
 
-/// A connection to a server, which is read until the system has no more bytes.
-///
-/// Tokio stops after a read that does not fill the buffer, and relies on `EPOLLRDHUP` for an EOF that came with those bytes.
-/// gVisor does not report that event, so a response that ends with its connection would never end.
-#[derive(Debug)]
-pub struct ClientTcpStream(TcpStream);
-
-impl ClientTcpStream {
-    pub fn socket(&self) -> &TcpStream {
-        &self.0
-    }
-
-    pub fn into_socket(self) -> TcpStream {
-        self.0
-    }
-}
-
-impl From<TcpStream> for ClientTcpStream {
-    fn from(socket: TcpStream) -> Self {
-        Self(socket)
-    }
-}
-
-impl AsyncRead for ClientTcpStream {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        loop {
-            ready!(self.0.poll_read_ready(context))?;
-            match self.0.try_read_buf(buffer) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                result => return Poll::Ready(result.map(drop)),
-            }
-        }
-    }
-}
-
-impl AsyncWrite for ClientTcpStream {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
-    }
-}
+use super::ClientTcpStream;
 
 /// Connects to the first address of `target` that accepts. A closed port on loopback is refused at once.
 pub async fn connect_tcp(target: impl ToSocketAddrs) -> io::Result<ClientTcpStream> {
     let mut last_error = None;
     for address in lookup_host(target).await? {
         match connect_to(address).await {
-            Ok(stream) => return Ok(ClientTcpStream(stream)),
+            Ok(stream) => return Ok(stream.into()),
             Err(error) => last_error = Some(error),
         }
     }

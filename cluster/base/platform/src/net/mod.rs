@@ -2,6 +2,7 @@
 //! host's interfaces.
 
 mod between_agents;
+mod client_stream;
 mod connect;
 mod datagrams;
 #[cfg(any(target_os = "linux", target_vendor = "apple"))]
@@ -42,7 +43,8 @@ use self::unix as system;
 use self::windows as system;
 pub use self::{
     between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp},
-    connect::{ClientTcpStream, connect_tcp},
+    client_stream::{ClientStream, ClientTcpStream},
+    connect::connect_tcp,
     datagrams::{allow_large_datagrams, receive_datagram},
     interface::{HostInterface, InterfaceFlags},
     linger::{reset_accepted_on_close, reset_on_close},

@@ -246,9 +246,9 @@ mod tests {
         assert_eq!((stream.local_addr()?.ip(), stream.peer_addr()?), (own.ip(), port));
         let (mut reader, mut writer) = tokio::io::split(stream);
         writer.write_all(b"over").await?;
-        let mut received = Vec::new();
-        reader.read_to_end(&mut received).await?;
-        assert_eq!(received, b"over");
+        let mut received = [0; 4];
+        reader.read_exact(&mut received).await?;
+        assert_eq!((&received, reader.read(&mut [0]).await?), (b"over", 0));
         echo.await??;
 
         let (one, other) = (UdpSocket::bind(own).await?, UdpSocket::bind(own).await?);
