@@ -47,7 +47,8 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
         for zone in state.transferable_zones().iter() {
             let Some(version) = state.zone_version(&zone.origin) else { continue };
             let serial = version.serial();
-            if accepted_serials.get(&zone.origin) != Some(&serial) {
+            let was_notified = accepted_serials.get(&zone.origin) == Some(&serial);
+            if !was_notified {
                 if let Err(error) = notify(server, &state, &zone.origin, version.soa()).await {
                     reason = Some(error.to_string());
                     continue;
@@ -57,7 +58,12 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
                 accepted.set(f64::from(serial));
                 accepted_serials.insert(zone.origin.clone(), serial);
             }
-            is_behind |= !has_version(read_serial(server, &state, &zone.origin).await, serial);
+            let copied = read_serial(server, &state, &zone.origin).await;
+            is_behind |= !has_version(copied, serial);
+            if was_notified && copied.is_some() && !has_version(copied, serial) {
+                // Its refresh may have failed. BIND then waits for minutes, unless it gets another NOTIFY.
+                accepted_serials.remove(&zone.origin);
+            }
         }
         state.report_secondaries();
         failing.set(reason.as_ref().map(|reason| format!("{server}: {reason}")));

@@ -1,7 +1,9 @@
 //! Zone transfers: the records of the zone, and notification of secondaries.
 
 use std::{
+    collections::HashSet,
     net::{Ipv4Addr, SocketAddr, UdpSocket},
+    sync::mpsc,
     time::Duration,
 };
 
@@ -187,7 +189,8 @@ fn a_secondary_that_was_away_is_notified() {
 }
 
 /// Answers NOTIFY, and queries for the SOA record of its copy, which has the serial of the first NOTIFY for ever.
-fn secondary_that_stays_behind(socket: &UdpSocket) {
+/// Calls `on_notify` with the serial of each NOTIFY.
+fn secondary_that_stays_behind(socket: &UdpSocket, on_notify: impl Fn(u32)) {
     let (mut message, mut copy) = ([0; 512], Vec::new());
     while let Ok((length, from)) = socket.recv_from(&mut message) {
         let request = &mut message[..length];
@@ -197,11 +200,29 @@ fn secondary_that_stays_behind(socket: &UdpSocket) {
             copy = request.to_vec();
             copy[2] = 0x84;
         }
-        if !is_notify {
+        if is_notify {
+            on_notify(u32::from_be_bytes(request[length - 20..length - 16].try_into().unwrap()));
+        } else {
             copy[..2].copy_from_slice(&request[..2]);
         }
         socket.send_to(if is_notify { request } else { &copy }, from).unwrap();
     }
+}
+
+#[test]
+fn a_secondary_that_accepts_a_notify_and_stays_behind_is_notified_again() {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    let agent = primary(json!({"dns_config": {"notify": [socket.local_addr().unwrap().to_string()]}}));
+    let (notified, serials) = mpsc::channel();
+    std::thread::spawn(move || secondary_that_stays_behind(&socket, |serial| notified.send(serial).unwrap_or(())));
+    let first = eventually("the first NOTIFY", || serials.try_recv());
+    register(&agent, "n1", "10.0.0.1", &json!({"Service": "web", "Port": 80}));
+    let mut seen = HashSet::new();
+    eventually("a second NOTIFY of one version", || {
+        let is_repeated = serials.try_iter().any(|serial| serial != first && !seen.insert(serial));
+        if is_repeated { Ok(()) } else { Err(format!("{seen:?}")) }
+    });
 }
 
 #[test]
@@ -210,7 +231,7 @@ fn the_command_shows_what_secondaries_have() {
     socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let (address, away) = (socket.local_addr().unwrap().to_string(), format!("127.0.0.1:{}", free_port()));
     let agent = primary(json!({"dns_config": {"notify": [address, away]}}));
-    std::thread::spawn(move || secondary_that_stays_behind(&socket));
+    std::thread::spawn(move || secondary_that_stays_behind(&socket, |_| ()));
     let secondaries = |is_wanted: &dyn Fn(&Value, &Value) -> bool| {
         eventually("the secondaries", || {
             let shown: Value = serde_json::from_slice(&agent.cli(&["dns", "secondaries", "-format=json"]).stdout)
