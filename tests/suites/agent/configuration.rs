@@ -288,3 +288,23 @@ fn a_server_that_founds_nothing_says_so() {
     );
     agent.wait_for_output("-bootstrap-expect=N");
 }
+
+#[test]
+#[ignore = "needs root, ip and unshare"]
+fn an_agent_waits_for_an_address_and_follows_it() {
+    let script = ADVERTISED.to_owned()
+        + "
+    ip link add eth0 type veth peer name docker0; ip link set eth0 up; ip link set docker0 up
+    ip address add 172.17.0.1/16 dev docker0
+    \"$1\" agent -data-dir=data -node=n -retry-join=10.77.0.1 > out 2>&1 & agent=$!
+    trap 'kill -9 $agent; rm -rf \"$PWD\"' EXIT
+    until grep -q 'Waiting for an address' out; do sleep 0.05; done
+    for address in 10.77.0.20 10.77.0.21; do
+        ip address flush dev eth0; ip address add $address/24 dev eth0
+        until \"$1\" members 2>/dev/null | grep -q $address; do sleep 0.05; done
+    done
+    kill -0 $agent
+    sed -n 's/.*Cluster Addr: \\([^ ]*\\).*/\\1/p' out
+    grep 'Node ID' out | uniq | wc -l";
+    assert_eq!(in_a_network(&script, &[&usher().display().to_string()], ""), "10.77.0.20\n10.77.0.21\n1\n");
+}

@@ -36,6 +36,25 @@ fn failing_instances_are_returned_while_a_rule_asks_for_it() {
 }
 
 #[test]
+fn a_returned_instance_is_deregistered_only_when_the_rule_ends() {
+    let cluster = TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    let client = &cluster["c1"];
+    client.cli_ok(&["services", "fail-open", "web", "-below=50"]);
+    let register_failing = |name: &str, after: &str| {
+        let check = json!({"TTL": "1h", "Status": "critical", "DeregisterCriticalServiceAfter": after});
+        client.put("/v1/agent/service/register", &json!({"Name": name, "Port": 80, "Check": check}));
+    };
+    register_failing("web", "2s");
+    wait_for_reply(client, WEB, (NoError, 1), "fails open");
+    register_failing("plain", "3s");
+    client.wait_for_output("deregistered service: service=plain");
+    assert!(client.json("/v1/agent/services").get("web").is_some());
+    client.cli_ok(&["services", "fail-open", "web", "-off"]);
+    client.wait_for_output("deregistered service: service=web");
+}
+
+#[test]
 fn a_rule_needs_the_right_to_write_all_its_services() {
     let root = "11111111-1111-4111-8111-111111111111";
     let acl = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": {"master": root}}});

@@ -2,9 +2,11 @@
 //!
 //! A frozen process is a silent host. A killed one refuses connections.
 
+mod conditions;
 mod fail_open;
 mod half_dead_host;
 mod repair;
+mod restarts;
 mod silent_hosts;
 mod starvation;
 mod status;
@@ -78,5 +80,15 @@ fn wait_for_page(host: &ClusterHost, path: &str, words: &str) {
     eventually(&format!("{path} says {words:?}"), || {
         let page = host.try_get(path)?.text();
         if page.contains(words) { Ok(()) } else { Err(page) }
+    });
+}
+
+/// Waits until a command ends with this code and prints all these texts.
+fn wait_for_command(host: &ClusterHost, command: &str, code: i32, texts: &[&str]) {
+    eventually(&format!("{command} on {} has {texts:?}", host.name), || {
+        let ended = host.cli(&command.split(' ').collect::<Vec<_>>());
+        let output = ended.out() + &ended.err();
+        let is_expected = ended.code == code && texts.iter().all(|text| output.contains(text));
+        if is_expected { Ok(()) } else { Err(format!("{}: {output}", ended.code)) }
     });
 }

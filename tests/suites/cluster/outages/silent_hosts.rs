@@ -4,7 +4,7 @@ use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::json;
 use usher_tests::cluster::TestCluster;
 
-use super::{WEB, ask, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
+use super::{WEB, ask, wait_for_command, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
 const CLIENTS: [&str; 4] = ["c1", "c2", "c3", "c4"];
 const MARKED: &str = "member failed, marking health critical";
@@ -33,17 +33,32 @@ fn a_leader_that_hears_no_host_holds_back_until_they_return() {
 
 #[test]
 #[ignore = "needs time"]
-fn refused_connections_and_the_word_of_an_operator_count_while_it_holds_back() {
+fn refusals_count_like_silence_and_only_an_operator_removes_a_host() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(5));
-    ["c1", "c2", "c3", "c4", "c5"].iter().for_each(|name| cluster[*name].freeze());
+    ["c1", "c2"].iter().for_each(|name| cluster[*name].freeze());
+    ["c3", "c4", "c5"].iter().for_each(|name| cluster[*name].kill());
     wait_for_reply(&cluster["s1"], WEB, (NoError, 5), "which hold back");
-    cluster["c5"].kill();
-    wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "which hold back");
     let mut failed = all_with_status("failed");
     failed.push(("c5", "failed"));
     cluster.wait_for_members(&["s1"], &failed);
     cluster["s1"].cli_ok(&["force-leave", "c4"]);
-    wait_for_reply(&cluster["s1"], WEB, (NoError, 3), "which hold back");
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "which hold back");
+    assert!(!cluster["s1"].log().contains(MARKED));
+}
+
+#[test]
+#[ignore = "needs time"]
+fn hosts_that_only_a_snapshot_has_cause_no_hold_back() {
+    let former = with_web(TestCluster::loopback().servers(1).clients(3));
+    let folder = tempfile::tempdir().unwrap();
+    let snapshot = folder.path().join("hosts.snap");
+    former["s1"].cli_ok(&["snapshot", "save", snapshot.to_str().unwrap()]);
+    drop(former);
+    let cluster = TestCluster::loopback().servers(1);
+    cluster.wait_until_formed();
+    cluster["s1"].cli_ok(&["snapshot", "restore", snapshot.to_str().unwrap()]);
+    wait_for_command(&cluster["s1"], "status", 2, &["c1, c2, c3 of a restored snapshot have not joined"]);
+    wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
 }
 
 #[test]

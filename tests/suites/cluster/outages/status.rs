@@ -1,22 +1,9 @@
 //! `usher status` and readiness while hosts and servers fail.
 
 use serde_json::json;
-use usher_tests::{
-    cluster::{ClusterHost, HostRole, TestCluster},
-    poll::eventually,
-};
+use usher_tests::cluster::{HostRole, TestCluster};
 
-use super::{fail_check, wait_for_gauge, with_web};
-
-/// Waits until a command ends with this code and prints all these texts.
-fn wait_for_command(host: &ClusterHost, command: &str, code: i32, texts: &[&str]) {
-    eventually(&format!("{command} on {} has {texts:?}", host.name), || {
-        let ended = host.cli(&command.split(' ').collect::<Vec<_>>());
-        let output = ended.out() + &ended.err();
-        let is_expected = ended.code == code && texts.iter().all(|text| output.contains(text));
-        if is_expected { Ok(()) } else { Err(format!("{}: {output}", ended.code)) }
-    });
-}
+use super::{fail_check, wait_for_command, wait_for_gauge, with_web};
 
 #[test]
 #[ignore = "needs time"]

@@ -211,3 +211,52 @@ fn failover_to_a_silent_datacenter_gives_what_is_known_and_denies_nothing() {
     wait_for_reply(&cluster["s1"], "asked.query.consul A", (NoError, 1), " s old");
     wait_for_reply(&cluster["s1"], "unasked.query.consul A", (ServFail, 0), "");
 }
+
+#[test]
+#[ignore = "needs time"]
+fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
+    const PRIMARY: &str = "primary.db.service.consul A";
+    let mut cluster =
+        TestCluster::loopback().with(json!({"performance": {"rpc_hold_timeout": "1s"}})).servers(1).clients(3);
+    cluster.wait_until_formed();
+    let register = |host: &ClusterHost, tag: &str| {
+        host.put("/v1/agent/service/register", &json!({"Name": "db", "Port": 5432, "Tags": [tag]}));
+    };
+    register(&cluster["c1"], "primary");
+    register(&cluster["c2"], "replica");
+    cluster.hosts().iter().for_each(|host| wait_for_reply(host, "db.service.consul A", (NoError, 2), ""));
+    cluster["s1"].kill();
+    register(&cluster["c1"], "replica");
+    register(&cluster["c2"], "primary");
+    cluster["c2"].wait_for_answer(PRIMARY, &[&cluster.address("c2").to_string()]);
+    for name in ["c1", "c3"] {
+        wait_for_reply(&cluster[name], PRIMARY, (ServFail, 0), "");
+        wait_for_reply(&cluster[name], "db.service.consul A", (NoError, 2), OLD);
+    }
+    let listed = cluster["c2"].json("/v1/health/service/db?stale&tag=primary");
+    assert_eq!(listed.as_array().unwrap().iter().map(|it| &it["Node"]["Node"]).collect::<Vec<_>>(), ["c2"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_heartbeat_that_was_permitted_is_permitted_after_a_restart() {
+    let root = "11111111-1111-4111-8111-111111111111";
+    let secret = "33333333-3333-4333-8333-333333333333";
+    let tokens = json!({"master": root, "agent": root, "default": root});
+    let settings =
+        json!({"leave_on_terminate": false, "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(1));
+    cluster["s1"].put("/v1/acl/token", &json!({"SecretID": secret, "ServiceIdentities": [{"ServiceName": "web"}]}));
+    let beat = |host: &ClusterHost, token: &str| {
+        host.http().put(&format!("/v1/agent/check/pass/service:web?token={token}"), &json!(null)).unwrap().status
+    };
+    assert_eq!(beat(&cluster["c1"], secret), 200);
+    cluster["s1"].kill();
+    let client = &mut cluster["c1"];
+    client.stop(Signal::TERM);
+    let copy = fs::read(client.data_dir().join(COPY)).unwrap();
+    assert!(!copy.windows(secret.len()).any(|window| window == secret.as_bytes()));
+    client.start();
+    wait_for_reply(client, WEB, (NoError, 1), OLD);
+    assert_eq!([secret, "44444444-4444-4444-8444-444444444444"].map(|token| beat(client, token)), [200, 403]);
+}
