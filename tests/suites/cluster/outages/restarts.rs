@@ -85,12 +85,13 @@ fn hosts_that_are_shut_down_cause_no_hold_back() {
 #[test]
 #[ignore = "needs time"]
 fn an_agent_that_left_on_a_signal_finds_its_peers_without_a_server() {
-    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(2));
-    cluster["s1"].kill();
-    let server = cluster.address("s1");
+    // `retry_join` names the first three hosts, so no client agent is configured to join another.
+    let mut cluster = with_web(TestCluster::loopback().servers(3).clients(2));
+    for server in ["s1", "s2", "s3"] {
+        cluster[server].kill();
+    }
     cluster["c1"].stop(Signal::TERM);
     wait_for_status(&cluster["c2"], "c1", "left");
-    cluster["c1"].change_settings(json!({"retry_join": [server]}));
     cluster["c1"].start();
     wait_for_status(&cluster["c2"], "c1", "alive");
     wait_for_reply(&cluster["c2"], WEB, (NoError, 2), "");
