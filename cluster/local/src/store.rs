@@ -303,6 +303,7 @@ mod tests {
 
     /// A crashed process may not have synced the files that it renamed or removed.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn directories_are_synced_when_opened() {
         let (directory, store) = store();
         synced_files::take();

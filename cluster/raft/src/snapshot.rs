@@ -326,6 +326,7 @@ mod tests {
 
     /// A snapshot that was found lets entries be purged, but a process that died may not have synced its name.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn names_that_are_found_are_on_the_disk() {
         let (directory, _) = saved_snapshot(1);
         synced_files::take();

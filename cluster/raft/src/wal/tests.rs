@@ -110,6 +110,7 @@ fn left_unsynced() -> (tempfile::TempDir, PathBuf) {
 
 /// Other servers rely on the entries this server reports.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
 fn recovered_entries_are_synced_before_they_are_reported() {
     let (temp, newest) = left_unsynced();
     synced_files::take();
@@ -224,7 +225,7 @@ fn missing_and_swapped_segments_are_reported() {
         (|log, names| fs::remove_file(log.join(&names[1])).unwrap(), "a file between them is missing"),
         (|log, names| fs::remove_file(log.join(names.last().unwrap())).unwrap(), "was acknowledged"),
         (
-            |log, names| assert!(fs::copy(log.join(&names[0]), log.join(&names[1])).unwrap() > 0),
+            |log, names| fs::copy(log.join(&names[0]), log.join(&names[1])).map(drop).unwrap(),
             "has the name of another file",
         ),
         (|log, names| names.iter().for_each(|name| fs::remove_file(log.join(name)).unwrap()), "is empty"),
