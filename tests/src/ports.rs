@@ -64,13 +64,3 @@ impl Ports {
         Self { dns: free_port(), http: free_port(), serf_lan: free_port(), serf_wan: free_port(), server: free_port() }
     }
 }
-
-/// What the peer reads on this host after a connection was aborted with `SO_LINGER`: a reset, but an EOF under gVisor.
-pub fn read_after_abort() -> Result<usize, std::io::ErrorKind> {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let aborted = socket2::Socket::from(listener.accept().unwrap().0);
-    aborted.set_linger(Some(std::time::Duration::ZERO)).unwrap();
-    drop(aborted);
-    std::io::Read::read(&mut peer, &mut [0]).map_err(|error| error.kind())
-}

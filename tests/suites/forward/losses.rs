@@ -41,7 +41,6 @@ fn bytes_behind_an_urgent_one_arrive() {
 }
 
 #[test]
-#[ignore = "needs SO_LINGER, which gVisor lacks"]
 fn a_reset_by_the_instance_is_passed_on_although_a_write_finds_it() {
     let (port, (listener, instance)) = (free_port(), listen());
     let mut agent = forwarding(port).start();
@@ -65,7 +64,6 @@ fn a_reset_by_the_instance_is_passed_on_although_a_write_finds_it() {
 }
 
 #[test]
-#[ignore = "needs SO_LINGER, which gVisor lacks"]
 fn both_ends_are_reset_if_the_agent_is_killed() {
     let (port, (listener, instance)) = (free_port(), listen());
     let mut agent = forwarding(port).start();

@@ -15,7 +15,7 @@ mod transparency;
 mod udp;
 
 use std::{
-    io::{Read as _, Write as _},
+    io::{ErrorKind, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     os::unix::net::UnixStream,
 };
@@ -110,7 +110,7 @@ impl HeldConnection {
 
     #[track_caller]
     fn assert_reset(mut self) {
-        assert_eq!(self.client.read(&mut [0]).map_err(|error| error.kind()), usher_tests::ports::read_after_abort());
+        assert_eq!(self.client.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
     }
 }
 

@@ -9,7 +9,7 @@ use socket2::{SockRef, Socket};
 use tokio::net::TcpListener;
 use usher_platform::net::{
     local::{self, LocalListener},
-    reset_accepted_on_close,
+    reset_on_close,
 };
 
 use super::{
@@ -43,7 +43,7 @@ impl ClientListener {
             Self::Tcp(listener) => {
                 let (stream, client) = listener.accept().await?;
                 // Fails only if the client has reset the connection already.
-                reset_accepted_on_close(&SockRef::from(&stream))
+                reset_on_close(&SockRef::from(&stream))
                     .map_err(|error| io::Error::new(io::ErrorKind::ConnectionAborted, error))?;
                 Ok((RelaySocket::Tcp(stream), Some(SocketAddr::new(client.ip().to_canonical(), client.port()))))
             }

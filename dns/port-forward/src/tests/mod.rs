@@ -113,8 +113,7 @@ fn eventually(what: &str, is_so: impl Fn() -> bool) {
 
 /// Whether the connection ends by a reset, so that nobody takes what came for everything.
 fn is_reset(mut stream: TcpStream) -> bool {
-    let end = stream.read_to_end(&mut Vec::new()).map(|_| 0).map_err(|error| error.kind());
-    end == Err(ErrorKind::ConnectionReset) || end == usher_tests::ports::read_after_abort()
+    stream.read_to_end(&mut Vec::new()).is_err_and(|error| error.kind() == ErrorKind::ConnectionReset)
 }
 
 #[test]

@@ -4,21 +4,15 @@ use std::{io, time::Duration};
 
 use socket2::Socket;
 
-use crate::{optional_call::SO_LINGER, system::IS_LINUX};
+use crate::optional_call::SO_LINGER;
 
 /// Makes closing the socket reset its connection. `set_linger(None)` undoes that, also after both directions have ended.
+///
+/// An accepted connection needs this even if its listener has it: macOS replaces the time by a long one, and gVisor does not
+/// pass it on.
 pub fn reset_on_close(socket: &Socket) -> io::Result<()> {
     #[cfg(target_vendor = "apple")]
     allow_options_after_shutdown(socket)?;
-    set_zero_linger(socket)
-}
-
-/// [`reset_on_close`] for a connection whose listener has it. Linux passes the time on; macOS replaces it by a long one.
-pub fn reset_accepted_on_close(socket: &Socket) -> io::Result<()> {
-    if IS_LINUX { Ok(()) } else { set_zero_linger(socket) }
-}
-
-fn set_zero_linger(socket: &Socket) -> io::Result<()> {
     SO_LINGER.unless_refused(socket.set_linger(Some(Duration::ZERO))).map(drop)
 }
 
@@ -54,17 +48,14 @@ mod tests {
     use super::*;
 
     #[test]
-    #[ignore = "needs SO_LINGER, which gVisor lacks"]
     fn an_accepted_connection_is_reset_until_that_is_undone_after_its_end() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         reset_on_close(&SockRef::from(&listener)).unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let accepted = Socket::from(listener.accept().unwrap().0);
-        if !IS_LINUX {
-            // As macOS does.
-            accepted.set_linger(Some(Duration::from_secs(120))).unwrap();
-        }
-        reset_accepted_on_close(&accepted).unwrap();
+        // As macOS does.
+        accepted.set_linger(Some(Duration::from_secs(120))).unwrap();
+        reset_on_close(&accepted).unwrap();
         assert_eq!(accepted.linger().unwrap(), Some(Duration::ZERO));
 
         client.shutdown(Shutdown::Write).unwrap();

@@ -47,7 +47,7 @@ pub use self::{
     connect::connect_tcp,
     datagrams::{allow_large_datagrams, receive_datagram},
     interface::{HostInterface, InterfaceFlags},
-    linger::{reset_accepted_on_close, reset_on_close},
+    linger::reset_on_close,
     shared_ports::{check_tcp_port, check_udp_port},
     system::local,
 };
