@@ -19,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use usher_platform::datadir::sync_directory;
+use usher_platform::datadir::{FileLock, sync_directory};
 
 use super::{RaftStartError, commit_mark};
 
@@ -37,8 +37,7 @@ const PEERS_INFO: &str = "peers.info";
 #[derive(Debug)]
 pub(super) struct RaftDirectory {
     path: PathBuf,
-    /// Closing the file releases the lock.
-    _lock: File,
+    _lock: FileLock,
 }
 
 /// Content of the directory.
@@ -54,18 +53,18 @@ impl RaftDirectory {
     pub(super) fn open(path: &Path) -> Result<(Self, DirectoryContents), RaftStartError> {
         fs::create_dir_all(path).map_err(|error| RaftStartError::io(path, error))?;
         let lock_path = path.join(LOCK);
-        let lock = File::options()
+        let file = File::options()
             .create(true)
             .truncate(false)
             .read(true)
             .write(true)
             .open(&lock_path)
             .map_err(|error| RaftStartError::io(&lock_path, error))?;
-        match lock.try_lock() {
-            Ok(()) => {}
+        let lock = match FileLock::try_acquire(&file) {
+            Ok(lock) => lock,
             Err(TryLockError::WouldBlock) => return Err(RaftStartError::InUse { path: path.to_owned() }),
             Err(TryLockError::Error(error)) => return Err(RaftStartError::io(&lock_path, error)),
-        }
+        };
         let directory = Self { path: path.to_owned(), _lock: lock };
         let contents = directory.contents()?;
         Ok((directory, contents))

@@ -12,6 +12,7 @@
 //! `space_monitor` measures the free space on its disk. Opening changes no existing file: any problem is an error that
 //! names the file. The content of other modules' files is not interpreted here.
 
+mod file_lock;
 mod node_name;
 mod space_monitor;
 
@@ -24,7 +25,10 @@ use std::{
 
 use uuid::Uuid;
 
-pub use self::node_name::{default_node_name, keep_node_name};
+pub use self::{
+    file_lock::FileLock,
+    node_name::{default_node_name, keep_node_name},
+};
 use crate::fs::{self as system, IfExists, PRIVATE};
 
 /// Files of a batch that are written before the first is synced, so that they share the cost. This many are open at
@@ -46,7 +50,7 @@ pub struct DataDirError {
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    lock: File,
+    _lock: FileLock,
     space: Option<space_monitor::SpaceMonitor>,
 }
 
@@ -57,7 +61,7 @@ impl DataDir {
         let lock = lock(path)?;
         // Renames by a process that crashed are visible here, but perhaps not on disk yet.
         sync_directory(path).map_err(|source| data_dir_error(path, source.to_string()))?;
-        Ok(Self { path: path.to_owned(), lock, space: space_monitor::SpaceMonitor::start(path) })
+        Ok(Self { path: path.to_owned(), _lock: lock, space: space_monitor::SpaceMonitor::start(path) })
     }
 
     /// Whether the last measurement found little free space on its disk.
@@ -80,14 +84,6 @@ impl DataDir {
         let id = new_id.hyphenated().to_string();
         write_atomically(&path, id.as_bytes()).map_err(|source| data_dir_error(&path, source.to_string()))?;
         Ok(id)
-    }
-}
-
-impl Drop for DataDir {
-    /// Closing is not enough: a child that is being started has a copy of the file, and so the lock, until it runs its
-    /// program.
-    fn drop(&mut self) {
-        let _ends_with_the_file = self.lock.unlock();
     }
 }
 
@@ -317,20 +313,20 @@ fn reason_of_directory(path: &Path, source: &io::Error) -> String {
     format!("cannot be created: {source}")
 }
 
-fn lock(directory: &Path) -> Result<File, DataDirError> {
+fn lock(directory: &Path) -> Result<FileLock, DataDirError> {
     let path = directory.join("lock");
     let mut file = system::create(&path, IfExists::Keep, PRIVATE)
         .map_err(|source| data_dir_error(directory, format!("cannot open its lock file: {source}")))?;
-    match file.try_lock() {
-        Ok(()) => {}
+    let lock = match FileLock::try_acquire(&file) {
+        Ok(lock) => lock,
         Err(TryLockError::WouldBlock) => return Err(data_dir_error(directory, in_use(&mut file))),
         Err(TryLockError::Error(source)) => {
             return Err(data_dir_error(directory, format!("cannot be locked: {source}")));
         }
-    }
+    };
     // The process id, for the error message of a second agent. A failure to write it does not matter.
     let _ = file.set_len(0).and_then(|()| file.write_all(std::process::id().to_string().as_bytes()));
-    Ok(file)
+    Ok(lock)
 }
 
 fn in_use(lock: &mut File) -> String {
