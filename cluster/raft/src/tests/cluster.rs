@@ -169,7 +169,7 @@ impl Cluster {
 
     /// Runs `look` with the leader's position, again if it returns nothing or if there was an election in between: on a busy
     /// machine one may come at any moment.
-    async fn under_one_leader<T>(&self, look: impl AsyncFn(usize) -> Option<T>) -> T {
+    pub(super) async fn under_one_leader<T>(&self, look: impl AsyncFn(usize) -> Option<T>) -> T {
         let deadline = Instant::now() + HOLD;
         loop {
             let leader = self.leader().await;

@@ -131,13 +131,16 @@ async fn a_removed_server_does_not_disturb() {
         .boxed()
     })
     .await;
-    let term = cluster.hosts[cluster.leader().await].consensus().status().term;
-    for round in 0..20u64 {
-        // Starts the election without waiting for the timeout.
-        removed.consensus().raft.trigger().elect(true).await.unwrap();
-        cluster.register(round..round + 1).await;
-    }
-    assert_eq!(cluster.hosts[cluster.leader().await].consensus().status().term, term);
+    let campaign = async |_| {
+        for round in 0..20u64 {
+            // Starts the election without waiting for the timeout.
+            removed.consensus().raft.trigger().elect(true).await.unwrap();
+            cluster.register(round..round + 1).await;
+        }
+        Some(())
+    };
+    // Fails unless a whole campaign leaves the term as it was.
+    cluster.under_one_leader(campaign).await;
     removed.stop().await;
     cluster.stop().await;
 }
