@@ -1,16 +1,24 @@
 //! A member's way through a restart: it announces its stop, keeps the known members on disk, and rejoins them.
 
-use std::{net::SocketAddr, path::PathBuf, sync::atomic::Ordering, time::Duration};
+use std::{future::ready, net::SocketAddr, path::PathBuf, sync::atomic::Ordering, time::Duration};
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join, join_all},
+    stream,
+};
 use rand::seq::{IteratorRandom, SliceRandom};
-use tokio::{sync::oneshot, time::sleep};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 use usher_platform::backoff::Backoff;
 use usher_syntax::duration;
 
 use crate::{
     Gossip, LeaveGuard, MAX_SERVERS,
     driver::DriverCommand,
+    exchange::{ExchangeReply, ExchangeRequest},
     membership::{Member, MemberStatus, STOPPING},
     rng,
     snapshot::MemberSnapshot,
@@ -28,6 +36,8 @@ const MAX_REJOIN_PAUSE: Duration = Duration::from_secs(30);
 const CONFIGURED_JOIN_TIME: Duration = Duration::from_secs(2);
 /// Client agents that are told of a stop directly, beside the servers. They spread it if no server does.
 const STOP_WITNESSES: usize = 3;
+/// Client agents that are tried for that. Those that stop at the same time are no witnesses.
+const MAX_STOP_CANDIDATES: usize = 16;
 /// Timeout for telling them.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -46,17 +56,36 @@ impl Gossip {
             let members = self.members();
             let is_other = |member: &&Member| member.status == MemberStatus::Alive && *member.name != *self.name;
             let clients = members.iter().filter(is_other).filter(|member| !member.is_server());
-            let mut witnesses = clients.sample(&mut rng(), STOP_WITNESSES);
-            witnesses.extend(members.servers().iter().filter(is_other).take(MAX_SERVERS));
-            let notify = async |member: &Member| {
-                let address = SocketAddr::new(member.address, member.port);
-                if let Err(error) = self.shared.transport.exchange(address, &request, ANNOUNCE_TIMEOUT).await {
-                    pool_log!(self.shared.pool, debug, "announcing the stop to {address}: {error}");
-                }
-            };
-            let notifications: Vec<_> = witnesses.into_iter().map(&notify).collect();
-            join_all(notifications).await;
+            let mut candidates: Vec<Member> = clients.cloned().sample(&mut rng(), MAX_STOP_CANDIDATES);
+            candidates.shuffle(&mut rng());
+            let servers = members.servers().iter().filter(is_other).take(MAX_SERVERS);
+            let to_servers = join_all(servers.map(|server| self.deliver_stop(server, &request)));
+            let to_witnesses = stream::iter(candidates)
+                .map(|candidate| self.ask_to_witness(candidate, &request))
+                .buffer_unordered(STOP_WITNESSES)
+                .filter(|is_witness| ready(*is_witness))
+                .take(STOP_WITNESSES)
+                .count();
+            if timeout(ANNOUNCE_TIMEOUT, join(to_servers, to_witnesses)).await.is_err() {
+                pool_log!(self.shared.pool, debug, "announcing the stop: some members did not respond in time");
+            }
         })
+    }
+
+    /// Whether `candidate` has received the announcement and keeps running, so that it can spread it.
+    async fn ask_to_witness(&self, candidate: Member, announcement: &ExchangeRequest) -> bool {
+        if self.deliver_stop(&candidate, announcement).await.is_none() {
+            return false;
+        }
+        let reply = self.deliver_stop(&candidate, &ExchangeRequest::ReadTag(STOPPING.to_owned())).await;
+        matches!(reply, Some(ExchangeReply::Tag(grace)) if grace.is_empty())
+    }
+
+    /// Sends one request of an announcement. A failure is logged.
+    async fn deliver_stop(&self, member: &Member, request: &ExchangeRequest) -> Option<ExchangeReply> {
+        let address = SocketAddr::new(member.address, member.port);
+        let reply = self.shared.transport.exchange(address, request, ANNOUNCE_TIMEOUT).await;
+        reply.inspect_err(|error| pool_log!(self.shared.pool, debug, "announcing the stop to {address}: {error}")).ok()
     }
 
     /// Has this member rejoin the known members at its next start, even if it leaves before.
