@@ -26,6 +26,13 @@ fn every_server_knows_whom_an_outage_has_hit() {
     let service = json!({"Name": "pay", "Port": 80, "Tags": ["v2"], "Check": {"TTL": "1h", "Status": "passing"}});
     cluster["c1"].put("/v1/agent/service/register", &service);
     cluster["c1"].wait_for_answer("v2.pay.service.consul A", &[&cluster.address("c1").to_string()]);
+    // The history may miss a state that lasts less than 100 ms.
+    for server in ["s1", "s2", "s3"] {
+        eventually("the registration", || match cluster[server].try_json("/v1/agent/dns/history?name=pay")? {
+            history if history["Changes"][0]["After"] == "passing" => Ok(()),
+            history => Err(history.to_string()),
+        });
+    }
     cluster["c1"].put("/v1/agent/check/fail/service:pay", &json!(null));
     eventually("a failed query", || match cluster["c2"].answers("pay.service.consul A") {
         Ok(answers) if answers.is_empty() => Ok(()),
