@@ -79,7 +79,7 @@ impl Authorizer {
         let entry = state.node_entry(&fold_case(node));
         let is_unchanged =
             |entry: &Arc<NodeEntry>| registration.skip_node_update || registration.leaves_unchanged(&entry.node);
-        if !entry.is_some_and(is_unchanged) && !has_only_challenges(registration) {
+        if !entry.is_some_and(is_unchanged) && !has_only_owned_texts(registration) {
             self.authorize_node_change(node, &registration.node_id, state)?;
         }
         if let Some(service) = service {
@@ -127,8 +127,15 @@ impl Authorizer {
         if check.id.eq_ignore_ascii_case(SERF_HEALTH) {
             return self.require_node_write(node);
         }
-        if let Some(permission) = challenge_permission(node, &fold_case(&check.id)) {
+        let id = fold_case(&check.id);
+        if let Some(permission) = challenge_permission(node, &id) {
             return Ok(self.require(&permission)?);
+        }
+        if let Some(permission) = own_text_permission(node, &id) {
+            // Who may write the node of all TXT records may write this one, too.
+            return Ok(self
+                .require(&permission)
+                .or_else(|denied| self.require_node_write(node).map_err(|_| denied))?);
         }
         let service = entry.and_then(|entry| entry.service(&check.service_id));
         match service.filter(|_| !check.service_id.is_empty()) {
@@ -272,12 +279,23 @@ fn challenge_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission
     })
 }
 
-/// Whether the node of a registration is merely the container of ACME challenges.
-fn has_only_challenges(registration: &Registration) -> bool {
+/// The permission for a TXT record at the very name of a node or a service, such as the mark of a DHCP server. `None` for other
+/// checks.
+fn own_text_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission<'a>> {
+    match folded_id.rsplit_once('.').filter(|_| node.eq_ignore_ascii_case(VirtualNode::DNS_TXT.name()))? {
+        (node, "node") => Some(Permission::write(Resource::Node, node)),
+        (service, "service") => Some(Permission::write(Resource::Service, service)),
+        _ => None,
+    }
+}
+
+/// Whether the node of a registration is merely the container of TXT records that belong to their names.
+fn has_only_owned_texts(registration: &Registration) -> bool {
     let Registration { node, datacenter, checks, .. } = registration;
     let (address, datacenter) = (VirtualNode::ADDRESS.to_owned(), datacenter.clone());
+    let is_owned = |id: &str| challenge_permission(node, id).or_else(|| own_text_permission(node, id)).is_some();
     !checks.is_empty()
-        && checks.iter().all(|check| challenge_permission(node, &fold_case(&check.id)).is_some())
+        && checks.iter().all(|check| is_owned(&fold_case(&check.id)))
         && *registration
             == Registration {
                 node: node.clone(),

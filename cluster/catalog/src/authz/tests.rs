@@ -366,7 +366,7 @@ fn compiled_rules_are_cached_until_their_sources_change() {
 }
 
 #[test]
-fn the_right_to_an_acme_challenge_follows_its_name() {
+fn the_right_to_a_txt_record_follows_its_name() {
     let mut state = state();
     let rules = ["service shop write", "node db.lan write", "query geo write", "node _dns-txt write"];
     let authorizers = rules.map(|rule| authorizer_with(&mut state, &[rule]));
@@ -375,18 +375,20 @@ fn the_right_to_an_acme_challenge_follows_its_name() {
         let checks = vec![Check { id: id.to_owned(), ..Check::default() }];
         Command::Register(Registration { node, address, checks, ..Registration::default() })
     };
-    for (id, holder) in [
-        ("_acme-challenge.shop.service", Some(0)),
-        ("_ACME-challenge.blue.Shop.service", Some(0)),
-        ("_acme-challenge.db.lan.node", Some(1)),
-        ("_acme-challenge.geo.query", Some(2)),
-        ("_acme-challenge", Some(3)),
-        ("shop.service", Some(3)),
-        ("_acme-challenge.bank.service", None),
-        ("_acme-challenge.shop.bank.service", None),
-        ("_acme-challenge.service", None),
+    for (id, holders) in [
+        ("_acme-challenge.shop.service", &[0][..]),
+        ("_ACME-challenge.blue.Shop.service", &[0]),
+        ("_acme-challenge.db.lan.node", &[1]),
+        ("_acme-challenge.geo.query", &[2]),
+        ("_acme-challenge", &[3]),
+        ("shop.service", &[0, 3]),
+        ("DB.lan.node", &[1, 3]),
+        ("owner.shop.service", &[3]),
+        ("_acme-challenge.bank.service", &[]),
+        ("_acme-challenge.shop.bank.service", &[]),
+        ("_acme-challenge.service", &[]),
     ] {
         let allowed = (0..rules.len()).filter(|it| authorizers[*it].authorize_command(&add(id), &state).is_ok());
-        assert_eq!(allowed.collect::<Vec<_>>(), Vec::from_iter(holder), "{id}");
+        assert_eq!(allowed.collect::<Vec<_>>(), holders, "{id}");
     }
 }
