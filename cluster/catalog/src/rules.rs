@@ -4,7 +4,7 @@
 
 use std::{
     borrow::Cow,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -195,6 +195,24 @@ impl CompiledRules {
             known.push(rules.clone());
         }
         rules
+    }
+
+    /// The rules that decide which nodes and services may be read, in a canonical form: tokens for which they are equal read
+    /// the same, whatever the default policy.
+    pub fn catalog_read_rules(&self) -> BTreeSet<AclRule> {
+        let mut reading = BTreeSet::new();
+        for resource in [Resource::Node, Resource::Service] {
+            let sourced = self.token_rules.rules.iter().filter(|sourced| sourced.applies_in(&self.datacenter));
+            let rules = sourced.map(|sourced| &sourced.rule).filter(|rule| rule.resource == resource);
+            let is_denial = |rule: &AclRule| rule.access == AccessLevel::Deny;
+            let is_for_all = |rule: &AclRule| rule.prefix && rule.name.is_empty();
+            let reads_all = rules.clone().any(is_for_all) && !rules.clone().any(is_denial);
+            reading.extend(rules.filter(|rule| !reads_all || is_for_all(rule)).map(|rule| AclRule {
+                access: if is_denial(rule) { AccessLevel::Deny } else { AccessLevel::Read },
+                ..rule.clone()
+            }));
+        }
+        reading
     }
 
     /// The token and its uncompiled rules.

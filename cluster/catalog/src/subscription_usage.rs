@@ -22,7 +22,12 @@ impl SubscriptionUsage {
 
     /// Whether the data was read since the last call, or is pinned.
     pub fn take_used(&self) -> bool {
-        self.used.swap(false, Ordering::Relaxed) || self.pins.load(Ordering::Relaxed) > 0
+        self.used.swap(false, Ordering::Relaxed) || self.is_pinned()
+    }
+
+    /// Whether a reader waits for changes.
+    pub fn is_pinned(&self) -> bool {
+        self.pins.load(Ordering::Relaxed) > 0
     }
 }
 

@@ -32,6 +32,7 @@ use crate::{
     query_reports::QueryReportTable,
     role::{AgentRole, LeaderForwarder},
     rpc::message::{ApiRequest, ApiResponse},
+    subscription::SubscriberAcl,
 };
 
 /// A datacenter with the permissions of one caller.
@@ -112,14 +113,19 @@ impl Datacenter {
         Box::pin(async move { self.agent().forward_to_datacenter(name, request).await })
     }
 
-    /// The current state of a service in another datacenter.
+    /// The current state of a service in another datacenter, with all that `reader` may see of it.
     pub fn remote_service<'a>(
         &'a self,
         datacenter: &'a str,
         service: &'a str,
+        reader: &'a Authorizer,
     ) -> BoxFuture<'a, Result<PinnedState, ClusterError>> {
         Box::pin(async move {
-            let catalog = self.inner.node.router.catalog(datacenter).ok_or(ClusterError::UnknownDatacenter)?;
+            let node = &self.inner.node;
+            let acl =
+                SubscriberAcl::in_datacenter(&node.acl_resolver, &node.catalog, &[reader.secret().into()], datacenter);
+            let catalog =
+                node.router.catalog_for(datacenter, &acl, &node.catalog).ok_or(ClusterError::UnknownDatacenter)?;
             let state = catalog.fetch_current(SubscriptionKey::service(service)).await;
             let text = || format!("datacenter {datacenter:?} does not return the service");
             state.map_err(|_| ClusterError::Unreachable(text()))

@@ -2,11 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{
-    FutureExt, StreamExt,
-    future::BoxFuture,
-    stream::{self, BoxStream},
-};
+use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use usher_catalog::{
     RemoteDatacenters as _,
     acl::Secret,
@@ -104,7 +100,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             RpcRequest::FetchRemote { datacenter, key, tokens } => async move {
                 let catalog = self.server.node.router.catalog(&datacenter).ok_or(ClusterError::UnknownDatacenter)?;
-                let found = subscription::relay_once(&catalog, key, self.subscriber_acl(&tokens)).await;
+                let found = subscription::relay_once(&catalog, key, self.relay_acl(&tokens, &datacenter)).await;
                 found.map(RpcResponse::View).map_err(ClusterError::refused)
             }
             .boxed(),
@@ -192,21 +188,21 @@ impl RpcHandler for ServerRpcHandler {
         if usher_platform::simulation::Bug::OwnForOthers.is_reintroduced() {
             return self.feed.subscribe(key, self.subscriber_acl(&tokens));
         }
-        match self.server.node.router.catalog(datacenter) {
-            Some(catalog) => subscription::relay_updates(
-                catalog,
-                key,
-                self.subscriber_acl(&tokens),
-                self.server.node.catalog.clone(),
-            ),
-            None => stream::empty().boxed(),
-        }
+        let node = self.server.node.clone();
+        let name = datacenter.to_owned();
+        let find_copy = move |acl: &SubscriberAcl| node.router.catalog_for(&name, acl, &node.catalog);
+        let acl = self.relay_acl(&tokens, datacenter);
+        subscription::relay_updates(find_copy, key, acl, self.server.node.catalog.clone())
     }
 }
 
 impl ServerRpcHandler {
     fn subscriber_acl(&self, tokens: &[Secret]) -> SubscriberAcl {
         SubscriberAcl::for_tokens(&self.server.node.acl_resolver, &self.server.node.catalog, tokens)
+    }
+
+    fn relay_acl(&self, tokens: &[Secret], datacenter: &str) -> SubscriberAcl {
+        SubscriberAcl::in_datacenter(&self.server.node.acl_resolver, &self.server.node.catalog, tokens, datacenter)
     }
 
     /// Fails unless the token has the permission.

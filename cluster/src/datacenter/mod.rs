@@ -8,11 +8,13 @@
 //!
 //! - `known_servers`: the choice of the server to call.
 //! - `remote_datacenter`: the route to one other datacenter.
+//! - `shared_copies`: a server's copies of it for callers with their own tokens.
 //!
 //! Each remote datacenter has a catalog of its own. None of its data enters the local one.
 
 mod known_servers;
 mod remote_datacenter;
+mod shared_copies;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -25,7 +27,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{RemoteCatalog, RemoteDatacenters, authz::AclResolver, proposal::ClusterError};
+use usher_catalog::{Catalog, RemoteCatalog, RemoteDatacenters, authz::AclResolver, proposal::ClusterError};
 use usher_gossip::{
     Gossip, PoolCoordinates, ServerKey,
     membership::{Member, MemberList, MemberStatus},
@@ -41,7 +43,7 @@ use crate::{
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
     server_member::ServerMember,
-    subscription::server_selector::ServerSelector as _,
+    subscription::{SubscriberAcl, server_selector::ServerSelector as _},
 };
 
 /// Interval at which distances are updated.
@@ -174,6 +176,12 @@ impl Router {
         }
     }
 
+    /// A partial catalog of another datacenter with all that `acl` may read there, whatever tokens this server has. The `own`
+    /// catalog has the tokens.
+    pub(crate) fn catalog_for(&self, name: &str, acl: &SubscriberAcl, own: &Arc<Catalog>) -> Option<RemoteCatalog> {
+        Some(self.0.remote(name)?.catalog_for(acl, own, &self.0.catalog_context(name)))
+    }
+
     /// Forwards a request of the HTTP API to a server of another datacenter. Servers only.
     pub(crate) async fn forward(&self, name: &str, request: ApiRequest) -> Result<ApiResponse, ClusterError> {
         let remote = self.0.remote(name).ok_or(ClusterError::UnknownDatacenter)?;
@@ -232,6 +240,11 @@ impl Inner {
         Some(remote)
     }
 
+    fn catalog_context(&self, name: &str) -> RemoteCatalogContext<'_> {
+        let Self { acl_resolver, runtime, tasks, stop, .. } = self;
+        RemoteCatalogContext { connections: self.connections_to(name), acl_resolver, runtime, tasks, stop }
+    }
+
     /// The connections for another datacenter: to its servers, or, on a client agent, to those of its own.
     fn connections_to(&self, name: &str) -> ServerConnections {
         match &self.mode {
@@ -277,15 +290,7 @@ impl RemoteDatacenters for Router {
     }
 
     fn catalog(&self, name: &str) -> Option<RemoteCatalog> {
-        let remote = self.0.remote(name)?;
-        let Inner { acl_resolver, runtime, tasks, stop, .. } = &*self.0;
-        Some(remote.catalog(&RemoteCatalogContext {
-            connections: &self.0.connections_to(name),
-            acl_resolver,
-            runtime,
-            tasks,
-            stop,
-        }))
+        Some(self.0.remote(name)?.catalog(&self.0.catalog_context(name)))
     }
 
     fn names_by_distance(&self) -> Vec<String> {

@@ -15,13 +15,18 @@ use usher_platform::{
     tasks::Tasks,
 };
 
-use super::KnownServers;
+use super::{
+    KnownServers,
+    shared_copies::{CopyContext, SharedCopies},
+};
 use crate::{
     rpc::{
         ServerConnections,
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
-    subscription::{RemoteCacheOptions, SubscriptionCache, server_selector::ServerSelector as _},
+    subscription::{
+        RemoteCacheOptions, SubscriberAcl, SubscriberTokens, SubscriptionCache, server_selector::ServerSelector as _,
+    },
 };
 
 /// Time limit for a request of the HTTP API: the longest wait of a blocking query, and a little more.
@@ -44,13 +49,14 @@ pub(super) struct RemoteDatacenter {
     /// Whether `servers` are those of the own datacenter, which relay subscriptions and requests.
     relayed: bool,
     catalog: OnceLock<RemoteCatalog>,
+    shared_copies: Arc<SharedCopies>,
     /// When the current outage began.
     unreachable_since: Mutex<Option<Instant>>,
 }
 
 /// Dependencies of a remote catalog.
 pub(super) struct RemoteCatalogContext<'r> {
-    pub(super) connections: &'r ServerConnections,
+    pub(super) connections: ServerConnections,
     pub(super) acl_resolver: &'r Arc<AclResolver>,
     pub(super) runtime: &'r Handle,
     pub(super) tasks: &'r Tasks,
@@ -59,24 +65,58 @@ pub(super) struct RemoteCatalogContext<'r> {
 
 impl RemoteDatacenter {
     pub(super) fn new(name: &str, servers: KnownServers, relayed: bool) -> Self {
-        Self { name: Arc::from(name), servers, relayed, catalog: OnceLock::new(), unreachable_since: Mutex::default() }
+        Self {
+            name: Arc::from(name),
+            servers,
+            relayed,
+            catalog: OnceLock::new(),
+            shared_copies: Arc::new(SharedCopies::new(name.into())),
+            unreachable_since: Mutex::default(),
+        }
     }
 
-    /// The partial copy of its catalog, filled by subscriptions on demand.
+    /// The partial copy of its catalog for the agent's own tokens, filled by subscriptions on demand.
     pub(super) fn catalog(&self, context: &RemoteCatalogContext<'_>) -> RemoteCatalog {
         let catalog = self.catalog.get_or_init(|| {
             let _runtime = context.runtime.enter();
-            let catalog = Arc::new(Catalog::partial());
-            let options = RemoteCacheOptions {
-                catalog: catalog.clone(),
-                connections: context.connections.clone(),
-                servers: Arc::new(self.servers.clone()),
-                through: self.relayed.then(|| self.name.clone()),
-                acl_resolver: context.acl_resolver.clone(),
-            };
-            RemoteCatalog { catalog, source: SubscriptionCache::for_remote(options, context.tasks, context.stop) }
+            let tokens = SubscriberTokens::Own(context.acl_resolver.clone());
+            let (catalog, source) = self.start_copy(tokens, context, context.stop);
+            RemoteCatalog { catalog, source }
         });
         catalog.clone()
+    }
+
+    /// A partial copy with all that `acl` may read there. The `own` catalog has the tokens.
+    pub(super) fn catalog_for(
+        &self,
+        acl: &SubscriberAcl,
+        own: &Arc<Catalog>,
+        context: &RemoteCatalogContext<'_>,
+    ) -> RemoteCatalog {
+        let RemoteCatalogContext { acl_resolver, tasks, stop, .. } = *context;
+        if self.relayed || !acl_resolver.settings().enabled {
+            return self.catalog(context);
+        }
+        let start = |tokens, stop: &CancellationToken| self.start_copy(tokens, context, stop);
+        self.shared_copies.copy_for(acl, &CopyContext { own, acl_resolver, tasks, stop }, start)
+    }
+
+    fn start_copy(
+        &self,
+        tokens: SubscriberTokens,
+        context: &RemoteCatalogContext<'_>,
+        stop: &CancellationToken,
+    ) -> (Arc<Catalog>, Arc<SubscriptionCache>) {
+        let catalog = Arc::new(Catalog::partial());
+        let options = RemoteCacheOptions {
+            catalog: catalog.clone(),
+            connections: context.connections.clone(),
+            servers: Arc::new(self.servers.clone()),
+            through: self.relayed.then(|| self.name.clone()),
+            tokens,
+            acl_resolver: context.acl_resolver.clone(),
+        };
+        (catalog, SubscriptionCache::for_remote(options, context.tasks, stop))
     }
 
     /// Forwards a request of the HTTP API to one of its servers.

@@ -11,6 +11,7 @@
 //!   `datacenter_relay`: relays other datacenters' catalogs.
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
+//!   `subscriber_tokens`: the tokens that it subscribes with.
 //! - `upstream_servers`: the servers in use. `server_monitor`: polls the current one for its applied index and leader.
 //! - `server_selector`: the choice of the server. `upstream`: the RPCs to it. Both are traits, so that this module does
 //!   not depend on the transport.
@@ -22,6 +23,7 @@ mod saved_rights;
 mod server_monitor;
 pub(crate) mod server_selector;
 mod subscriber_acl;
+mod subscriber_tokens;
 mod subscription_cache;
 mod subscription_task;
 #[cfg(test)]
@@ -37,7 +39,8 @@ pub use self::subscription_cache::SubscriptionCache;
 pub(crate) use self::{
     datacenter_relay::{relay_once, relay_updates},
     saved_copy::CopyFile,
-    subscriber_acl::SubscriberAcl,
+    subscriber_acl::{ReadRules, SubscriberAcl},
+    subscriber_tokens::SubscriberTokens,
     subscription_cache::RemoteCacheOptions,
     update_feed::{UpdateFeed, current_update},
 };

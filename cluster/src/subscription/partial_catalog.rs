@@ -16,9 +16,11 @@ use usher_catalog::{
 
 use super::{SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 
-/// Maximum number of subscriptions. At the limit the least used ones end, those without data first, so that queries for
-/// random names do not evict what is in use. Not more than the removed names that a state remembers.
+/// Maximum number of subscriptions without a waiting reader. At the limit the least used ones end, those without data first,
+/// so that queries for random names do not evict what is in use. Not more than the removed names that a state remembers.
 const MAX_SUBSCRIPTIONS: usize = 4096;
+/// Maximum number of those with one. A server has a reader for each part of another datacenter that a client agent follows.
+const MAX_FOLLOWED_SUBSCRIPTIONS: usize = 65_536;
 /// Subscriptions ended together at the limit, so that the search for them is not repeated for each new one.
 const EVICTED_AT_ONCE: usize = MAX_SUBSCRIPTIONS / 16;
 /// A subscription ends after this time without a read.
@@ -63,6 +65,8 @@ struct SubscribedContent {
     subscriptions: HashMap<SubscriptionKey, CachedSubscription>,
     /// Number of updates from servers so far.
     updates: u64,
+    /// The subscriptions that were kept for their readers at the last eviction.
+    followed: usize,
 }
 
 /// One subscription.
@@ -99,8 +103,12 @@ pub(super) fn names_of_all() -> [SubscriptionKey; 2] {
 impl PartialCatalog {
     /// Publishes to `catalog`.
     pub(super) fn new(catalog: Arc<Catalog>, own_node: &str, acl_resolver: Arc<AclResolver>, is_relayed: bool) -> Self {
-        let content =
-            SubscribedContent { state: CatalogState::new_subscribed(), subscriptions: HashMap::new(), updates: 0 };
+        let content = SubscribedContent {
+            state: CatalogState::new_subscribed(),
+            subscriptions: HashMap::new(),
+            updates: 0,
+            followed: 0,
+        };
         Self {
             catalog,
             own_node: SubscriptionKey::node(own_node),
@@ -131,7 +139,7 @@ impl PartialCatalog {
             known.used = Instant::now();
             return (known.progress.subscribe(), None);
         }
-        if content.subscriptions.len() >= MAX_SUBSCRIPTIONS {
+        if content.subscriptions.len() >= MAX_SUBSCRIPTIONS + content.followed {
             self.evict(&mut content);
         }
         let (progress, end) = (Arc::new(watch::Sender::default()), stop.child_token());
@@ -148,7 +156,7 @@ impl PartialCatalog {
         let SubscriptionUpdate { key, applied_index, restored, content: data, .. } = update;
         let absent = data.is_absent();
         let mut content = self.content.lock();
-        let SubscribedContent { state, subscriptions, updates } = &mut *content;
+        let SubscribedContent { state, subscriptions, updates, .. } = &mut *content;
         let is_older = state.subscription_index(&key).is_some_and(|held| held > applied_index);
         if is_older && !force && self.is_relayed && state.subscription_snapshot(&key) == data {
             // The content is unchanged: a relay with an older index is as good as the one before.
@@ -227,7 +235,10 @@ impl PartialCatalog {
 
     /// State of a subscription, if there is one.
     pub(super) fn progress(&self, key: &SubscriptionKey) -> Option<SubscriptionProgress> {
-        self.content.lock().subscriptions.get(key).map(|subscription| *subscription.progress.borrow())
+        let content = self.content.lock();
+        // The copy of another datacenter may end before the agent does.
+        let subscription = content.subscriptions.get(key).filter(|it| !(self.is_relayed && it.end.is_cancelled()))?;
+        Some(*subscription.progress.borrow())
     }
 
     /// Ends the subscriptions that were not read for long enough. Data that no server could send again stays.
@@ -250,10 +261,16 @@ impl PartialCatalog {
         let idle = content.note_used();
         let mut all: Vec<_> = idle
             .filter(|(key, ..)| !self.is_pinned(key))
-            .map(|(key, subscription, idle)| (!subscription.absent, std::cmp::Reverse(idle), key.clone()))
+            .map(|(key, subscription, idle)| (false, !subscription.absent, std::cmp::Reverse(idle), key.clone()))
             .collect();
+        for (is_followed, .., key) in &mut all {
+            *is_followed = content.state.subscription_usage(key).is_some_and(|usage| usage.is_pinned());
+        }
         all.sort_unstable();
-        let ended: Vec<_> = all.into_iter().take(EVICTED_AT_ONCE).map(|(.., key)| key).collect();
+        content.followed = all.iter().filter(|(is_followed, ..)| *is_followed).count().min(MAX_FOLLOWED_SUBSCRIPTIONS);
+        let kept = content.followed + MAX_SUBSCRIPTIONS - EVICTED_AT_ONCE;
+        let excess = content.subscriptions.len().saturating_sub(kept);
+        let ended: Vec<_> = all.into_iter().take(excess).map(|(.., key)| key).collect();
         tracing::debug!(
             target: "agent.client", ended = ended.len(),
             "too many subscriptions, ending the least used ones"
@@ -282,13 +299,7 @@ impl PartialCatalog {
         }
     }
 
-    /// Waits until the agent's own tokens change, and with them perhaps its permissions.
-    pub(super) async fn wait_for_other_tokens(&self) {
-        self.acl_resolver.agent_tokens_changed().await;
-    }
-
     /// Number of subscriptions.
-    #[cfg(test)]
     pub(super) fn subscription_count(&self) -> usize {
         self.content.lock().subscriptions.len()
     }

@@ -27,7 +27,7 @@ use usher_platform::{blocking, clock, datadir::write_atomically};
 
 use super::{
     SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, partial_catalog::StoredPart, saved_rights::rights_key,
-    subscriber_acl::own_tokens,
+    subscriber_tokens::own_tokens,
 };
 
 /// File name.

@@ -1,6 +1,6 @@
 //! ACL filter of a subscription: the subscriber sees what any of its tokens may read.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::select_all;
 use usher_catalog::{
@@ -8,15 +8,20 @@ use usher_catalog::{
     acl::{AclToken, Secret},
     authz::{AclResolver, Authorizer, EntryPoint, TokenRules},
 };
-use usher_model::permission::{Permission, Resource};
+use usher_model::permission::{AclRule, Permission, Resource};
 
 use super::{SubscriptionKey, SubscriptionUpdate};
+
+/// The rules by which each of a subscriber's tokens reads the catalog. Subscribers with equal ones see the same.
+pub(crate) type ReadRules = BTreeSet<BTreeSet<AclRule>>;
 
 /// Permissions of a subscriber's tokens. The default, also used without access control, filters nothing.
 #[derive(Default)]
 pub(crate) struct SubscriberAcl {
     /// `None` without access control.
     acl_resolver: Option<Arc<AclResolver>>,
+    /// The datacenter of the data, if it is another one.
+    datacenter: Option<Arc<str>>,
     secrets: Vec<Secret>,
     /// Those of the secrets that can be resolved: none before this server's catalog is loaded.
     authorizers: Vec<Authorizer>,
@@ -30,6 +35,25 @@ pub(crate) struct SubscriberAcl {
 impl SubscriberAcl {
     /// The filter for these tokens. The anonymous token's permissions are included.
     pub(crate) fn for_tokens(acl_resolver: &Arc<AclResolver>, catalog: &Catalog, tokens: &[Secret]) -> Self {
+        Self::new(acl_resolver, catalog, tokens, None)
+    }
+
+    /// The same for data of another datacenter, by the rules for that one. `catalog` is that of the agent's own.
+    pub(crate) fn in_datacenter(
+        acl_resolver: &Arc<AclResolver>,
+        catalog: &Catalog,
+        tokens: &[Secret],
+        datacenter: &str,
+    ) -> Self {
+        Self::new(acl_resolver, catalog, tokens, Some(datacenter.into()))
+    }
+
+    fn new(
+        acl_resolver: &Arc<AclResolver>,
+        catalog: &Catalog,
+        tokens: &[Secret],
+        datacenter: Option<Arc<str>>,
+    ) -> Self {
         if !acl_resolver.settings().enabled {
             return Self::default();
         }
@@ -38,9 +62,17 @@ impl SubscriberAcl {
             secrets.iter().map(|secret| catalog.watch(Topic::AclToken(secret.digest()))).collect();
         watches.push(catalog.watch(Topic::AclRules));
         let acl_resolver = Some(acl_resolver.clone());
-        let mut acl = Self { acl_resolver, secrets, watches, ..Self::default() };
+        let mut acl = Self { acl_resolver, datacenter, secrets, watches, ..Self::default() };
         acl.refresh(&catalog.state());
         acl
+    }
+
+    /// The subscriber's rules, and the tokens that they are from. Local and unknown tokens count as the anonymous one, which
+    /// every subscriber has.
+    pub(crate) fn read_rules(&self) -> (ReadRules, Vec<Secret>) {
+        let is_named = |authorizer: &&Authorizer| !["", AclToken::ANONYMOUS_SECRET].contains(&authorizer.secret());
+        let rules_of = |it: &Authorizer| Some((it.compiled_rules()?.catalog_read_rules(), Secret::from(it.secret())));
+        self.authorizers.iter().filter(is_named).filter_map(rules_of).unzip()
     }
 
     /// Removes what the subscriber may not read.
@@ -65,7 +97,13 @@ impl SubscriberAcl {
     /// Updates the permissions from the catalog. Returns whether they changed.
     fn refresh(&mut self, state: &CatalogState) -> bool {
         let Some(acl_resolver) = &self.acl_resolver else { return false };
-        let resolve = |secret: &Secret| acl_resolver.resolve_token(state, secret.reveal(), EntryPoint::Rpc).ok();
+        let resolve = |secret: &Secret| {
+            let authorizer = acl_resolver.resolve_token(state, secret.reveal(), EntryPoint::Rpc).ok()?;
+            match &self.datacenter {
+                Some(datacenter) => authorizer.in_datacenter(datacenter, state).ok(),
+                None => Some(authorizer),
+            }
+        };
         self.authorizers = self.secrets.iter().filter_map(resolve).collect();
         let rules = self
             .authorizers
@@ -81,7 +119,7 @@ impl SubscriberAcl {
     }
 
     /// Waits until the permissions change.
-    pub(super) async fn changed(&mut self, catalog: &Catalog) {
+    pub(crate) async fn changed(&mut self, catalog: &Catalog) {
         if self.watches.is_empty() {
             return std::future::pending().await;
         }
@@ -92,19 +130,4 @@ impl SubscriberAcl {
             }
         }
     }
-}
-
-/// The tokens an agent subscribes with: all of its own.
-pub(super) fn own_tokens(acl_resolver: &AclResolver) -> Vec<Secret> {
-    if !acl_resolver.settings().enabled {
-        return Vec::new();
-    }
-    let agent_tokens = acl_resolver.agent_tokens();
-    let mut tokens: Vec<Secret> = Vec::new();
-    for token in agent_tokens.tokens_for_reads().chain([&agent_tokens.replication]) {
-        if !token.is_empty() && !tokens.contains(token) {
-            tokens.push(token.clone());
-        }
-    }
-    tokens
 }

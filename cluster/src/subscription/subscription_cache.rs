@@ -17,7 +17,7 @@ use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, Subscript
 use usher_platform::tasks::Tasks;
 
 use super::{
-    SubscriptionContext, SubscriptionKey,
+    SubscriberTokens, SubscriptionContext, SubscriptionKey,
     partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, names_of_all},
     saved_rights::SavedRights,
     server_monitor,
@@ -49,7 +49,7 @@ pub(crate) struct RemoteCacheOptions {
     pub(crate) servers: Arc<dyn ServerSelector>,
     /// The datacenter's name, if `servers` are those of this one and relay its catalog.
     pub(crate) through: Option<Arc<str>>,
-    /// Has the tokens this agent subscribes with.
+    pub(crate) tokens: SubscriberTokens,
     pub(crate) acl_resolver: Arc<AclResolver>,
 }
 
@@ -75,7 +75,8 @@ impl SubscriptionCache {
         tasks: &Tasks,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        let upstream = Arc::new(RpcUpstream { connections, relayed: None, acl_resolver: acl_resolver.clone() });
+        let tokens = SubscriberTokens::Own(acl_resolver.clone());
+        let upstream = Arc::new(RpcUpstream { connections, relayed: None, tokens });
         let catalog = PartialCatalog::new(catalog, own_node, acl_resolver, false);
         let cache = Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::LOCAL), tasks, &stop);
         names_of_all().iter().for_each(|key| _ = cache.start_subscription(key));
@@ -84,8 +85,8 @@ impl SubscriptionCache {
 
     /// [`SubscriptionCache::new`] for another datacenter, where this agent has no node.
     pub(crate) fn for_remote(options: RemoteCacheOptions, tasks: &Tasks, stop: &CancellationToken) -> Arc<Self> {
-        let RemoteCacheOptions { catalog, connections, servers, through, acl_resolver } = options;
-        let upstream = Arc::new(RpcUpstream { connections, relayed: through, acl_resolver: acl_resolver.clone() });
+        let RemoteCacheOptions { catalog, connections, servers, through, tokens, acl_resolver } = options;
+        let upstream = Arc::new(RpcUpstream { connections, relayed: through, tokens });
         let catalog = PartialCatalog::new(catalog, "", acl_resolver, true);
         Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::REMOTE), tasks, stop)
     }
@@ -192,8 +193,7 @@ impl SubscriptionCache {
     }
 
     /// Number of subscriptions.
-    #[cfg(test)]
-    pub(super) fn subscription_count(&self) -> usize {
+    pub(crate) fn subscription_count(&self) -> usize {
         self.context.catalog.subscription_count()
     }
 }

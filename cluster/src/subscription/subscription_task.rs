@@ -4,7 +4,7 @@ use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use tokio::{sync::watch, time::Instant};
-use usher_catalog::proposal::ClusterError;
+use usher_catalog::{acl::Secret, proposal::ClusterError};
 use usher_platform::backoff::Backoff;
 
 use super::{
@@ -46,12 +46,14 @@ struct SubscriptionTask {
     progress: Arc<watch::Sender<SubscriptionProgress>>,
     /// Since when servers have sent only older data.
     older_since: Option<Instant>,
+    /// The tokens for which a relay sent the data.
+    relay_tokens: Vec<Secret>,
 }
 
 /// Keeps `key` subscribed until its end.
 pub(super) async fn run(context: Arc<SubscriptionContext>, key: SubscriptionKey, subscription: NewSubscription) {
     let NewSubscription { progress, end } = subscription;
-    let mut task = SubscriptionTask { context, key, progress, older_since: None };
+    let mut task = SubscriptionTask { context, key, progress, older_since: None, relay_tokens: Vec::new() };
     tokio::select! {
         () = end.cancelled() => {}
         () = task.run() => {}
@@ -104,6 +106,9 @@ impl SubscriptionTask {
         let SubscriptionContext { catalog, servers, writes } = &*context;
         let until = Instant::now() + RENEW.mul_f64(1.0 + rand::random::<f64>());
         let mut other_history = pin!(writes.wait_for_next(writes.current()));
+        // Before the tokens are read for the request, so that no change is missed.
+        let mut token_change = servers.upstream.next_token_change();
+        let relay_tokens = servers.upstream.relay_tokens();
         let first = async {
             let mut updates = servers.upstream.subscribe(server, self.key.clone()).await?;
             let first = updates.next().await;
@@ -115,8 +120,7 @@ impl SubscriptionTask {
             Err(_) => return self.end_lost(server, false, None),
         };
         let mut had_update = false;
-        let (mut server_gone, mut token_change) =
-            (pin!(servers.wait_until_gone(server)), pin!(catalog.wait_for_other_tokens()));
+        let mut server_gone = pin!(servers.wait_until_gone(server));
         loop {
             let update = match next {
                 Some(Ok(update)) => update,
@@ -127,10 +131,13 @@ impl SubscriptionTask {
                 return self.end_lost(server, had_update, None);
             }
             let leader = update.leader_presence();
-            match catalog.apply(update, self.history_is_lost()) {
+            // For other tokens a relay may have another copy, which got its data at a lower index.
+            let has_other_tokens = relay_tokens != self.relay_tokens;
+            match catalog.apply(update, has_other_tokens || self.history_is_lost()) {
                 ApplyResult::Unsubscribed => return SubscriptionEnd::Unsubscribed,
                 ApplyResult::Applied => {
                     had_update = true;
+                    self.relay_tokens.clone_from(&relay_tokens);
                     self.older_since = None;
                     match leader {
                         Some(LeaderPresence::AbsentFor(silence)) => self.mark_stale(silence),

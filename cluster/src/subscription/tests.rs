@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog, CatalogState, ChangeSet, NoServers, SubscriptionSource, Topic,
+    Catalog, CatalogState, ChangeSet, NoServers, RemoteCatalog, SubscriptionSource, Topic,
     command::{Command, Registration},
     proposal::ClusterError,
 };
@@ -30,6 +30,7 @@ use usher_raft::Leadership;
 use super::{
     SubscriptionCache, SubscriptionKey, SubscriptionUpdate, UpdateFeed, current_update,
     partial_catalog::{PartialCatalog, StoredPart},
+    relay_updates,
     server_selector::ServerSelector,
     subscriber_acl::SubscriberAcl,
     update_feed::follow,
@@ -454,6 +455,38 @@ async fn random_names_do_not_evict_used_subscriptions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn subscriptions_with_a_waiting_reader_are_not_evicted() {
+    let cluster = Cluster::default();
+    cluster.add(1);
+    let client = Client::of(cluster);
+    let keys = Vec::from_iter((0..4400).map(|number| SubscriptionKey::node(&format!("followed-{number}"))));
+    let mut pins = Vec::new();
+    for key in &keys {
+        pins.push(client.cache.subscribe(key.clone()).await.unwrap());
+    }
+    assert!(keys.iter().all(|key| client.cache.age(key).is_some()));
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relayed_stream_ends_with_the_subscription_that_it_reads() {
+    let cluster = Cluster::default();
+    cluster.add(1).register("n1", "web");
+    let cluster = Arc::new(cluster);
+    let catalog = Arc::new(Catalog::partial());
+    let tasks = Tasks::default();
+    let stop = CancellationToken::new();
+    let partial = PartialCatalog::new(catalog.clone(), "", Arc::default(), true);
+    let servers = UpstreamServers::new(cluster.clone(), cluster, ServerTimeouts::REMOTE);
+    let copy = RemoteCatalog { catalog, source: SubscriptionCache::start(partial, servers, &tasks, &stop) };
+    let key = SubscriptionKey::service("web");
+    let mut updates = relay_updates(move |_| Some(copy.clone()), key, SubscriberAcl::default(), Arc::default());
+    assert_eq!(updates.next().await.unwrap().content.item_count(), 1);
+    stop.cancel();
+    assert!(tokio::time::timeout(Duration::from_secs(60), updates.next()).await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_own_node_shows_what_was_written() {
     let cluster = Cluster::default();
     let server = cluster.add(1);
@@ -559,7 +592,8 @@ async fn a_server_without_a_leader_is_left_for_one_that_has() {
 
 #[tokio::test(start_paused = true)]
 async fn subscriptions_end_when_the_leader_is_lost_and_when_it_is_back() {
-    let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+    let tasks = Tasks::default();
+    let stop = CancellationToken::new();
     let server = Server::default();
     server.register("n1", "web");
     let contact = Arc::new(Mutex::new(Some(Duration::ZERO)));
@@ -613,7 +647,8 @@ async fn changes_are_merged_into_one_update() {
 
 #[tokio::test(start_paused = true)]
 async fn news_about_the_log_wait_for_an_entry_or_the_loss_of_the_leader() {
-    let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+    let tasks = Tasks::default();
+    let stop = CancellationToken::new();
     let server = Server::default();
     let index = server.register("n1", "web");
     let has_leader = Arc::new(AtomicBool::new(true));

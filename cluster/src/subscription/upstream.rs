@@ -12,9 +12,9 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use usher_catalog::{authz::AclResolver, proposal::ClusterError};
+use usher_catalog::{acl::Secret, proposal::ClusterError};
 
-use super::{SubscriptionKey, SubscriptionUpdate, subscriber_acl::own_tokens};
+use super::{SubscriberTokens, SubscriptionKey, SubscriptionUpdate};
 use crate::rpc::{
     ServerConnections, UpdateStream,
     message::{ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse, SubscribeRequest},
@@ -58,6 +58,16 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         server: SocketAddr,
         newer_than: Option<u64>,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
+
+    /// Completes at the first change of the subscriber's tokens after this call.
+    fn next_token_change(&self) -> BoxFuture<'static, ()> {
+        std::future::pending().boxed()
+    }
+
+    /// The tokens by which a relay chooses its copy; none without a relay.
+    fn relay_tokens(&self) -> Vec<Secret> {
+        Vec::new()
+    }
 }
 
 /// A read that any server answers from its own state, with its leader contact in the header.
@@ -68,8 +78,7 @@ pub(super) struct RpcUpstream {
     pub(super) connections: ServerConnections,
     /// The datacenter whose data the servers relay; `None` for their own.
     pub(super) relayed: Option<Arc<str>>,
-    /// Has the tokens this agent subscribes with.
-    pub(super) acl_resolver: Arc<AclResolver>,
+    pub(super) tokens: SubscriberTokens,
 }
 
 impl SubscriptionUpstream for RpcUpstream {
@@ -79,7 +88,7 @@ impl SubscriptionUpstream for RpcUpstream {
         key: SubscriptionKey,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         let datacenter = self.relayed.as_deref().unwrap_or_default().to_owned();
-        let request = SubscribeRequest { datacenter, key, tokens: own_tokens(&self.acl_resolver), takes_changes: true };
+        let request = SubscribeRequest { datacenter, key, tokens: self.tokens.current(), takes_changes: true };
         let subscription = self.connections.subscribe(server, &request);
         std::future::ready(subscription.map(updates)).boxed()
     }
@@ -91,7 +100,7 @@ impl SubscriptionUpstream for RpcUpstream {
         at_least: u64,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
-        let tokens = own_tokens(&self.acl_resolver);
+        let tokens = self.tokens.current();
         let request = match &self.relayed {
             None => RpcRequest::Fetch { key, at_least, consistent: false, tokens, newer_than: None },
             Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), key, tokens },
@@ -132,6 +141,14 @@ impl SubscriptionUpstream for RpcUpstream {
             }
         }
         .boxed()
+    }
+
+    fn next_token_change(&self) -> BoxFuture<'static, ()> {
+        self.tokens.next_change()
+    }
+
+    fn relay_tokens(&self) -> Vec<Secret> {
+        self.relayed.as_ref().map(|_| self.tokens.current()).unwrap_or_default()
     }
 }
 

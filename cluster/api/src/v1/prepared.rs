@@ -203,7 +203,7 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
     if instances.is_empty() {
         for other in query.service.failover.select_datacenters(&own.other_datacenters()) {
             failovers += 1;
-            match own.remote_service(other, &query.service.name).await {
+            match own.remote_service(other, &query.service.name, &authorizer).await {
                 Ok(remote) => {
                     // The caller's rules may differ there. The tokens are in this datacenter's catalog.
                     let authorizer = authorizer

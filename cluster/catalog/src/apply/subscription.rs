@@ -11,6 +11,7 @@ use crate::{
     entry::{NodeEntry, ServiceEntry},
     fail_open::FailOpenRule,
     folded_name::{FoldedName, folded_name},
+    node_coordinates::DistanceRanks,
     rules::TokenRules,
     service_names::ServiceNames,
     state::CatalogState,
@@ -72,16 +73,22 @@ impl CatalogState {
                     changes.add(Topic::Address(*address));
                 }
             }
-            // DNS clients do not wait for changes of these, so no topic is touched.
             (SubscriptionKey::Query(name), SubscriptionSnapshot::Query { query, below }) => {
-                self.subscribed_mut().queries.insert(folded_name(name), (meta, SubscribedQuery { query, below }));
+                let query = SubscribedQuery { query, below };
+                let old = self.subscribed_mut().queries.insert(folded_name(name), (meta, query.clone()));
+                if old.is_some_and(|(_, old)| old != query) {
+                    changes.add(Topic::Queries);
+                }
             }
             (
                 SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. },
                 SubscriptionSnapshot::Near(nodes),
             ) => {
-                let ranks = nodes.iter().map(|node| folded_name(node)).zip(0..).collect();
-                self.subscribed_mut().near.insert(key.clone(), (meta, Arc::new(ranks)));
+                let ranks: Arc<DistanceRanks> = Arc::new(nodes.iter().map(|node| folded_name(node)).zip(0..).collect());
+                let old = self.subscribed_mut().near.insert(key.clone(), (meta, ranks.clone()));
+                if old.is_some_and(|(_, old)| old != ranks) {
+                    changes.add(Topic::Coordinates);
+                }
             }
             (SubscriptionKey::Access, SubscriptionSnapshot::Access(found)) => {
                 self.subscribed_mut().acl = Some((meta, found.map(Arc::new)));
@@ -92,6 +99,9 @@ impl CatalogState {
                 if let Some((_, earlier)) = self.subscribed_mut().service_names.replace((meta, names.clone())) {
                     // These were known not to exist, without a subscription of their own.
                     names.added_since(&earlier).for_each(|name| changes.add(Topic::Service(name.clone())));
+                    if names != earlier {
+                        changes.add(Topic::Services);
+                    }
                 }
             }
             (SubscriptionKey::Signing, SubscriptionSnapshot::Signing(keys)) => {
@@ -99,7 +109,7 @@ impl CatalogState {
                 changes.add(Topic::Signing);
             }
             (SubscriptionKey::Rights(secret), SubscriptionSnapshot::Rights(token_rules)) => {
-                self.replace_token_rules(secret, token_rules, meta);
+                self.replace_token_rules(secret, token_rules, meta, changes);
             }
             _ => return false,
         }
@@ -175,8 +185,17 @@ impl CatalogState {
         changes.add(Topic::Service(name.clone()));
     }
 
-    fn replace_token_rules(&mut self, secret: &Secret, token_rules: Option<Arc<TokenRules>>, meta: SubscriptionMeta) {
+    fn replace_token_rules(
+        &mut self,
+        secret: &Secret,
+        token_rules: Option<Arc<TokenRules>>,
+        meta: SubscriptionMeta,
+        changes: &mut ChangeSet,
+    ) {
         let old = self.subscribed_mut().tokens.get(secret).and_then(|(_, known)| known.clone());
+        if old.as_ref().map(|old| &old.token_rules) != token_rules.as_ref() {
+            changes.add(Topic::AclToken(secret.digest()));
+        }
         // Equal rules keep what was compiled from them.
         let known = match (old, token_rules) {
             (Some(old), Some(token_rules)) if old.token_rules == token_rules => Some(old),

@@ -222,10 +222,9 @@ impl AclResolver {
         });
     }
 
-    /// Waits for a change of the agent's own tokens.
-    pub async fn agent_tokens_changed(&self) {
-        // The sender lives in `self`: the wait cannot fail.
-        let _changed = self.token_changes.subscribe().changed().await;
+    /// Signals each later change of the agent's own tokens.
+    pub fn watch_agent_tokens(&self) -> watch::Receiver<()> {
+        self.token_changes.subscribe()
     }
 
     /// Whether the agent holds the data that a secret may read: that of its own tokens, of the anonymous token and of
