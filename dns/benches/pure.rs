@@ -1,6 +1,5 @@
 //! Benchmarks the pure path, from request bytes to response bytes, with random queries for 1,000 services of 3
-//! instances, and one of
-//! 100. Also counts allocations: there are none in the steady state.
+//! instances, and for larger ones. Also counts allocations: there are none in the steady state.
 //!
 //! `cargo bench -p usher-dns --bench pure`
 
@@ -15,6 +14,7 @@ use usher_catalog::{
     CatalogState, ChangeSet, CoordinateEntry,
     acl::Secret,
     command::{Command, Registration},
+    fail_open::{FailOpenChange, FailOpenRule},
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
     signing_keys::SigningKey,
 };
@@ -26,7 +26,7 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::Responder,
 };
-use usher_model::{Check, HealthStatus, Service, coordinate::Coordinate};
+use usher_model::{Check, HealthStatus, Locality, Service, coordinate::Coordinate};
 use uuid::Uuid;
 
 #[global_allocator]
@@ -134,6 +134,7 @@ fn context<'a>(catalog: &'a CatalogState, config: &'a AnswerConfig, names: &'a E
         stale_seconds: None,
         signer: None,
         remote: RemoteContext::default(),
+        prefers_zone: true,
     }
 }
 
@@ -232,6 +233,113 @@ fn a_by_prepared_query_of_three(bencher: Bencher<'_, '_>) {
 #[divan::bench]
 fn a_by_prepared_query_for_the_nearest_three_of_a_hundred(bencher: Bencher<'_, '_>) {
     bench_udp(bencher, &[query("big.query.consul", A, None)]);
+}
+
+/// The kinds of selection from a service of [`LARGE`] instances.
+const SELECTIONS: [&str; 11] = [
+    "plain",
+    "weights",
+    "priorities",
+    "draining",
+    "fail-open",
+    "tag",
+    "prepared query",
+    "prepared query with conditions",
+    "prepared query, nearest first",
+    "zones",
+    "zones, spilling over",
+];
+const LARGE: u32 = 5000;
+
+/// A catalog for a kind of selection, and the name to query.
+fn large_catalog(selection: &str) -> (CatalogState, &'static str) {
+    let mut state = CatalogState::default();
+    let mut index = 0;
+    let mut apply = |command| {
+        index += 1;
+        state.apply(index, command, &mut ChangeSet::default()).expect("nothing to refuse");
+    };
+    for number in 0..LARGE {
+        let mut service = Service { id: "web".into(), name: "web".into(), port: 80, ..Service::default() };
+        service.tags = vec![if number % 10 == 0 { "green" } else { "blue" }.to_owned()];
+        let mut status = HealthStatus::Passing;
+        match selection {
+            "weights" => service.weights.passing = 1 + i64::from(number % 100),
+            "priorities" => service.priority = Some(if number % 10 == 0 { 2 } else { 1 }),
+            "draining" => service.draining = number == 7,
+            "fail-open" if number % 5 < 3 => status = HealthStatus::Critical,
+            "zones" | "zones, spilling over" => {
+                let zone = ["a", "b", "c"][number as usize % 3].to_owned();
+                service.locality = Locality { region: "eu".into(), zone, ..Locality::default() }.non_empty();
+                if selection != "zones" && number % 6 == 0 {
+                    status = HealthStatus::Critical;
+                }
+            }
+            _ => {}
+        }
+        let node = format!("host{number}");
+        apply(Command::Register(Registration {
+            node: node.clone(),
+            address: std::net::Ipv4Addr::from(0x0a00_0000 + number).to_string(),
+            service: Some(service),
+            checks: vec![Check { id: "web".into(), service_id: "web".into(), status, ..Check::default() }],
+            ..Registration::default()
+        }));
+        let mut coordinate = Coordinate::default();
+        coordinate.vec[0] = f64::from(number) / 1e6;
+        apply(Command::UpdateCoordinates(vec![CoordinateEntry { node, segment: String::new(), coordinate }]));
+    }
+    let mut service = ServiceQuery { name: "web".into(), ..ServiceQuery::default() };
+    match selection {
+        "fail-open" => {
+            apply(Command::FailOpen(FailOpenChange::Set(FailOpenRule {
+                pattern: "web".into(),
+                below: 50,
+                until: None,
+            })));
+        }
+        "prepared query with conditions" => (service.tags, service.only_passing) = (vec!["!green".into()], true),
+        "prepared query, nearest first" => service.near = "host7".into(),
+        _ => {}
+    }
+    let query = PreparedQuery { id: Uuid::from_u128(1), name: "web".into(), service, ..PreparedQuery::default() };
+    apply(Command::Query(QueryChange::Create(Box::new(query))));
+    let name = match selection {
+        "tag" => "blue.web.service.consul",
+        _ if selection.starts_with("prepared query") => "web.query.consul",
+        _ => "web.service.consul",
+    };
+    (state, name)
+}
+
+fn bench_selection(bencher: Bencher<'_, '_>, selection: &str, qtype: u16, edns: Option<u16>) {
+    let (state, name) = large_catalog(selection);
+    let prefer_zone = Vec::from_iter(selection.starts_with("zones").then(|| "web".to_owned()));
+    let policy = DnsPolicy { region: "eu".into(), zone: "a".into(), prefer_zone, ..DnsPolicy::default() };
+    let config = AnswerConfig::new(policy).unwrap();
+    let external_names = ExternalNames::default();
+    let context = context(&state, &config, &external_names);
+    let packet = query(name, qtype, edns);
+    let client = DnsClient::by(DnsTransport::Udp);
+    let mut responder = Responder::new(1);
+    let mut reply = Vec::new();
+    responder.respond(&packet, &client, &context, &mut reply);
+    bencher.bench_local(|| responder.respond(&packet, &client, &context, &mut reply));
+}
+
+#[divan::bench(args = SELECTIONS, sample_size = 1000)]
+fn three_addresses_of_five_thousand(bencher: Bencher<'_, '_>, selection: &str) {
+    bench_selection(bencher, selection, A, None);
+}
+
+#[divan::bench(args = SELECTIONS, sample_size = 100)]
+fn addresses_of_five_thousand_with_edns_1232(bencher: Bencher<'_, '_>, selection: &str) {
+    bench_selection(bencher, selection, A, Some(1232));
+}
+
+#[divan::bench(args = SELECTIONS, sample_size = 100)]
+fn srv_of_five_thousand_with_edns_1232(bencher: Bencher<'_, '_>, selection: &str) {
+    bench_selection(bencher, selection, SRV, Some(1232));
 }
 
 /// All that an agent does for a new status of one instance: the change of its catalog, which readers share, the answer to the

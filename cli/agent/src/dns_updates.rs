@@ -29,7 +29,7 @@ pub(crate) fn route(agent: &Agent, log: &LogHub) -> UpdateRoute {
     }
 }
 
-/// Has a server respond to DNS updates.
+/// Has a server respond to DNS updates and signed queries.
 struct DnsUpdateForwarder(Agent);
 
 #[async_trait]
@@ -38,6 +38,11 @@ impl UpdateForwarder for DnsUpdateForwarder {
         let response = self.0.forward_dns_update(message.to_vec()).await;
         let response = response.map_err(|error| UpdateRefusal::failed(error.to_string()))?;
         response.ok_or_else(|| UpdateRefusal::denied("the servers' version takes no updates from client agents"))
+    }
+
+    async fn forward_query(&self, message: &[u8], is_stream: bool) -> Option<Vec<u8>> {
+        let response = self.0.forward_dns_query(message.to_vec(), is_stream).await;
+        response.inspect_err(|error| tracing::debug!(%error, "no server has answered a signed DNS query")).ok()?
     }
 }
 

@@ -44,6 +44,15 @@ pub(crate) struct FailOpenTable {
     by_prefix: OrdMap<FoldedName, FailOpenRule>,
 }
 
+/// What a rule reads of an instance, besides its health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FailOpenFacts {
+    /// Its SRV priority.
+    pub priority: u16,
+    is_in_maintenance: bool,
+    is_on_dead_host: bool,
+}
+
 /// A name that fails open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailingOpen {
@@ -85,27 +94,45 @@ impl FailOpenRule {
         &self,
         instances: impl Iterator<Item = (&'i ServiceInstance, bool)> + Clone,
     ) -> Option<FailingOpen> {
-        let counted = instances.filter(|(instance, is_healthy)| *is_healthy || !instance.is_in_maintenance());
-        let healthy = counted.clone().filter(|(_, is_healthy)| *is_healthy).map(|(it, _)| it.service.srv_priority());
+        self.judge_groups(instances.map(|(instance, is_healthy)| (instance.into(), is_healthy, 1)))
+    }
+
+    /// The same for groups of equal instances, each with whether they are healthy and with their number.
+    pub fn judge_groups(
+        &self,
+        groups: impl Iterator<Item = (FailOpenFacts, bool, usize)> + Clone,
+    ) -> Option<FailingOpen> {
+        let counted = groups.filter(|(facts, is_healthy, _)| *is_healthy || !facts.is_in_maintenance);
+        let healthy = counted.clone().filter(|(_, is_healthy, _)| *is_healthy);
         let failing_open = FailingOpen {
-            healthy: healthy.clone().count(),
-            total: counted.clone().count(),
+            healthy: healthy.clone().map(|(.., count)| count).sum(),
+            total: counted.clone().map(|(.., count)| count).sum(),
             below: self.below,
-            min_priority: healthy.min().unwrap_or_default(),
-            has_only_dead_hosts: counted.clone().all(|(it, is_healthy)| !is_healthy && it.is_on_dead_host()),
+            min_priority: healthy.map(|(facts, ..)| facts.priority).min().unwrap_or_default(),
+            has_only_dead_hosts: counted.clone().all(|(facts, is_healthy, _)| !is_healthy && facts.is_on_dead_host),
         };
         let is_below = failing_open.healthy * 100 < usize::from(self.below) * failing_open.total;
-        let mut failing = counted.filter(|(_, is_healthy)| !is_healthy);
-        (is_below && failing.any(|(instance, _)| failing_open.admits(instance))).then_some(failing_open)
+        let mut failing = counted.filter(|(_, is_healthy, _)| !is_healthy);
+        (is_below && failing.any(|(facts, ..)| failing_open.admits(facts))).then_some(failing_open)
+    }
+}
+
+impl From<&ServiceInstance> for FailOpenFacts {
+    fn from(instance: &ServiceInstance) -> Self {
+        Self {
+            priority: instance.service.srv_priority(),
+            is_in_maintenance: instance.is_in_maintenance(),
+            is_on_dead_host: instance.is_on_dead_host(),
+        }
     }
 }
 
 impl FailingOpen {
     /// Whether a failing instance of the name is returned.
-    pub fn admits(&self, instance: &ServiceInstance) -> bool {
-        !instance.is_in_maintenance()
-            && instance.service.srv_priority() >= self.min_priority
-            && (self.has_only_dead_hosts || !instance.is_on_dead_host())
+    pub fn admits(&self, facts: FailOpenFacts) -> bool {
+        !facts.is_in_maintenance
+            && facts.priority >= self.min_priority
+            && (self.has_only_dead_hosts || !facts.is_on_dead_host)
     }
 }
 

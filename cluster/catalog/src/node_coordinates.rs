@@ -38,7 +38,7 @@ pub(super) fn replace_segment(coordinates: &[Arc<CoordinateEntry>], new: Arc<Coo
 }
 
 /// The point that distances are measured from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Origin<'a> {
     Node(&'a str),
     Address(IpAddr),

@@ -235,7 +235,7 @@ impl ApiHandler for RegisterApi {
         .boxed()
     }
 
-    fn answer_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
+    fn answer_signed_dns(&self, message: Vec<u8>, _is_stream: bool) -> BoxFuture<'_, Option<Vec<u8>>> {
         let agent = super::board::agent_of(self.host);
         async move { Some(shared_names::answer(&agent?, &message).await) }.boxed()
     }

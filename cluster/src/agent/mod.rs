@@ -152,8 +152,8 @@ pub trait ApiHandler: Send + Sync + 'static {
         true
     }
 
-    /// Responds to a signed DNS update (RFC 2136); `None` if this agent does not answer DNS.
-    fn answer_dns_update(&self, _message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
+    /// Responds to a signed DNS update (RFC 2136) or query; `None` if this agent does not answer DNS.
+    fn answer_signed_dns(&self, _message: Vec<u8>, _is_stream: bool) -> BoxFuture<'_, Option<Vec<u8>>> {
         std::future::ready(None).boxed()
     }
 
@@ -379,6 +379,20 @@ impl Agent {
             match &self.inner.role {
                 AgentRole::Server(_) => Ok(None),
                 AgentRole::Client(client) => client.forward_dns_update(message).await,
+            }
+        })
+    }
+
+    /// The same for a signed query, which came over a stream or over UDP.
+    pub fn forward_dns_query(
+        &self,
+        message: Vec<u8>,
+        is_stream: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<u8>>, ClusterError>> {
+        Box::pin(async move {
+            match &self.inner.role {
+                AgentRole::Server(_) => Ok(None),
+                AgentRole::Client(client) => client.forward_dns_query(message, is_stream).await,
             }
         })
     }

@@ -139,12 +139,8 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Signature(signature.map(Vec::from).unwrap_or_default()))
             }
             .boxed(),
-            RpcRequest::DnsUpdate(message) => async move {
-                let response = self.api.answer_dns_update(message).await;
-                let refusal = || ClusterError::Refused("this server does not answer DNS".to_owned());
-                response.map(RpcResponse::DnsUpdated).ok_or_else(refusal)
-            }
-            .boxed(),
+            RpcRequest::DnsUpdate(message) => self.answer_signed_dns(message, false).boxed(),
+            RpcRequest::DnsQuery { message, is_stream } => self.answer_signed_dns(message, is_stream).boxed(),
             RpcRequest::RemoveServer { raft_id, token } => self.remove_server(raft_id, token).boxed(),
             RpcRequest::ReportQueries(request) => async move {
                 self.require(request.token.reveal(), &Permission::write(Resource::Node, &request.node))?;
@@ -203,6 +199,12 @@ impl ServerRpcHandler {
 
     fn relay_acl(&self, tokens: &[Secret], datacenter: &str) -> SubscriberAcl {
         SubscriberAcl::in_datacenter(&self.server.node.acl_resolver, &self.server.node.catalog, tokens, datacenter)
+    }
+
+    async fn answer_signed_dns(&self, message: Vec<u8>, is_stream: bool) -> Result<RpcResponse, ClusterError> {
+        let response = self.api.answer_signed_dns(message, is_stream).await;
+        let refusal = || ClusterError::Refused("this server does not answer DNS".to_owned());
+        response.map(RpcResponse::DnsUpdated).ok_or_else(refusal)
     }
 
     /// Fails unless the token has the permission.

@@ -158,7 +158,28 @@ impl ClientRole {
 
     /// Has a server respond to a signed DNS update. `None` if the servers' version does not do that.
     pub(crate) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ClusterError> {
-        match call_until_answered(self, &RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await {
+        self.request_dns_response(&RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await
+    }
+
+    /// The same for a signed query. Servers of edec4e4 answer those for SOA records, as updates.
+    pub(crate) async fn forward_dns_query(
+        &self,
+        message: Vec<u8>,
+        is_stream: bool,
+    ) -> Result<Option<Vec<u8>>, ClusterError> {
+        let request = RpcRequest::DnsQuery { message: message.clone(), is_stream };
+        match self.request_dns_response(&request, RepetitionSafety::Harmless).await? {
+            Some(response) => Ok(Some(response)),
+            None => self.forward_dns_update(message).await,
+        }
+    }
+
+    async fn request_dns_response(
+        &self,
+        request: &RpcRequest,
+        safety: RepetitionSafety,
+    ) -> Result<Option<Vec<u8>>, ClusterError> {
+        match call_until_answered(self, request, safety).await {
             Ok((_, RpcResponse::DnsUpdated(response))) => Ok(Some(response)),
             Ok((server, _)) => Err(unexpected(server)),
             Err(ClusterError::UnknownRequest) => Ok(None),

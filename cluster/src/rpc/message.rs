@@ -188,6 +188,12 @@ pub(crate) enum RpcRequest {
     },
     /// Responds to a DNS update (RFC 2136), which is signed with a key that the servers have.
     DnsUpdate(Vec<u8>),
+    /// Answers a DNS query that is signed with such a key.
+    DnsQuery {
+        message: Vec<u8>,
+        /// Whether the response may be as large as over TCP.
+        is_stream: bool,
+    },
     /// Removes a leaving server from the configuration. Only the leader may respond.
     RemoveServer {
         raft_id: u64,
@@ -212,7 +218,8 @@ impl RpcRequest {
             Self::Propose { forwarded, .. } => *forwarded,
             Self::ReportQueries(request) => request.is_relayed,
             Self::Fetch { .. } | Self::Api { .. } | Self::UpdateCoordinate { .. } | Self::FetchRemote { .. } => false,
-            Self::FireEvent { .. } | Self::ServerKey | Self::ConfirmLeave { .. } | Self::DnsUpdate(_) => false,
+            Self::FireEvent { .. } | Self::ServerKey | Self::ConfirmLeave { .. } => false,
+            Self::DnsUpdate(_) | Self::DnsQuery { .. } => false,
         }
     }
 }
@@ -247,7 +254,7 @@ pub(crate) enum RpcResponse {
     ServerKey(Vec<u8>),
     /// Response to `ConfirmLeave`: the signature; empty without access control.
     Signature(Vec<u8>),
-    /// Response to `DnsUpdate`: the DNS message.
+    /// Response to `DnsUpdate` and `DnsQuery`: the DNS message.
     DnsUpdated(Vec<u8>),
     Done,
 }

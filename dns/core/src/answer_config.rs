@@ -7,7 +7,10 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use usher_catalog::prepared_query::QueryFailover;
+
 use crate::{
+    locality::LocalityId,
     policy::DnsPolicy,
     transferable_zones::TransferableZones,
     tsig::{TsigKeyError, TsigKeys},
@@ -90,7 +93,8 @@ pub struct AnswerConfig {
     name_servers: Vec<Vec<u8>>,
     node_ttl: u32,
     ttls: ServicePatterns<u32>,
-    failovers: ServicePatterns<Vec<String>>,
+    failovers: ServicePatterns<QueryFailover>,
+    preferred_zones: ServicePatterns<LocalityId>,
     /// TSIG keys that clients sign queries with.
     pub tsig_keys: TsigKeys,
     /// Zones that secondaries may transfer.
@@ -197,8 +201,12 @@ impl AnswerConfig {
             name_servers.push(encoded_name(server).map_err(|_| AnswerConfigError::NameServer(server.clone()))?);
         }
         let ttls = ServicePatterns::new(policy.service_ttl.iter().map(|(name, ttl)| (name.clone(), seconds(*ttl))));
-        let failovers =
-            ServicePatterns::new(policy.failover.iter().map(|(name, others)| (name.to_lowercase(), others.clone())));
+        let failovers = ServicePatterns::new(policy.failover.iter().map(|(name, datacenters)| {
+            (name.to_lowercase(), QueryFailover { nearest: 0, datacenters: datacenters.clone() })
+        }));
+        let own_zone = LocalityId::new(&policy.region, &policy.zone);
+        let zone_patterns = policy.prefer_zone.iter().filter(|_| !policy.zone.is_empty());
+        let preferred_zones = ServicePatterns::new(zone_patterns.map(|name| (name.to_lowercase(), own_zone)));
         let mut keys = TsigKeys::default();
         for (name, shared) in &policy.keys {
             keys.add(name, shared.reveal()).map_err(|error| AnswerConfigError::Key(name.clone(), error))?;
@@ -228,6 +236,7 @@ impl AnswerConfig {
             node_ttl,
             ttls,
             failovers,
+            preferred_zones,
             tsig_keys: keys,
             transferable_zones: zones,
             recursor_domains,
@@ -393,8 +402,13 @@ impl AnswerConfig {
     }
 
     /// The datacenters that answer for a service without instances here. `service` is lower case.
-    pub fn failover(&self, service: &str) -> Option<&[String]> {
-        self.failovers.of(service).map(Vec::as_slice).filter(|datacenters| !datacenters.is_empty())
+    pub(crate) fn failover(&self, service: &str) -> Option<&QueryFailover> {
+        self.failovers.of(service).filter(|failover| !failover.datacenters.is_empty())
+    }
+
+    /// This agent's zone, if the answers for a service prefer it. `service` is lower case.
+    pub(crate) fn preferred_zone(&self, service: &str) -> Option<LocalityId> {
+        self.preferred_zones.of(service).copied()
     }
 }
 

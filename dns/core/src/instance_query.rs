@@ -1,7 +1,7 @@
 //! The instances that a name stands for, for parts of the agent that connect to services themselves.
 //!
 //! The name is answered as for a client that queries its SRV records, so the choice of instances is that of DNS: health,
-//! tags, priorities, weights, limits and permissions. Instead of a message there is a list. Pure.
+//! tags, priorities, weights, zones, limits and permissions. Instead of a message there is a list. Pure.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -12,18 +12,18 @@ use usher_model::api::{InstanceList, ListedInstance, UnlistedInstance, UnlistedR
 
 use crate::{
     answer::{
-        Answer, AnswerContext, InstancePicker, answer,
+        Answer, AnswerContext, DatacenterResult, InstancePicker, NameResolution, answer,
+        read_scope::DnsAuthorizer,
         registered_instances::{RegisteredInstance, registered_instances},
     },
     answer_config::AnswerConfig,
     client::DnsClient,
     explain::ExplainQuery,
-    query_target::{QueryTarget, parse_target},
-    responder::AsyncLookup,
+    lookup::{AsyncLookup, LookupFailure},
+    query_target::{QueryTarget, parse_name},
     wire::{
         name::{RecordName, display_name},
         record::RecordData,
-        request::DnsRequest,
         rtype,
     },
 };
@@ -41,6 +41,22 @@ pub struct InstanceQuery {
     query: ExplainQuery,
 }
 
+/// The data that a list of instances was made from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InstanceSource {
+    /// Lower case.
+    pub service: Option<String>,
+    /// The other datacenters that were read: the one in the name, and the one that it has failed over to.
+    pub datacenters: Vec<String>,
+}
+
+/// Why there is no list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InstanceListError {
+    NeedsLookup(AsyncLookup),
+    Failed(LookupFailure),
+}
+
 impl InstanceQuery {
     /// The query for a DNS name of a service or of a prepared query, or for the name of a service alone.
     pub fn new(text: &str, config: &AnswerConfig) -> Result<Self, InstanceQueryError> {
@@ -53,7 +69,7 @@ impl InstanceQuery {
         let name = if is_dns_name { text.to_owned() } else { format!("{text}.service.{domain}") };
         let invalid = || InstanceQueryError { name: text.to_owned(), domain: domain.clone() };
         let query = ExplainQuery::new(&name, "SRV").map_err(|_| invalid())?;
-        match parse_target(&query.name, rtype::SRV, config) {
+        match parse_name(&query.name, rtype::SRV, config).target {
             QueryTarget::Service { name: Some(_), .. } | QueryTarget::PreparedQuery { name: Some(_), .. } => {
                 Ok(Self { query })
             }
@@ -66,63 +82,75 @@ impl InstanceQuery {
         &self.query.packet
     }
 
-    /// The service that the name stands for, if it is one of the datacenter of `context`.
-    pub fn service(&self, context: &AnswerContext<'_>) -> Option<String> {
-        self.query.target_service(context)
-    }
-
-    /// The instances. The error is the lookup that is needed first.
+    /// The instances, and where they are from.
     pub fn list(
         &self,
         seed: u64,
         client: &DnsClient,
         context: &AnswerContext<'_>,
-    ) -> Result<InstanceList, AsyncLookup> {
-        let mut request = DnsRequest::default();
-        // The query is valid in both modes.
-        let _verdict = request.read(self.packet(), context.config.policy.compat);
-        let (mut picker, mut found) = (InstancePicker::new(seed), Answer::default());
-        answer(&request, client.address, usize::MAX, context, &mut picker, &mut found);
-        match AsyncLookup::needed_by(&mut found) {
+    ) -> (InstanceSource, Result<InstanceList, InstanceListError>) {
+        let request = self.query.request(context);
+        let mut found = Answer::default();
+        let resolution =
+            answer(&request, client.address, usize::MAX, context, &mut InstancePicker::new(seed), &mut found);
+        let results = [&resolution.named].into_iter().chain(&resolution.failover);
+        let source = InstanceSource {
+            service: self.query.target_service(&resolution.named.context),
+            datacenters: results.filter_map(|result| result.context.remote_datacenter()).map(str::to_owned).collect(),
+        };
+        let list = match (found.take_needed_lookup(), found.failure) {
+            (_, Some(failure)) => Err(InstanceListError::Failed(failure)),
             // External host names are resolved when somebody connects.
-            None | Some(AsyncLookup::ResolveNames(_)) => {}
-            Some(lookup) => return Err(lookup),
-        }
-        let mut instances = listed_instances(&found, request.qname.wire());
+            (None | Some(AsyncLookup::ResolveNames(_)), None) => {
+                let service = source.service.clone().unwrap_or_default();
+                Ok(InstanceList { service, ..self.list_of(&found, &resolution) })
+            }
+            (Some(lookup), None) => Err(InstanceListError::NeedsLookup(lookup)),
+        };
+        (source, list)
+    }
+
+    fn list_of(&self, found: &Answer<'_>, resolution: &NameResolution<'_>) -> InstanceList {
+        let mut instances = listed_instances(found, self.query.name.wire());
         let mut reason =
             found.ede.map(|(_, text)| String::from_utf8_lossy(text.of(&found.buffer)).into_owned()).unwrap_or_default();
         if !instances.is_empty() {
             instances.retain(|instance| instance.port != 0);
             reason = if instances.is_empty() { "its instances have no port".to_owned() } else { String::new() };
         }
-        let registered = self.registered(context);
+        let registered = self.registered(resolution.answering(), &resolution.named.context);
         let hosts: HashSet<&String> = registered.iter().filter_map(|it| it.host.as_ref()).collect();
         instances.iter_mut().for_each(|it| it.has_host_name = hosts.contains(&format!("{}:{}", it.host, it.port)));
-        let is_failover = context.remote.query_catalog.is_some();
+        let failover = resolution.failover.as_ref().map(|result| result.context.config.policy.datacenter.clone());
         let mut list = InstanceList {
             instances,
             is_nearest_first: found.is_nearest_first,
-            service: self.service(context).unwrap_or_default(),
-            failover: if is_failover { context.config.policy.datacenter.clone() } else { String::new() },
+            failover: failover.unwrap_or_default(),
             reason,
             ..InstanceList::default()
         };
         add_unlisted(&mut list, registered);
-        Ok(list)
-    }
-
-    /// Adds the instances of this agent's datacenter to the list of a name that has failed over. New clients go to the other
-    /// datacenter, so those that fail have left the name.
-    pub fn add_left_behind(&self, list: &mut InstanceList, own_context: &AnswerContext<'_>) {
-        let mut registered = self.registered(own_context);
-        for failing in registered.iter_mut().filter(|it| it.reason == UnlistedReason::Failing) {
-            failing.reason = UnlistedReason::Left;
+        if resolution.failover.is_some() {
+            // New clients go to the other datacenter, so the instances that fail have left the name.
+            let mut left_behind = self.registered(&resolution.named, &resolution.named.context);
+            for failing in left_behind.iter_mut().filter(|it| it.reason == UnlistedReason::Failing) {
+                failing.reason = UnlistedReason::Left;
+            }
+            add_unlisted(&mut list, left_behind);
         }
-        add_unlisted(list, registered);
+        list
     }
 
-    fn registered(&self, context: &AnswerContext<'_>) -> Vec<RegisteredInstance> {
-        registered_instances(&self.query.target(context), context).unwrap_or_default()
+    /// All instances that a datacenter has of the service. `named` is the datacenter in the name.
+    fn registered(&self, found: &DatacenterResult<'_>, named: &AnswerContext<'_>) -> Vec<RegisteredInstance> {
+        let Some(query) = self.query.prepared_query(named) else {
+            let target = self.query.parse(named).target;
+            let port_name = if let QueryTarget::Service { filter, .. } = target { filter.port_name } else { None };
+            return registered_instances(found, found.context.read_scope, port_name, &[]);
+        };
+        let authorizer = found.context.authorizer_of_query(&query, named);
+        let read_scope = authorizer.as_ref().map_or(found.context.read_scope, DnsAuthorizer::read_scope);
+        registered_instances(found, read_scope, None, &query.service.ignore_checks)
     }
 }
 

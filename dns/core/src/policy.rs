@@ -51,6 +51,11 @@ pub struct DnsPolicy {
     pub service_ttl: Vec<(String, Duration)>,
     /// Datacenters that answer for a service without instances left here, by patterns as in `service_ttl`.
     pub failover: Vec<(String, Vec<String>)>,
+    /// The region and the availability zone of this agent; empty if they are not known.
+    pub region: String,
+    pub zone: String,
+    /// Services whose answers prefer this agent's zone, by patterns as in `service_ttl`.
+    pub prefer_zone: Vec<String>,
     /// Maximum age of another datacenter's data.
     pub max_stale: Duration,
     /// Leave out instances in the status warning.
@@ -179,6 +184,9 @@ impl Default for DnsPolicy {
             node_ttl: Duration::ZERO,
             service_ttl: Vec::new(),
             failover: Vec::new(),
+            region: String::new(),
+            zone: String::new(),
+            prefer_zone: Vec::new(),
             max_stale: Duration::from_secs(87_600 * 3600),
             only_passing: false,
             truncation: TcPolicy::default(),

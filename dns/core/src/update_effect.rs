@@ -17,7 +17,7 @@ use usher_catalog::{
 };
 
 use crate::{
-    answer::{AnswerContext, RemoteContext},
+    answer::AnswerContext,
     answer_config::AnswerConfig,
     client::{DnsClient, DnsTransport},
     responder::{Responder, ResponderOutcome},
@@ -38,7 +38,7 @@ pub fn check(update: &DnsUpdate, operations: &[TxnOp], context: &AnswerContext<'
     }
     // An update that cannot be applied is reported by who writes it.
     let Some(next) = state_after(operations, context) else { return Ok(()) };
-    let next_context = AnswerContext { catalog: &next, remote: RemoteContext::default(), ..*context };
+    let next_context = AnswerContext { catalog: &next, ..*context };
     for record in &update.changes {
         let (name, rtype) = (&record.name, record.record_type());
         if is_reverse(name) && rtype != RecordType::PTR {
@@ -128,8 +128,8 @@ pub fn answered_records(name: &Name, rtype: RecordType, context: &AnswerContext<
     let mut query = Message::new(0, MessageType::Query, OpCode::Query);
     query.add_query(Query::query(name.clone(), rtype));
     let mut reply = Vec::new();
-    let outcome =
-        Responder::new(0).respond(&query.to_vec().ok()?, &DnsClient::by(DnsTransport::Tcp), context, &mut reply);
+    let client = DnsClient::internal(DnsTransport::Tcp);
+    let outcome = Responder::new(0).respond(&query.to_vec().ok()?, &client, &context.for_zone_content(), &mut reply);
     if outcome != ResponderOutcome::Replied {
         return None;
     }

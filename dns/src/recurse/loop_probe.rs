@@ -71,7 +71,7 @@ mod tests {
     use parking_lot::Mutex;
     use tokio::{net::UdpSocket, runtime::Handle};
     use tokio_util::sync::CancellationToken;
-    use usher_dns_core::{policy::DnsPolicy, responder::LookupFailure};
+    use usher_dns_core::{lookup::LookupFailure, policy::DnsPolicy};
 
     use super::*;
     use crate::recurse::Recursors;

@@ -53,8 +53,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use usher_dns_core::{
     answer::{ExternalData, ExternalRecord},
     client::DnsTransport,
+    lookup::LookupFailure,
     policy::DnsPolicy,
-    responder::LookupFailure,
     wire::{
         HEADER,
         name::{encoded_name, is_at_or_below},

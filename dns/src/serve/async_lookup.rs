@@ -1,13 +1,13 @@
 //! Asynchronous lookups: queries that need data not held in memory leave the hot path and run here.
 //!
 //! ```text
-//!   NeedsLookup ─► (TSIG verified ─►) subscribe to parts of the catalog | resolve external names | switch datacenter
+//!   NeedsLookup ─► (TSIG verified ─►) subscribe to parts of catalogs | discover datacenters | resolve external names
 //!                 └► answer again ─► … ─► response
 //!                                               └► the query itself is for the recursors: forward it
 //! ```
 //!
-//! Each lookup is a task with a deadline, and holds one of a limited number of permits. Fetched parts of the catalog
-//! are kept up to date there, so the next query for them is answered on the hot path.
+//! Each lookup has a deadline, and holds one of a limited number of permits. Fetched parts of a catalog are kept up to date
+//! there, so the next query for them is answered on the hot path. Forwarded ports and explanations fetch their data here, too.
 
 use std::{
     collections::HashSet,
@@ -15,27 +15,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::{task::JoinSet, time::timeout};
-use usher_catalog::{NoServers, SubscriptionKey, SubscriptionPin};
+use futures_util::future::join_all;
+use tokio::{sync::OwnedSemaphorePermit, task::JoinSet, time::timeout};
+use usher_catalog::{NoServers, SubscriptionPin, SubscriptionSource};
 use usher_dns_core::{
-    answer::{AliasTarget, DatacenterChoice, ExternalNames},
+    answer::{AliasTarget, AnswerContext},
     client::{DnsClient, DnsTransport},
-    query_target::has_own_names_below,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome, reply_opt},
-    truncation::MessageLimit,
-    wire::{
-        HEADER, flag, rcode, read_u16,
-        request::{DnsRequest, RequestVerdict},
-        skip_name,
-    },
+    lookup::{AsyncLookup, LookupFailure, MissingData},
+    responder::ResponseSource,
+    wire::{HEADER, flag, rcode, read_u16, skip_name},
 };
 
 use super::{
-    remote_datacenter::DatacenterSearch, server_state::DnsServerState, signed_request::VerifiedRequest, update,
-};
-use crate::recurse::{
-    Recursors,
-    reply_rewrite::{EdnsRewrite, RecursorReply, ReplySizeLimit, rewrite_for},
+    answer_snapshot::LookupProgress,
+    pipeline::{ClientQuery, cut_off_failure, publish_all_counts},
+    signed_request::VerifiedRequest,
+    update,
+    update_route::UpdateRoute,
 };
 
 /// Maximum duration of a lookup. Clients have given up by then.
@@ -49,89 +45,51 @@ const ROUNDS_MAX: usize = 24;
 /// Maximum number of these that resolve external names.
 const NAME_ROUNDS_MAX: usize = 4;
 
-/// The response if everything needed is in memory after all. Takes no permit, so that these queries are answered even
-/// while slow lookups hold all permits.
-pub(crate) fn try_from_memory(
-    state: &DnsServerState,
-    packet: &[u8],
-    client: &DnsClient,
-    lookup: &AsyncLookup,
-) -> Option<Vec<u8>> {
-    let cached = match lookup {
-        AsyncLookup::Forward => state.recursors().cached_reply(packet)?,
-        AsyncLookup::AskDatacenter(choice) => return try_other_datacenter(state, packet, client, choice),
-        // Nobody waits for servers that are known to be unreachable.
-        AsyncLookup::Subscribe(_) => Err(state.snapshot(None).cut_off_failure()?),
-        AsyncLookup::CheckTsig | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) | AsyncLookup::Update => {
-            return None;
+/// Does the lookup, for which the caller has a permit. Returns the response, which is empty if there is to be none.
+pub(super) async fn run(query: ClientQuery<'_>, lookup: AsyncLookup) -> Vec<u8> {
+    let mut rounds = LookupRounds::new(query);
+    let source = match lookup {
+        AsyncLookup::Update => {
+            ResponseSource::Authenticated(update::reply(query.state, query.packet, query.client).await)
         }
+        AsyncLookup::AskServer => ask_server(query).await,
+        AsyncLookup::CheckTsig => return answer_signed(query).await,
+        lookup => return rounds.reply(Some(lookup)).await,
     };
-    let reply = match cached {
-        Ok(cached_reply) => recursor_reply(state, packet, cached_reply, client),
-        Err(failure) => failure_reply(state, packet, failure, client),
-    };
-    state.count_lookup(client.transport, &reply, Duration::ZERO);
-    Some(reply)
+    rounds.finish(source)
 }
 
-/// The response from another datacenter's catalog, if the data held here is enough.
-fn try_other_datacenter(
-    state: &DnsServerState,
-    packet: &[u8],
-    client: &DnsClient,
-    choice: &DatacenterChoice,
-) -> Option<Vec<u8>> {
-    let mut search = DatacenterSearch::new(state, client);
-    if search.unknown_datacenters(choice).is_some() {
-        return None;
-    }
-    search.switch_to(choice.clone());
-    let mut responder = Responder::new(rand::random());
-    let reply = match search.answer(packet, client, &ExternalNames::default(), &mut responder) {
-        Ok((ResponderOutcome::Replied, reply)) => {
-            state.query_stats.add_samples(responder.samples());
-            reply
-        }
-        Ok((ResponderOutcome::NeedsLookup(_) | ResponderOutcome::Dropped, _)) => return None,
-        Err(failure) => failure_reply(state, packet, failure, client),
-    };
-    state.count_lookup(client.transport, &reply, Duration::ZERO);
-    Some(reply)
-}
-
-/// Does the lookup and returns the response.
-pub(crate) async fn run(state: &DnsServerState, packet: &[u8], lookup: AsyncLookup, client: &DnsClient) -> Vec<u8> {
-    let reply = respond(state, packet, lookup, client).await;
-    state.query_log.record(client, &reply);
-    reply
-}
-
-async fn respond(state: &DnsServerState, packet: &[u8], lookup: AsyncLookup, client: &DnsClient) -> Vec<u8> {
-    if lookup == AsyncLookup::Update {
-        return update::reply(state, packet, client).await;
-    }
-    if lookup != AsyncLookup::CheckTsig {
-        return look_up(state, packet, Some(lookup), client).await;
-    }
-    let request = VerifiedRequest::new(state, packet, client);
+/// Answers a query that is signed with a known key.
+async fn answer_signed(query: ClientQuery<'_>) -> Vec<u8> {
+    let request = VerifiedRequest::new(query.state, query.packet, query.client);
     if request.signer.is_none() {
         // The settings have changed: the key was known before.
         return Vec::new();
     }
+    let mut rounds = LookupRounds::new(ClientQuery { packet: &request.packet, client: &request.client, ..query });
     let mut reply = match request.verification_error() {
-        None => look_up(state, &request.packet, None, &request.client).await,
-        Some(reason) => failure_reply(state, &request.packet, LookupFailure::bad_signature(reason), &request.client),
+        None => rounds.reply(None).await,
+        Some(reason) => rounds.finish(ResponseSource::Failure(LookupFailure::bad_signature(reason))),
     };
     request.sign(&mut reply);
     reply
 }
 
-/// `lookup` is the first one, if it is known.
-async fn look_up(state: &DnsServerState, packet: &[u8], lookup: Option<AsyncLookup>, client: &DnsClient) -> Vec<u8> {
-    let started = Instant::now();
-    let reply = find_reply(state, packet, lookup, client).await;
-    state.count_lookup(client.transport, &reply, started.elapsed());
-    reply
+/// Has a server answer a signed query. Its response is signed, so it is passed on as it is.
+async fn ask_server(query: ClientQuery<'_>) -> ResponseSource {
+    let reply = match query.state.update_route() {
+        Some(UpdateRoute::Server(servers)) => {
+            let is_stream = query.client.transport != DnsTransport::Udp;
+            timeout(TIME_MAX, servers.forward_query(query.packet, is_stream)).await.ok().flatten()
+        }
+        Some(UpdateRoute::Catalog(_)) | None => None,
+    };
+    reply.map_or(ResponseSource::Failure(LookupFailure::UNVERIFIED_SIGNATURE), ResponseSource::Authenticated)
+}
+
+/// The response to a request that has failed without a lookup.
+pub(super) fn failure_reply(query: ClientQuery<'_>, failure: LookupFailure) -> Vec<u8> {
+    LookupRounds::new(query).finish(ResponseSource::Failure(failure))
 }
 
 /// The query in `packet`, for another name (labels).
@@ -139,158 +97,200 @@ fn with_qname(packet: &[u8], name: &[u8]) -> Option<Vec<u8>> {
     Some([packet.get(..HEADER)?, name, &[0], packet.get(skip_name(packet, HEADER)?..)?].concat())
 }
 
-async fn find_reply(state: &DnsServerState, packet: &[u8], lookup: Option<AsyncLookup>, client: &DnsClient) -> Vec<u8> {
-    let rounds = LookupRounds {
-        state,
-        recursors: state.recursors(),
-        search: DatacenterSearch::new(state, client),
-        external_names: ExternalNames::default(),
-        resolved_names: HashSet::new(),
-        subscriptions: Vec::new(),
-    };
-    let result = timeout(TIME_MAX, rounds.run(packet, client, lookup)).await;
-    let result = result.unwrap_or(Err(LookupFailure::NO_RECURSOR));
-    result.unwrap_or_else(|failure| failure_reply(state, packet, failure, client))
-}
-
-/// The response to a failed request.
-pub(crate) fn failure_reply(
-    state: &DnsServerState,
-    packet: &[u8],
-    failure: LookupFailure,
-    client: &DnsClient,
-) -> Vec<u8> {
-    let snapshot = state.snapshot(Some(client));
-    let (mut responder, mut reply) = (Responder::new(0), Vec::new());
-    responder.respond_with_failure(packet, failure, client, &state.context(&snapshot, None), &mut reply);
-    state.query_stats.add_samples(responder.samples());
-    reply
-}
-
-/// Turns a recursor's reply into the response for the client.
-fn recursor_reply(state: &DnsServerState, packet: &[u8], mut reply: RecursorReply, client: &DnsClient) -> Vec<u8> {
-    let snapshot = state.snapshot(Some(client));
-    let context = state.context(&snapshot, None);
-    let mut request = DnsRequest::default();
-    if request.read(packet, context.config.policy.compat) != RequestVerdict::Answer {
-        // The settings have changed: the request was valid before.
-        return Vec::new();
-    }
-    if context.config.policy.is_rfc_mode()
-        && request.edns.is_none_or(|edns| !edns.dnssec_ok)
-        && has_own_names_below(&request.qname, context.config)
-    {
-        reply.change_nxdomain_to_nodata();
-    }
-    let max = MessageLimit::new(client, request.edns.as_ref(), request.qtype, context.config).max_bytes();
-    let limit = ReplySizeLimit { max_bytes: max, may_truncate: client.transport == DnsTransport::Udp };
-    let replace_edns = context.config.policy.is_rfc_mode() && request.tsig.is_none();
-    let edns = if replace_edns {
-        EdnsRewrite::Replace(reply_opt(request.edns, rcode::NOERROR, reply.stale_ede(), client, &context))
-    } else {
-        EdnsRewrite::Keep
-    };
-    rewrite_for(reply.message, &request, limit, edns)
-}
-
-/// The state of one lookup.
-struct LookupRounds<'s> {
-    state: &'s DnsServerState,
-    recursors: Arc<Recursors>,
-    search: DatacenterSearch<'s>,
-    external_names: ExternalNames,
+/// The lookups for one query.
+pub(super) struct LookupRounds<'q> {
+    query: ClientQuery<'q>,
+    started: Instant,
+    /// The same seed for every attempt draws the same instances, which need the same names.
+    seed: u64,
+    progress: LookupProgress,
     resolved_names: HashSet<(Vec<u8>, u16)>,
+    name_rounds: usize,
+    /// Whether the servers of the agent's own datacenter have failed to send something.
+    has_failed: bool,
     /// Keeps the subscriptions alive until the request is answered.
     subscriptions: Vec<SubscriptionPin>,
+    /// Whether it has to take a permit before its first lookup.
+    needs_permit: bool,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
-impl LookupRounds<'_> {
-    async fn run(
-        mut self,
-        packet: &[u8],
-        client: &DnsClient,
-        mut lookup: Option<AsyncLookup>,
-    ) -> Result<Vec<u8>, LookupFailure> {
-        // The same seed for every attempt selects the same instances, which need the same names.
-        let seed = rand::random();
-        let (mut name_rounds, mut has_failed) = (0, false);
-        let wants_recursion = read_u16(packet, 2).is_some_and(|flags| flags & flag::RD != 0);
-        let name_time_max = if wants_recursion { TIME_MAX } else { REPLACED_ALIAS_TIME_MAX };
-        for _ in 0..ROUNDS_MAX {
-            match lookup {
-                None => {}
-                // The settings have changed since the request was read.
-                Some(AsyncLookup::CheckTsig | AsyncLookup::Update) => break,
-                Some(AsyncLookup::Forward) => {
-                    let reply = self.recursors.forward(packet, client.transport).await?;
-                    return Ok(recursor_reply(self.state, packet, reply, client));
-                }
-                Some(AsyncLookup::FollowAlias(name)) => {
-                    let query = with_qname(packet, &name).unwrap_or_default();
-                    // The name is in no zone file, so this recursion ends.
-                    let reply = Box::pin(find_reply(self.state, &query, None, client)).await;
-                    self.external_names.set_alias_target(AliasTarget::read(&reply).unwrap_or_default());
-                }
-                Some(AsyncLookup::AskDatacenter(choice)) => {
-                    if let Some(datacenters) = self.search.unknown_datacenters(&choice) {
-                        datacenters.discover().await;
-                        if matches!(choice, DatacenterChoice::Named(_))
-                            && self.search.unknown_datacenters(&choice).is_some()
-                        {
-                            return Err(LookupFailure::NO_SERVER_REACHABLE);
-                        }
-                    }
-                    self.search.switch_to(choice);
-                }
-                Some(AsyncLookup::Subscribe(subscription_keys)) => {
-                    if let Err(error) = self.subscribe(subscription_keys).await {
-                        tracing::debug!(%error, datacenter = self.search.datacenter(), "cannot answer a DNS query");
-                        // This host's own knowledge may answer by now.
-                        let is_alone = self.search.datacenter().is_none() && self.state.catalog().doubt().is_some();
-                        if !is_alone || std::mem::replace(&mut has_failed, true) {
-                            self.search.on_unavailable()?;
-                        }
-                    }
-                }
-                Some(AsyncLookup::ResolveNames(_)) if name_rounds >= NAME_ROUNDS_MAX => {
-                    self.external_names.set_complete()
-                }
-                Some(AsyncLookup::ResolveNames(names)) => {
-                    name_rounds += 1;
-                    self.resolve_names(names, name_time_max).await;
-                }
-            }
-            let mut responder = Responder::new(seed);
-            match self.search.answer(packet, client, &self.external_names, &mut responder)? {
-                (ResponderOutcome::NeedsLookup(next), _) => lookup = Some(next),
-                (ResponderOutcome::Replied, reply) => {
-                    self.state.query_stats.add_samples(responder.samples());
-                    return Ok(reply);
-                }
-                (ResponderOutcome::Dropped, _) => return Err(LookupFailure::NO_SERVER_REACHABLE),
-            }
+impl<'q> LookupRounds<'q> {
+    /// For a caller that has a permit.
+    fn new(query: ClientQuery<'q>) -> Self {
+        Self {
+            query,
+            started: Instant::now(),
+            seed: rand::random(),
+            progress: LookupProgress::default(),
+            resolved_names: HashSet::new(),
+            name_rounds: 0,
+            has_failed: false,
+            subscriptions: Vec::new(),
+            needs_permit: false,
+            permit: None,
         }
-        Err(LookupFailure::NO_RECURSOR)
     }
 
-    async fn subscribe(&mut self, subscription_keys: Vec<SubscriptionKey>) -> Result<(), NoServers> {
-        let source = self.search.source().ok_or(NoServers)?;
-        let mut subscriptions = JoinSet::new();
-        for subscription_key in subscription_keys.into_iter().take(NAMES_MAX) {
-            let source = source.clone();
-            subscriptions.spawn(async move { source.subscribe(subscription_key).await });
-        }
-        while let Some(result) = subscriptions.join_next().await {
-            self.subscriptions.push(result.map_err(|_| NoServers)??);
+    /// For a query of the agent itself, which takes a permit if it has to wait.
+    pub(super) fn internal(query: ClientQuery<'q>) -> Self {
+        Self { needs_permit: true, ..Self::new(query) }
+    }
+
+    /// Calls `read` with the current data, and with what the lookups have found.
+    pub(super) fn with_context<T>(&self, read: impl FnOnce(&AnswerContext<'_>) -> T) -> T {
+        read(&self.query.state.snapshot().with_progress(&self.progress).context_for(self.query.client))
+    }
+
+    /// Repeats `attempt` after each lookup that it needs. `lookup` is the first one, if it is known.
+    pub(super) async fn until_complete<T>(
+        &mut self,
+        mut lookup: Option<AsyncLookup>,
+        mut attempt: impl FnMut(&Self) -> Result<T, AsyncLookup>,
+    ) -> Result<T, LookupFailure> {
+        let rounds = async {
+            for _ in 0..ROUNDS_MAX {
+                if let Some(lookup) = lookup.take() {
+                    self.fetch(lookup).await?;
+                }
+                match attempt(self) {
+                    Ok(result) => return Ok(result),
+                    Err(needed) => lookup = Some(needed),
+                }
+            }
+            Err(LookupFailure::NO_RECURSOR)
+        };
+        timeout(TIME_MAX, rounds).await.unwrap_or(Err(LookupFailure::NO_RECURSOR))
+    }
+
+    /// The response, from the catalogs or from a recursor.
+    pub(super) async fn reply(&mut self, lookup: Option<AsyncLookup>) -> Vec<u8> {
+        let attempt = |rounds: &Self| match rounds.respond(ResponseSource::Context) {
+            Err(AsyncLookup::Forward) => Ok(None),
+            result => result.map(Some),
+        };
+        let answered = match lookup {
+            Some(AsyncLookup::Forward) => Ok(None),
+            lookup => self.until_complete(lookup, attempt).await,
+        };
+        let source = match answered {
+            Ok(Some(reply)) => return reply,
+            Ok(None) => self.forward().await,
+            Err(failure) => ResponseSource::Failure(failure),
+        };
+        self.finish(source)
+    }
+
+    /// The response from a source that needs no lookup.
+    fn finish(&self, source: ResponseSource) -> Vec<u8> {
+        self.respond(source).unwrap_or_default()
+    }
+
+    fn respond(&self, source: ResponseSource) -> Result<Vec<u8>, AsyncLookup> {
+        let ClientQuery { state, client, .. } = self.query;
+        let mut reply = Vec::new();
+        let mut responder = state.lookup_responder.lock();
+        responder.reseed(self.seed);
+        let lookup = self.with_context(|context| self.query.respond(source, &mut responder, context, &mut reply));
+        publish_all_counts(state, &mut responder, client.transport, self.started);
+        lookup.map_or(Ok(reply), Err)
+    }
+
+    async fn forward(&mut self) -> ResponseSource {
+        let ClientQuery { state, packet, client } = self.query;
+        let forwarding = async {
+            self.take_permit(&AsyncLookup::Forward)?;
+            state.recursors().forward(packet, client.transport).await
+        };
+        let result = timeout(TIME_MAX, forwarding).await.unwrap_or(Err(LookupFailure::NO_RECURSOR));
+        self.with_context(|context| self.query.recursor_source(result, context))
+    }
+
+    fn take_permit(&mut self, lookup: &AsyncLookup) -> Result<(), LookupFailure> {
+        if self.needs_permit && self.permit.is_none() {
+            self.permit = Some(self.query.state.permit_for(lookup).ok_or(LookupFailure::TOO_MANY_LOOKUPS)?);
         }
         Ok(())
     }
 
-    async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>, time_max: Duration) {
+    async fn fetch(&mut self, lookup: AsyncLookup) -> Result<(), LookupFailure> {
+        self.take_permit(&lookup)?;
+        match lookup {
+            AsyncLookup::Subscribe(missing) => return self.subscribe(missing).await,
+            AsyncLookup::DiscoverDatacenters => {
+                if let Some(datacenters) = self.query.state.datacenters() {
+                    datacenters.discover().await;
+                }
+                self.progress.has_tried_discovery = true;
+            }
+            AsyncLookup::FollowAlias(name) => {
+                let packet = with_qname(self.query.packet, &name).unwrap_or_default();
+                let client = DnsClient { is_internal: true, ..self.query.client.clone() };
+                let mut rounds = LookupRounds::new(ClientQuery { packet: &packet, client: &client, ..self.query });
+                // The name is in no zone file, so this recursion ends.
+                let reply = Box::pin(rounds.reply(None)).await;
+                self.progress.external_names.set_alias_target(AliasTarget::read(&reply).unwrap_or_default());
+            }
+            AsyncLookup::ResolveNames(_) if self.name_rounds >= NAME_ROUNDS_MAX => {
+                self.progress.external_names.set_complete();
+            }
+            AsyncLookup::ResolveNames(names) => self.resolve_names(names).await,
+            // The settings have changed since the request was read.
+            AsyncLookup::CheckTsig | AsyncLookup::Update | AsyncLookup::AskServer | AsyncLookup::Forward => {
+                return Err(LookupFailure::NO_RECURSOR);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails only for the agent's own datacenter. The answer decides what it means that another one is unreachable.
+    async fn subscribe(&mut self, missing: Vec<MissingData>) -> Result<(), LookupFailure> {
+        let subscriptions = missing.into_iter().take(NAMES_MAX).map(|MissingData { datacenter, key }| {
+            let source = self.source_of(datacenter.as_deref());
+            async move {
+                let pin = async { source.ok_or(NoServers)?.subscribe(key).await };
+                (pin.await, datacenter)
+            }
+        });
+        let mut has_own_failed = false;
+        for (result, datacenter) in join_all(subscriptions).await {
+            match result {
+                Ok(pin) => self.subscriptions.push(pin),
+                Err(error) => {
+                    tracing::debug!(%error, datacenter, "cannot answer a DNS query");
+                    has_own_failed |= datacenter.is_none();
+                    self.progress.unreachable.extend(datacenter);
+                }
+            }
+        }
+        // This host's own knowledge may answer by now.
+        let may_retry = self.query.state.catalog().doubt().is_some() && !self.has_failed;
+        self.has_failed |= has_own_failed;
+        if has_own_failed && !may_retry {
+            return Err(self.cut_off_failure().unwrap_or(LookupFailure::NO_SERVER_REACHABLE));
+        }
+        Ok(())
+    }
+
+    fn source_of(&self, datacenter: Option<&str>) -> Option<Arc<dyn SubscriptionSource>> {
+        match datacenter {
+            Some(name) => Some(self.query.state.datacenters()?.catalog(name)?.source),
+            None => self.query.state.source().filter(|_| self.cut_off_failure().is_none()),
+        }
+    }
+
+    fn cut_off_failure(&self) -> Option<LookupFailure> {
+        self.with_context(|context| cut_off_failure(context.catalog))
+    }
+
+    async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
+        self.name_rounds += 1;
+        let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
+        let time_max = if wants_recursion { TIME_MAX } else { REPLACED_ALIAS_TIME_MAX };
         names.retain(|name| self.resolved_names.len() < NAMES_MAX && self.resolved_names.insert(name.clone()));
         let mut lookups = JoinSet::new();
         for (name, qtype) in names {
-            let resolvers = self.state.resolvers_of_host(&name);
+            let resolvers = self.query.state.resolvers_of_host(&name);
             lookups.spawn(async move {
                 // The query goes on, and its reply is cached for the next client.
                 let found = timeout(time_max, resolvers.resolve_host(&name, qtype)).await;
@@ -298,7 +298,7 @@ impl LookupRounds<'_> {
             });
         }
         while let Some(Ok(((code, records), name, qtype))) = lookups.join_next().await {
-            self.external_names.add_with_rcode(&name, qtype, code, records);
+            self.progress.external_names.add_with_rcode(&name, qtype, code, records);
         }
     }
 }

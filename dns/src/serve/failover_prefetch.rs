@@ -28,8 +28,8 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
         let Some(datacenters) = state.datacenters().filter(|datacenters| datacenters.may_exist()) else { continue };
         let others = datacenters.names_by_distance();
         let services = {
-            let snapshot = state.snapshot(None);
-            let context = state.context(&snapshot, None);
+            let snapshot = state.snapshot();
+            let context = snapshot.context();
             failover_services(context.catalog, context.config, &others)
         };
         subscribed.retain(|key, _| services.contains(key));

@@ -3,13 +3,16 @@
 //! Data that is not held here is fetched as for any query, and kept up to date by the same subscriptions.
 
 use std::{
-    future::pending,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, future::join, stream};
+use futures_util::{
+    StreamExt as _,
+    future::{join, select_all},
+    stream,
+};
 use hickory_proto::op::Message;
 use tokio::{
     sync::watch,
@@ -17,45 +20,34 @@ use tokio::{
 };
 use usher_catalog::{Topic, TopicWatch};
 use usher_dns_core::{
-    answer::ExternalNames,
     client::{DnsClient, DnsTransport},
     explain::ExplainQuery,
-    instance_query::InstanceQuery,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
+    instance_query::{InstanceListError, InstanceQuery, InstanceSource},
+    lookup::LookupFailure,
 };
 use usher_model::api::{InstanceList, ListedInstance};
 
 use super::{
-    async_lookup, remote_datacenter::DatacenterSearch, server_state::DnsServerState, single_request::answer_request,
+    async_lookup::LookupRounds, pipeline::ClientQuery, server_state::DnsServerState, single_request::answer_request,
 };
 
 /// Maximum time between looks at the instances. Changes of the service and of prepared queries are seen at once, those of
 /// permissions and distances at the next look.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of attempts for one look. Normally the first one fetches all that is missing.
+/// Maximum number of attempts for one look, while each finds the instances in other data.
 const ATTEMPTS_MAX: usize = 3;
 /// Maximum time for resolving the host names of one look. It allows for a stale answer from the cache.
 const RESOLVE_TIME_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of host names that one look resolves at once.
 const RESOLVING_MAX: usize = 16;
 
-/// Where the instances come from.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct InstanceSource {
-    /// The other datacenter that answers, if one does.
-    datacenter: Option<String>,
-    service: Option<String>,
-}
-
 /// Follows the instances of a name.
 pub struct InstanceFollower {
     state: Arc<DnsServerState>,
     query: InstanceQuery,
     source: InstanceSource,
-    /// Changes of the service in this datacenter, and in the one that answers.
-    changes: [Option<TopicWatch>; 2],
-    query_changes: TopicWatch,
-    knowledge_changes: TopicWatch,
+    /// Changes of the source. Never empty.
+    changes: Vec<TopicWatch>,
     reloads: watch::Receiver<()>,
     has_looked: bool,
 }
@@ -65,9 +57,7 @@ impl InstanceFollower {
         Self {
             query,
             source: InstanceSource::default(),
-            changes: [None, None],
-            query_changes: state.catalog().watch(Topic::Queries),
-            knowledge_changes: state.catalog().watch(Topic::Knowledge),
+            changes: watch_source(&state, &InstanceSource::default()),
             reloads: state.reloads.subscribe(),
             has_looked: false,
             state,
@@ -77,12 +67,8 @@ impl InstanceFollower {
     /// The instances: at the first call at once, then as soon as they may have changed.
     pub async fn next(&mut self) -> Result<InstanceList, LookupFailure> {
         if std::mem::replace(&mut self.has_looked, true) {
-            let [here, there] = &mut self.changes;
             tokio::select! {
-                () = changed(here) => {}
-                () = changed(there) => {}
-                () = self.query_changes.changed() => {}
-                () = self.knowledge_changes.changed() => {}
+                _ = select_all(self.changes.iter_mut().map(|watch| Box::pin(watch.changed()))) => {}
                 _ = self.reloads.changed() => {}
                 () = sleep(LOOK_INTERVAL) => {}
             }
@@ -97,24 +83,21 @@ impl InstanceFollower {
                 return Ok(found);
             }
             // Another look finds what has changed before the watches began.
-            self.changes = self.watch(&source);
+            self.changes = watch_source(&self.state, &source);
             self.source = source;
         }
     }
-
-    fn watch(&self, source: &InstanceSource) -> [Option<TopicWatch>; 2] {
-        let Some(service) = &source.service else { return [None, None] };
-        let topic = || Topic::Service(Arc::from(service.as_str()));
-        let remote = source.datacenter.as_ref().and_then(|name| self.state.datacenters()?.catalog(name));
-        [Some(self.state.catalog().watch(topic())), remote.map(|catalog| catalog.watch(topic()))]
-    }
 }
 
-async fn changed(changes: &mut Option<TopicWatch>) {
-    match changes {
-        Some(changes) => changes.changed().await,
-        None => pending().await,
+/// Watches the service and the prepared queries, in the agent's own datacenter and in the others of the source.
+fn watch_source(state: &DnsServerState, source: &InstanceSource) -> Vec<TopicWatch> {
+    let others = source.datacenters.iter().filter_map(|name| Some(state.datacenters()?.catalog(name)?.catalog));
+    let mut watches = vec![state.catalog().watch(Topic::Knowledge)];
+    for catalog in others.chain([state.catalog().clone()]) {
+        watches.push(catalog.watch(Topic::Queries));
+        watches.extend(source.service.as_deref().map(|service| catalog.watch(Topic::Service(Arc::from(service)))));
     }
+    watches
 }
 
 /// Finds the instances in the datacenter that answers, and fetches what is missing.
@@ -123,55 +106,23 @@ pub(super) async fn find_instances(
     query: &InstanceQuery,
 ) -> (InstanceSource, Result<InstanceList, LookupFailure>) {
     let client = local_client(DnsTransport::Tcp);
-    let list = |search: &DatacenterSearch<'_>| {
-        let datacenter = search.datacenter().map(str::to_owned);
-        search.with_context(query.packet(), None, |context| {
-            (
-                InstanceSource { datacenter, service: query.service(context) },
-                query.list(rand::random(), &client, context),
-            )
-        })
-    };
-    let (mut source, mut failure) = (InstanceSource::default(), LookupFailure::NO_SERVER_REACHABLE);
-    for _ in 0..ATTEMPTS_MAX {
-        let mut search = DatacenterSearch::new(state, &client);
-        let lookup = match list(&search) {
-            Ok((source, Ok(found))) => return (source, Ok(found)),
-            Ok((own_source, Err(lookup))) => {
-                source = own_source;
-                lookup
-            }
-            Err(failure) => return (source, Err(failure)),
-        };
-        if let AsyncLookup::AskDatacenter(choice) = &lookup {
-            failure = LookupFailure::DATACENTER_UNREACHABLE;
-            if search.unknown_datacenters(choice).is_none() {
-                search.switch_to(choice.clone());
-                let answered =
-                    search.answer(query.packet(), &client, &ExternalNames::default(), &mut Responder::new(0));
-                let is_complete = match answered {
-                    Ok((ResponderOutcome::NeedsLookup(lookup), _)) => matches!(lookup, AsyncLookup::ResolveNames(_)),
-                    answered => answered.is_ok(),
-                };
-                if let (true, Ok((source, Ok(mut found)))) = (is_complete, list(&search)) {
-                    if !found.failover.is_empty() {
-                        let snapshot = state.snapshot(Some(&client));
-                        query.add_left_behind(&mut found, &state.context(&snapshot, None));
-                    }
-                    return (source, Ok(found));
-                }
-            }
+    let mut last_source = InstanceSource::default();
+    let attempt = |rounds: &LookupRounds<'_>| {
+        let (source, list) = rounds.with_context(|context| query.list(rand::random(), &client, context));
+        last_source = source;
+        match list {
+            Ok(list) => Ok(Ok(list)),
+            Err(InstanceListError::Failed(failure)) => Ok(Err(failure)),
+            Err(InstanceListError::NeedsLookup(lookup)) => Err(lookup),
         }
-        let Some(_permit) = state.permit_for(&lookup) else {
-            return (source, Err(LookupFailure::TOO_MANY_LOOKUPS));
-        };
-        // The response is not needed, but what the lookup has fetched for it.
-        async_lookup::run(state, query.packet(), lookup, &client).await;
-    }
-    (source, Err(failure))
+    };
+    let mut rounds = LookupRounds::internal(ClientQuery { state, packet: query.packet(), client: &client });
+    let list = rounds.until_complete(None, attempt).await.flatten();
+    (last_source, list)
 }
 
-fn local_client(transport: DnsTransport) -> DnsClient {
+/// The agent itself, as a client on its host.
+pub(super) fn local_client(transport: DnsTransport) -> DnsClient {
     DnsClient { address: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), ..DnsClient::internal(transport) }
 }
 

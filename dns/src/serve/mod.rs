@@ -14,6 +14,7 @@
 //! ([`expand_wildcard`]).
 
 mod address_families;
+mod answer_snapshot;
 mod async_lookup;
 mod connection_limits;
 mod failover_prefetch;
@@ -22,6 +23,7 @@ mod handle;
 mod handover;
 mod instance_follower;
 mod notify;
+mod pipeline;
 mod query_log;
 mod quic;
 mod quic_socket;

@@ -5,7 +5,7 @@
 //!                                   └► each follower's filter ─► its queue ─► parsed by the follower's own task
 //! ```
 //!
-//! While nobody logs or follows, a batch of queries costs one atomic load. No query waits for a slow follower: its queue
+//! While nobody logs or follows, a query costs one atomic load. No query waits for a slow follower: its queue
 //! overflows, and it learns how many queries it has missed.
 
 use std::{

@@ -1,9 +1,10 @@
 //! State shared by all sockets of a DNS server: catalog, settings, permissions, and limits on lookups.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -14,23 +15,19 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    AclVersion, Catalog, CatalogState, RemoteDatacenters, RevisionFeed, SubscriptionSource,
+    Catalog, CatalogState, RemoteDatacenters, RevisionFeed, SubscriptionSource,
     acl::Secret,
-    authz::{AclResolver, AgentTokens, DnsClientMatcher},
+    authz::{AclResolver, DnsClientMatcher},
     knowledge::KnownCatalog,
 };
 use usher_dns_core::{
-    answer::{
-        AnswerContext, ExternalNames, RemoteContext,
-        read_scope::{DnsAuthorizer, ReadScope},
-    },
     answer_config::{AnswerConfig, AnswerConfigError},
     client::{DnsClient, DnsTransport},
-    counters::QueryCounters,
     dnssec::ZoneSigner,
+    lookup::AsyncLookup,
     policy::DnsPolicy,
     query_stats::QueryStatsTable,
-    responder::{AsyncLookup, LookupFailure, Responder},
+    responder::Responder,
     transferable_zones::TransferableZones,
     wire::name::display_name,
     zone_transfer::ZoneVersion,
@@ -39,7 +36,9 @@ use usher_model::api::{SecondaryStatus, format_time};
 use usher_platform::conditions::{ConditionKind, Conditions};
 
 use super::{
+    answer_snapshot::{AclSnapshot, AnswerSnapshot, LookupProgress},
     query_log::QueryLog,
+    remote_datacenter::RemoteSources,
     secondaries::{SecondaryTable, has_version},
     shared_counters::SharedCounters,
     update_route::UpdateRoute,
@@ -76,8 +75,7 @@ impl From<Arc<Catalog>> for DnsSources {
 pub(crate) struct DnsServerState {
     sources: DnsSources,
     config: ArcSwap<AnswerConfig>,
-    /// The configuration for other datacenters, by name.
-    remote_configs: Mutex<HashMap<String, Arc<AnswerConfig>>>,
+    remote_sources: RemoteSources,
     /// The permissions of DNS clients, reused until they change.
     acl_snapshot: ArcSwapOption<AclSnapshot>,
     /// Signs answers, if DNSSEC is enabled.
@@ -89,7 +87,9 @@ pub(crate) struct DnsServerState {
     /// The secret of cookies if none is configured: random for each process.
     cookie_secret: [u8; 16],
     runtime: Handle,
-    no_external_names: ExternalNames,
+    no_progress: LookupProgress,
+    /// Makes the responses of all lookups, so that one rate limit applies to them. Never locked across an await.
+    pub(super) lookup_responder: parking_lot::Mutex<Responder>,
     server_lookups: Arc<Semaphore>,
     recursor_lookups: Arc<Semaphore>,
     /// Cancelled when lookups have to stop.
@@ -109,93 +109,6 @@ pub(crate) struct DnsServerState {
     pub(crate) secondaries: SecondaryTable,
     /// Signals new settings.
     pub(crate) reloads: watch::Sender<()>,
-}
-
-/// Everything an answer is made from, at one point in time.
-pub(crate) struct AnswerSnapshot {
-    catalog: Guard<Arc<CatalogState>>,
-    config: Guard<Arc<AnswerConfig>>,
-    acl_snapshot: Option<Arc<AclSnapshot>>,
-    signer: Option<Arc<ZoneSigner>>,
-    /// The client's index in [`AclSnapshot::client_authorizers`].
-    client_index: Option<usize>,
-    now: u32,
-    stale_seconds: Option<u32>,
-}
-
-/// The permissions of DNS clients, and the versions they were resolved from.
-struct AclSnapshot {
-    authorizer: DnsAuthorizer,
-    /// Permissions of particular clients. The first match applies.
-    client_authorizers: Vec<(DnsClientMatcher, DnsAuthorizer)>,
-    version: AclVersion,
-    own_tokens: Arc<AgentTokens>,
-}
-
-impl AclSnapshot {
-    /// The client's index in `client_authorizers`.
-    fn client_index_of(&self, client: &DnsClient) -> Option<usize> {
-        self.client_authorizers.iter().position(|(clients, _)| client.is_among(clients))
-    }
-
-    fn authorizer_of(&self, client_index: Option<usize>) -> &DnsAuthorizer {
-        client_index
-            .and_then(|at| self.client_authorizers.get(at))
-            .map_or(&self.authorizer, |(_, authorizer)| authorizer)
-    }
-
-    fn expires_at(&self) -> Option<u64> {
-        self.client_authorizers
-            .iter()
-            .map(|(_, authorizer)| authorizer)
-            .chain([&self.authorizer])
-            .filter_map(DnsAuthorizer::expires_at)
-            .min()
-    }
-}
-
-/// Configuration and permissions. Equal inputs and an equal catalog give equal answers.
-#[derive(Clone)]
-pub(crate) struct AnswerInputs(Arc<AnswerConfig>, Option<Arc<AclSnapshot>>);
-
-impl PartialEq for AnswerInputs {
-    fn eq(&self, other: &Self) -> bool {
-        let permissions = |inputs: &Self| inputs.1.as_ref().map(Arc::as_ptr);
-        Arc::ptr_eq(&self.0, &other.0) && permissions(self) == permissions(other)
-    }
-}
-
-impl AnswerSnapshot {
-    /// The reason why no server can send what the catalog lacks; `None` if one may.
-    pub(crate) fn cut_off_failure(&self) -> Option<LookupFailure> {
-        let failure =
-            if self.catalog.is_too_old() { LookupFailure::CATALOG_STALE } else { LookupFailure::NO_SERVER_REACHABLE };
-        self.catalog.is_cut_off().then_some(failure)
-    }
-
-    /// Tells a responder that many queries are answered from this snapshot.
-    pub(crate) fn announce_to(&self, responder: &mut Responder) {
-        responder.follow(&self.catalog, self.now);
-    }
-
-    /// Configuration and permissions of this snapshot.
-    pub(crate) fn inputs(&self) -> AnswerInputs {
-        AnswerInputs(self.config.clone(), self.acl_snapshot.clone())
-    }
-
-    /// The client's permissions for data of another datacenter; `None` without ACLs.
-    pub(crate) fn authorizer_in(&self, datacenter: &str) -> Option<DnsAuthorizer> {
-        let authorizer = self.acl_snapshot.as_ref()?.authorizer_of(self.client_index);
-        Some(authorizer.in_datacenter(datacenter, &self.catalog))
-    }
-
-    /// The permissions of a client; `None` if all clients have the same.
-    #[cfg(target_os = "linux")]
-    pub(crate) fn read_scope_of(&self, client: &DnsClient) -> Option<ReadScope<'_>> {
-        let permissions =
-            self.acl_snapshot.as_ref().filter(|permissions| !permissions.client_authorizers.is_empty())?;
-        Some(permissions.authorizer_of(permissions.client_index_of(client)).read_scope())
-    }
 }
 
 impl DnsServerState {
@@ -222,6 +135,7 @@ impl DnsServerState {
         let query_log = Arc::new(QueryLog::default());
         query_log.set_logging(config.policy.log_queries);
         Ok(Self {
+            remote_sources: RemoteSources::new(sources.datacenters.clone()),
             sources,
             recursors: ArcSwap::from_pointee(Recursors::new(&config.policy, &ending, runtime.clone())),
             host_resolvers: ArcSwap::from_pointee(Recursors::new(
@@ -230,13 +144,13 @@ impl DnsServerState {
                 runtime.clone(),
             )),
             config: ArcSwap::from_pointee(config),
-            remote_configs: Mutex::default(),
             acl_snapshot: ArcSwapOption::empty(),
             signer: ArcSwapOption::empty(),
             listening: listening.to_vec(),
             cookie_secret,
             runtime,
-            no_external_names: ExternalNames::default(),
+            no_progress: LookupProgress::default(),
+            lookup_responder: Responder::new(0).into(),
             server_lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
             recursor_lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
             ending,
@@ -269,32 +183,8 @@ impl DnsServerState {
         }
         self.query_log.set_logging(config.policy.log_queries);
         self.config.store(Arc::new(config));
-        self.lock_remote_configs().clear();
         self.reloads.send_replace(());
         Ok(())
-    }
-
-    /// The configuration with which an agent of another datacenter would answer; `None` if the name cannot be part of a
-    /// DNS name.
-    pub(crate) fn remote_config(&self, datacenter: &str) -> Option<Arc<AnswerConfig>> {
-        if let Some(config) = self.lock_remote_configs().get(datacenter) {
-            return Some(config.clone());
-        }
-        let policy = DnsPolicy { datacenter: datacenter.to_owned(), ..self.config.load().policy.clone() };
-        let mut config = AnswerConfig::new(policy).ok()?;
-        config.transferable_zones = self.transferable_zones();
-        let config = Arc::new(config);
-        self.lock_remote_configs().insert(datacenter.to_owned(), config.clone());
-        Some(config)
-    }
-
-    /// Whether answers follow the RFCs where Consul does not.
-    pub(crate) fn is_rfc_mode(&self) -> bool {
-        self.config.load().policy.is_rfc_mode()
-    }
-
-    fn lock_remote_configs(&self) -> MutexGuard<'_, HashMap<String, Arc<AnswerConfig>>> {
-        self.remote_configs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The zones that may be transferred.
@@ -400,41 +290,34 @@ impl DnsServerState {
         self.sources.datacenters.clone()
     }
 
-    /// A snapshot of catalog, configuration and permissions. Pass the client if it is known: its permissions may
-    /// differ.
-    pub(crate) fn snapshot(&self, client: Option<&DnsClient>) -> AnswerSnapshot {
+    /// A snapshot of catalogs, configuration and permissions.
+    pub(crate) fn snapshot(&self) -> AnswerSnapshot<'_> {
         let config = self.config.load();
-        self.snapshot_of(self.sources.catalog.known(config.policy.max_stale), config, client)
+        self.snapshot_of(self.sources.catalog.known(config.policy.max_stale), config)
     }
 
-    /// A snapshot with an earlier state of the catalog, without a client.
-    pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot {
+    /// A snapshot with an earlier state of the catalog.
+    pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot<'_> {
         let age = self.sources.catalog.doubt().and_then(|doubt| doubt.age);
-        self.snapshot_of(KnownCatalog { state: Guard::from_inner(state), age }, self.config.load(), None)
+        self.snapshot_of(KnownCatalog { state: Guard::from_inner(state), age }, self.config.load())
     }
 
-    fn snapshot_of(
-        &self,
-        known: KnownCatalog,
-        config: Guard<Arc<AnswerConfig>>,
-        client: Option<&DnsClient>,
-    ) -> AnswerSnapshot {
+    fn snapshot_of(&self, known: KnownCatalog, config: Guard<Arc<AnswerConfig>>) -> AnswerSnapshot<'_> {
         let KnownCatalog { state, age } = known;
         let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // The time is also a serial, which has 32 bits and wraps.
         let now = u32::try_from(unix_time.as_secs() & u64::from(u32::MAX)).unwrap_or_default();
-        let stale_seconds = age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX));
-        let permissions = self.acl_snapshot(&state, unix_time);
-        let client_index =
-            client.zip(permissions.as_ref()).and_then(|(client, permissions)| permissions.client_index_of(client));
         AnswerSnapshot {
+            acl: self.acl_snapshot(&state, unix_time),
+            acl_resolver: &self.sources.acl_resolver,
             catalog: state,
             config,
-            acl_snapshot: permissions,
             signer: self.signer.load_full(),
-            client_index,
             now,
-            stale_seconds,
+            stale_seconds: age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
+            progress: &self.no_progress,
+            remote_sources: &self.remote_sources,
+            remotes: OnceCell::new(),
         }
     }
 
@@ -443,55 +326,13 @@ impl DnsServerState {
         if !self.sources.acl_resolver.settings().enabled {
             return None;
         }
-        let (cached, own_tokens) = (self.acl_snapshot.load_full(), self.sources.acl_resolver.agent_tokens());
-        let is_past = |until: u64| u128::from(until) <= unix_time.as_millis();
-        let is_current = |permissions: &Arc<AclSnapshot>| {
-            Arc::ptr_eq(&permissions.own_tokens, &own_tokens)
-                && permissions.version.is_current(state)
-                && !permissions.expires_at().is_some_and(is_past)
-        };
-        if let Some(permissions) = cached.filter(is_current) {
-            return Some(permissions);
+        let own_tokens = self.sources.acl_resolver.agent_tokens();
+        if let Some(cached) = self.acl_snapshot.load_full().filter(|it| it.is_current(&own_tokens, state, unix_time)) {
+            return Some(cached);
         }
-        let authorizer = |token: &str| DnsAuthorizer::new(&self.sources.acl_resolver, state, token);
-        let client_authorizers = own_tokens
-            .dns_clients
-            .iter()
-            .map(|(clients, token)| (clients.clone(), authorizer(token.reveal())))
-            .collect();
-        let permissions = Arc::new(AclSnapshot {
-            authorizer: authorizer(""),
-            client_authorizers,
-            version: state.acl_version(),
-            own_tokens: Arc::clone(&own_tokens),
-        });
+        let permissions = Arc::new(AclSnapshot::new(&self.sources.acl_resolver, Arc::clone(&own_tokens), state));
         self.acl_snapshot.store(Some(permissions.clone()));
         Some(permissions)
-    }
-
-    /// The context for an answer, with the external names resolved so far.
-    pub(crate) fn context<'a>(
-        &'a self,
-        snapshot: &'a AnswerSnapshot,
-        external_names: Option<&'a ExternalNames>,
-    ) -> AnswerContext<'a> {
-        AnswerContext {
-            catalog: &snapshot.catalog,
-            config: &snapshot.config,
-            read_scope: snapshot
-                .acl_snapshot
-                .as_ref()
-                .map_or(ReadScope::All, |permissions| permissions.authorizer_of(snapshot.client_index).read_scope()),
-            acl_resolver: snapshot.acl_snapshot.is_some().then_some(&self.sources.acl_resolver),
-            external_names: external_names.unwrap_or(&self.no_external_names),
-            now: snapshot.now,
-            stale_seconds: snapshot.stale_seconds,
-            signer: snapshot.signer.as_deref(),
-            remote: RemoteContext {
-                may_redirect: self.sources.datacenters.as_ref().is_some_and(|datacenters| datacenters.may_exist()),
-                ..RemoteContext::default()
-            },
-        }
     }
 
     /// Cancels all lookups and waits until they have ended, because they hold sockets.
@@ -507,19 +348,12 @@ impl DnsServerState {
         let permits = match lookup {
             AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
             AsyncLookup::Subscribe(_)
-            | AsyncLookup::AskDatacenter(_)
+            | AsyncLookup::DiscoverDatacenters
+            | AsyncLookup::AskServer
             | AsyncLookup::Update
             | AsyncLookup::CheckTsig => &self.server_lookups,
         };
         permits.clone().try_acquire_owned().ok()
-    }
-
-    /// Counts the response of a lookup.
-    pub(crate) fn count_lookup(&self, transport: DnsTransport, reply: &[u8], time: Duration) {
-        let mut added = QueryCounters::default();
-        added.count_reply(reply);
-        added.record_latency(time, 1);
-        self.counters_of(transport).add(added);
     }
 
     /// The counters for requests that are not answered in a batch.

@@ -1,4 +1,4 @@
-//! Counters that other threads can read. Each thread publishes its own; a task reads them regularly and reports the
+//! Counters that other threads can read. Each UDP thread adds to its own; a task reads them regularly and reports the
 //! increase as metrics.
 
 use std::{
@@ -40,15 +40,6 @@ impl Default for SharedCounters {
 }
 
 impl SharedCounters {
-    /// Publishes the counters of the thread that owns this.
-    #[cfg(target_os = "linux")]
-    pub(crate) fn set(&self, mut counters: QueryCounters) {
-        for (slot, number) in self.numbers.iter().zip(counters.numbers()) {
-            slot.store(*number, Ordering::Relaxed);
-        }
-    }
-
-    /// Adds to counters shared by several tasks.
     pub(crate) fn add(&self, mut counters: QueryCounters) {
         for (slot, number) in self.numbers.iter().zip(counters.numbers()).filter(|(_, number)| **number > 0) {
             slot.fetch_add(*number, Ordering::Relaxed);

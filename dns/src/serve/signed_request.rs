@@ -23,8 +23,8 @@ pub(super) struct VerifiedRequest {
 
 impl VerifiedRequest {
     pub(super) fn new(state: &DnsServerState, packet: &[u8], client: &DnsClient) -> Self {
-        let snapshot = state.snapshot(None);
-        let config = state.context(&snapshot, None).config;
+        let snapshot = state.snapshot();
+        let config = snapshot.context().config;
         let mut request = DnsRequest::default();
         request.read(packet, config.policy.compat);
         let is_signed = request.tsig.is_some();

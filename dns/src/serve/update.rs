@@ -4,7 +4,7 @@
 //! Prerequisites are checked by running them as queries, so that they refer to what clients see. The changes are
 //! written only if the names involved are unchanged since then. Otherwise everything is checked and planned again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hickory_proto::rr::{Name, RecordType};
 use tokio::time::timeout;
@@ -41,14 +41,12 @@ struct AcceptedUpdate {
 
 /// Responds to an update.
 pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -> Vec<u8> {
-    let started = Instant::now();
     let request = VerifiedRequest::new(state, packet, client);
     let outcome = match state.update_route() {
         // The server verifies the signature, since the key may be known there alone.
         Some(UpdateRoute::Server(servers)) => match forward(&**servers, packet, request.is_signed).await {
             Ok(reply) => {
                 metrics::counter!("dns.updates", "result" => "forwarded").increment(1);
-                state.count_lookup(client.transport, &reply, started.elapsed());
                 return reply;
             }
             Err(refusal) => Err(refusal),
@@ -69,7 +67,6 @@ pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsCli
     }
     let mut reply = encode_reply(state, &request.packet, &request.client, outcome);
     request.sign(&mut reply);
-    state.count_lookup(client.transport, &reply, started.elapsed());
     reply
 }
 
@@ -123,8 +120,8 @@ fn derive_command(
     update: &DnsUpdate,
     owner: &str,
 ) -> Result<Option<Command>, UpdateRefusal> {
-    let snapshot = state.snapshot(Some(client));
-    let context = state.context(&snapshot, None);
+    let snapshot = state.snapshot();
+    let context = snapshot.context_for(client);
     check_zone(packet, &context)?;
     if let Some(unmet) = update.prerequisites.iter().find(|prerequisite| !is_met(prerequisite, &context)) {
         return Err(unmet.refusal());
@@ -199,8 +196,8 @@ fn encode_reply(
     client: &DnsClient,
     result: Result<Option<LeaseSeconds>, UpdateRefusal>,
 ) -> Vec<u8> {
-    let snapshot = state.snapshot(Some(client));
-    let context = state.context(&snapshot, None);
+    let snapshot = state.snapshot();
+    let context = snapshot.context_for(client);
     let mut request = DnsRequest::default();
     request.read(packet, context.config.policy.compat);
     let (code, lease, reason) = match &result {

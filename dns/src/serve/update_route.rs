@@ -21,11 +21,14 @@ pub trait UpdateWriter: Send + Sync + 'static {
     fn record_refusal(&self, client: &DnsClient, names: &str, refusal: &UpdateRefusal);
 }
 
-/// Passes dynamic updates on to a server.
+/// Passes dynamic updates and signed queries on to a server.
 #[async_trait]
 pub trait UpdateForwarder: Send + Sync + 'static {
     /// Returns the server's response to the message. Both are signed with a key that the server has.
     async fn forward(&self, message: &[u8]) -> Result<Vec<u8>, UpdateRefusal>;
+
+    /// The same for a query that came over a stream or over UDP; `None` if no server has answered it.
+    async fn forward_query(&self, message: &[u8], is_stream: bool) -> Option<Vec<u8>>;
 }
 
 /// The way of dynamic updates to the catalog.

@@ -13,10 +13,7 @@ use usher_dns_core::{
     zone_transfer::{ZoneBuilder, ZoneSource, ZoneVersion},
 };
 
-use super::{
-    notify,
-    server_state::{AnswerInputs, DnsServerState},
-};
+use super::{answer_snapshot::AnswerInputs, notify, server_state::DnsServerState};
 
 /// The state of all zones between revisions.
 #[derive(Default)]
@@ -70,8 +67,7 @@ impl ZonePublisher {
         let snapshot = state.snapshot_at(revision.state.clone());
         let inputs = snapshot.inputs();
         let same_settings = self.inputs.replace(inputs.clone()) == Some(inputs);
-        let source =
-            ZoneSource { context: state.context(&snapshot, None), state: revision.state.clone(), same_settings };
+        let source = ZoneSource { context: snapshot.context(), state: revision.state.clone(), same_settings };
         let mut newer = BTreeMap::new();
         for zone in zones.iter() {
             let builder = self.builders.entry(zone.origin.clone()).or_default();

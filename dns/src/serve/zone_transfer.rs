@@ -4,7 +4,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use usher_dns_core::{
     answer::read_scope::ReadScope,
     client::DnsClient,
-    responder::LookupFailure,
+    lookup::LookupFailure,
     wire::{
         request::{DnsRequest, RequestVerdict},
         rtype,
@@ -14,6 +14,7 @@ use usher_dns_core::{
 
 use super::{
     async_lookup::failure_reply,
+    pipeline::ClientQuery,
     server_state::DnsServerState,
     signed_request::{VerifiedRequest, unix_seconds},
 };
@@ -33,8 +34,8 @@ pub(super) fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -
     if !zone_transfer::is_transfer_request(packet) {
         return None;
     }
-    let snapshot = state.snapshot(None);
-    let context = state.context(&snapshot, None);
+    let snapshot = state.snapshot();
+    let context = snapshot.context();
     let mut request = DnsRequest::default();
     if request.read(packet, context.config.policy.compat) != RequestVerdict::Answer {
         return None;
@@ -47,7 +48,8 @@ pub(super) fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -
     }
     let refuse = |failure| {
         metrics::counter!("dns.transfers.refused").increment(1);
-        let mut reply = failure_reply(state, &verified.packet, failure, &verified.client);
+        let mut reply =
+            failure_reply(ClientQuery { state, packet: &verified.packet, client: &verified.client }, failure);
         verified.sign(&mut reply);
         Some(TransferReply::Message(reply))
     };

@@ -6,8 +6,9 @@ use hickory_proto::op::{Message, ResponseCode};
 use usher_dns_core::{
     answer::{ExternalData, ExternalRecord},
     client::DnsTransport,
+    lookup::AsyncLookup,
     policy::{CompatMode, DnsPolicy},
-    responder::{AsyncLookup, ResponderOutcome},
+    responder::ResponderOutcome,
     wire::{name::encoded_name, rcode, rtype},
 };
 use usher_model::Service;

@@ -3,8 +3,9 @@
 use hickory_proto::op::Message;
 use usher_dns_core::{
     client::DnsTransport,
+    lookup::AsyncLookup,
     policy::{CompatMode, DnsPolicy},
-    responder::{AsyncLookup, ResponderOutcome},
+    responder::ResponderOutcome,
 };
 
 use crate::common::{DnsFixture, instance, query, service, tagged};

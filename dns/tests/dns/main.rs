@@ -30,6 +30,7 @@ mod queries;
 mod quic;
 mod recursors;
 mod secondary;
+mod selection;
 mod serving;
 mod targets;
 mod tcp;

@@ -21,8 +21,9 @@ use usher_dns::serve::{DnsServer, DnsSources};
 use usher_dns_core::{
     answer::{AnswerContext, RemoteContext},
     client::DnsClient,
+    lookup::AsyncLookup,
     policy::DnsPolicy,
-    responder::{AsyncLookup, Responder, ResponderOutcome},
+    responder::{Responder, ResponderOutcome},
 };
 
 use crate::common::{DnsFixture, NOW, free_address, instance, query, render, service, tagged, with_meta};
@@ -81,11 +82,14 @@ fn ask(fixture: &DnsFixture, state: &CatalogState, query_text: &str) -> Result<S
         stale_seconds: None,
         signer: None,
         remote: RemoteContext::default(),
+        prefers_zone: true,
     };
     let mut out = Vec::new();
     match Responder::new(1).respond(&packet, &DnsClient::by(transport), &context, &mut out) {
         ResponderOutcome::Replied => Ok(render(&Message::from_vec(&out).unwrap())),
-        ResponderOutcome::NeedsLookup(AsyncLookup::Subscribe(subscription_keys)) => Err(subscription_keys),
+        ResponderOutcome::NeedsLookup(AsyncLookup::Subscribe(missing)) => {
+            Err(missing.into_iter().map(|it| it.key).collect())
+        }
         other => panic!("{query_text}: {other:?}"),
     }
 }

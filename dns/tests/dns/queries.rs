@@ -6,8 +6,9 @@ use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use usher_catalog::{CatalogState, command::Registration, prepared_query::QueryTemplate};
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
+    lookup::AsyncLookup,
     policy::DnsPolicy,
-    responder::{AsyncLookup, Responder, ResponderOutcome},
+    responder::{Responder, ResponderOutcome},
 };
 
 use crate::common::{DnsFixture, instance, service, tagged, weighted, with_meta};
@@ -179,12 +180,12 @@ fn a_client_agent_fetches_what_a_query_needs() {
     {
         let (packet, _) = crate::common::query(query_text);
         let mut rounds = 0;
-        while let (ResponderOutcome::NeedsLookup(AsyncLookup::Subscribe(subscription_keys)), _) =
+        while let (ResponderOutcome::NeedsLookup(AsyncLookup::Subscribe(missing)), _) =
             partial.packet(1, &packet, DnsTransport::Udp)
         {
             rounds += 1;
-            assert!(rounds < 5, "{query_text}: {subscription_keys:?}");
-            for subscription_key in subscription_keys {
+            assert!(rounds < 5, "{query_text}: {missing:?}");
+            for subscription_key in missing.into_iter().map(|it| it.key) {
                 let snapshot = complete.state.subscription_snapshot(&subscription_key);
                 assert!(partial.state.apply_subscription(
                     &subscription_key,

@@ -6,8 +6,9 @@ use hickory_proto::{
 };
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
+    lookup::{AsyncLookup, LookupFailure},
     policy::DnsPolicy,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
+    responder::{Responder, ResponderOutcome, ResponseSource},
 };
 
 use crate::common::{DnsFixture, query, service};
@@ -112,9 +113,9 @@ fn names_that_point_into_the_header_are_expanded() {
     let fixture = fixture(DnsPolicy::default());
     let mut reply = Vec::new();
     let client = DnsClient::by(DnsTransport::Udp);
-    let outcome = Responder::new(1).respond_with_failure(
+    let outcome = Responder::new(1).respond_from(
+        ResponseSource::Failure(LookupFailure::NO_RECURSOR),
         &packet,
-        LookupFailure::NO_RECURSOR,
         &client,
         &fixture.context(),
         &mut reply,

@@ -5,6 +5,8 @@ mod address_families;
 mod client_permissions;
 #[cfg(unix)]
 mod connection_limits;
+#[cfg(target_os = "linux")]
+mod differential;
 mod encrypted;
 pub(crate) mod encrypted_clients;
 mod explain;

@@ -180,9 +180,19 @@ fn client_agents_pass_updates_on_to_a_server() {
     assert!(ended.err().contains("update failed: NOTIMP"), "{}", ended.err());
 
     // certbot looks for the zone with signed queries. `dig` verifies the signature of the response.
-    for (key, status) in [("one", "status: NOERROR"), ("unknown", "status: NOTAUTH")] {
+    for number in 0..100 {
+        let web =
+            json!({"Node": format!("n{number}"), "Address": "10.0.1.1", "Service": {"Service": "big", "Port": 80}});
+        cluster["s1"].put("/v1/catalog/register", &web);
+    }
+    for (key, question, status) in [
+        ("one", ["consul", "SOA", "+notcp"], "status: NOERROR"),
+        ("one", ["web.service.consul", "A", "+notcp"], "10.0.0.7"),
+        ("one", ["big.service.consul", "SRV", "+tcp"], "ANSWER: 100,"),
+        ("unknown", ["consul", "SOA", "+notcp"], "status: NOTAUTH"),
+    ] {
         let mut dig = clean_command(find_program("dig"));
-        dig.args([&format!("@{}", client.address), "-p", &client.dns_address().port().to_string(), "consul", "SOA"]);
+        dig.args([&format!("@{}", client.address), "-p", &client.dns_address().port().to_string()]).args(question);
         let ended =
             command::run(dig.args(["-y", &format!("hmac-sha256:{key}:{}", SECRETS[0].1)]), &RunOptions::default());
         let said = ended.unwrap().out();

@@ -27,7 +27,7 @@ const COPIED_FIELDS: [&str; 10] =
 /// service that does not exist is no error.
 ///
 /// With -drain the services are first marked as draining for that time: DNS
-/// returns them with the lowest weight and a short TTL, so that clients with
+/// leaves out their addresses and gives them SRV weight 0, so that clients with
 /// cached answers have moved on when they end. If interrupted, the services stay
 /// marked.
 ///

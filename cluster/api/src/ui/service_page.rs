@@ -160,7 +160,7 @@ fn address_of(instance: &ServiceInstance) -> &String {
 fn removal_effect(instance: &ServiceInstance, counts: InstanceCounts, open: Option<FailingOpen>) -> String {
     let is_failing = instance.status == HealthStatus::Critical;
     match counts.healthy().saturating_sub(1) {
-        _ if is_failing && open.is_some_and(|open| open.admits(instance)) => {
+        _ if is_failing && open.is_some_and(|open| open.admits(instance.into())) => {
             "DNS returns this instance although it fails.".to_owned()
         }
         _ if is_failing => "DNS does not return this instance at the moment.".to_owned(),

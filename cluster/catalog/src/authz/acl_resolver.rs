@@ -321,20 +321,6 @@ impl AclResolver {
         Ok(Authorizer::new(self, &self.settings.datacenter, secret, entry_point, status))
     }
 
-    /// Resolves a secret of another datacenter for that one's own data. `state` is the part of its catalog that is held
-    /// here.
-    pub fn resolve_remote_token(
-        self: &Arc<Self>,
-        datacenter: &str,
-        state: &CatalogState,
-        secret: &str,
-        entry_point: EntryPoint,
-    ) -> Result<Authorizer, NeedsSubscription> {
-        let secret = Secret::from(secret);
-        let status = self.token_status_in(datacenter, state, &secret, entry_point)?;
-        Ok(Authorizer::new(self, datacenter, secret, entry_point, status))
-    }
-
     /// Resolves a secret while no server can be reached, by the down policy.
     pub fn resolve_token_offline(self: &Arc<Self>, secret: &str, entry_point: EntryPoint) -> Authorizer {
         let status = match self.settings.down_policy {

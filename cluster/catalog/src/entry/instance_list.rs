@@ -118,6 +118,11 @@ impl InstanceList {
         self.tag_counts.keys().map(|tag| &**tag)
     }
 
+    /// Whether an instance has this tag, in this case.
+    pub fn has_tag(&self, tag: &str) -> bool {
+        self.tag_counts.contains_key(tag)
+    }
+
     pub(super) fn non_critical(&self) -> InstanceSubset<'_> {
         InstanceSubset { list: self, len: self.len - self.critical, has: |it| *it != HealthStatus::Critical }
     }

@@ -70,7 +70,7 @@ impl QueryTemplate {
 }
 
 /// A service lookup: the service, and conditions on its instances.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceQuery {
     pub name: String,
@@ -95,7 +95,7 @@ pub struct ServiceQuery {
 }
 
 /// Other datacenters to try.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueryFailover {
     /// Number of datacenters to try first, the nearest first.

@@ -1,5 +1,7 @@
 //! Reads of coordinates, and sorting by distance.
 
+use std::hash::{Hash, Hasher};
+
 use std::sync::Arc;
 
 use usher_model::coordinate::Coordinate;
@@ -71,7 +73,17 @@ pub enum NodeDistances<'a> {
     Measured { state: &'a CatalogState, from: &'a str, coordinate: &'a Coordinate },
     /// Ranked by a server.
     #[doc(hidden)]
-    Ranked(&'a DistanceRanks),
+    Ranked { ranks: &'a DistanceRanks, origin: Origin<'a>, applied_index: u64 },
+}
+
+/// Hashes the origin and the version of the data. Within one catalog, equal input means equal distances.
+impl Hash for NodeDistances<'_> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        match self {
+            Self::Measured { state, from, .. } => (Origin::Node(from), state.table_indexes.coordinates).hash(hasher),
+            Self::Ranked { origin, applied_index, .. } => (origin, applied_index).hash(hasher),
+        }
+    }
 }
 
 impl NodeDistances<'_> {
@@ -83,7 +95,7 @@ impl NodeDistances<'_> {
             Self::Measured { state, coordinate, .. } => {
                 state.coordinate_of(node).map_or(f64::INFINITY, |other| coordinate.seconds_to(other))
             }
-            Self::Ranked(ranks) => ranks.get(&*fold_case(node)).map_or(f64::INFINITY, |rank| f64::from(*rank)),
+            Self::Ranked { ranks, .. } => ranks.get(&*fold_case(node)).map_or(f64::INFINITY, |rank| f64::from(*rank)),
         }
     }
 }

@@ -38,7 +38,7 @@ impl CatalogState {
             let selected =
                 entry.instances.iter().filter(|other| tag.is_none_or(|tag| other.service.tags.contains(tag)));
             let judged = rule.judge(selected.map(|other| (&**other, other.status != HealthStatus::Critical)));
-            judged.is_some_and(|open| open.admits(failing))
+            judged.is_some_and(|open| open.admits(failing.as_ref().into()))
         })
     }
 

@@ -181,7 +181,11 @@ impl CatalogState {
         match subscribed.near.get(&key) {
             Some((meta, ranks)) => {
                 meta.usage.touch();
-                Ok((!ranks.is_empty()).then_some(NodeDistances::Ranked(ranks)))
+                Ok((!ranks.is_empty()).then_some(NodeDistances::Ranked {
+                    ranks,
+                    origin,
+                    applied_index: meta.applied_index,
+                }))
             }
             None => Err(key),
         }

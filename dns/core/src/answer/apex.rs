@@ -4,6 +4,7 @@
 //! `ns.<domain>` with the addresses of all servers is the name server, since secondaries refuse a zone without one. In
 //! Consul mode any name under the domain has NS records for three random servers.
 
+use rand::seq::SliceRandom as _;
 use usher_catalog::SubscriptionKey;
 use usher_model::Node;
 
@@ -126,7 +127,7 @@ pub(super) fn answer_ns_host<'a>(
             }
         }
     });
-    if out.answers.is_empty() && out.needed_subscriptions.is_empty() {
+    if out.answers.is_empty() && !out.is_unresolved() {
         answer_nodata(query, context, out);
     }
 }
@@ -139,27 +140,26 @@ fn for_each_server<'a>(
     take: impl Fn(&'a Node, &AnswerContext<'a>, &mut InstancePicker, &mut Answer<'a>),
 ) {
     if let ReadScope::NeedsSubscription(subscription_key) = context.read_scope {
-        return out.need_subscription(subscription_key.clone());
+        return out.need_permissions(subscription_key);
     }
     if !context.catalog.is_service_loaded(SERVERS) {
-        return out.need_subscription(SubscriptionKey::Service(SERVERS.to_owned()));
+        return out.need_subscription(context, SubscriptionKey::Service(SERVERS.to_owned()));
     }
     let Some(entry) = context.catalog.service_entry(SERVERS).filter(|_| context.read_scope.may_read_service(SERVERS))
     else {
         return;
     };
     let live = if context.config.policy.only_passing { entry.passing() } else { entry.non_critical() };
-    picker.order.clear();
-    picker.order.extend((0_u32..).zip(live.iter()).map(|(index, _)| index));
-    picker.is_ordered = context.config.policy.is_rfc_mode();
-    let max = if context.config.policy.is_rfc_mode() { SERVERS_MAX } else { CONSUL_SERVERS_MAX };
-    for at in 0.. {
-        if out.answers.len() >= max {
+    let mut servers: Vec<&Node> = live.iter().map(|instance| &*instance.node).collect();
+    let is_rfc_mode = context.config.policy.is_rfc_mode();
+    if !is_rfc_mode {
+        servers.shuffle(&mut picker.rng);
+    }
+    for node in servers {
+        if out.answers.len() >= if is_rfc_mode { SERVERS_MAX } else { CONSUL_SERVERS_MAX } {
             return;
         }
-        let Some(index) = picker.pick(at) else { return };
-        let node = live.iter().nth(index as usize).map(|instance| &instance.node);
-        if let Some(node) = node.filter(|node| context.read_scope.may_read_node(&node.name)) {
+        if context.read_scope.may_read_node(&node.name) {
             take(node, context, picker, out);
         }
     }
@@ -190,10 +190,10 @@ fn add_server<'a>(
     });
     let name = node.name.to_ascii_lowercase();
     if !context.catalog.is_node_loaded(&name) {
-        return out.need_subscription(SubscriptionKey::Node(name));
+        return out.need_subscription(context, SubscriptionKey::Node(name));
     }
     let entry = context.catalog.node_entry(&name);
-    let Some(rendered) = entry.and_then(|entry| RenderedNode::of(entry, context.remote.uses_wan_addresses)) else {
+    let Some(rendered) = entry.and_then(|entry| RenderedNode::of(entry, context.uses_wan_addresses())) else {
         return;
     };
     let address_types: &[u16] =
@@ -208,7 +208,6 @@ fn add_server<'a>(
             answers_max: usize::MAX,
             ..*query
         };
-        // If the address is a name of our own, the picker is used for its answer, which saves and restores the order.
         let (records, _) = node::address_records(rendered, &inner, context, picker, out);
         // Both families have the same aliases. They are added once.
         out.additional

@@ -1,20 +1,21 @@
-//! Follows host names that answers refer to. Names of our own are looked up in the catalog, external ones in the
-//! answers of recursors.
+//! Follows host names that answers refer to. Names of our own are resolved like a client's, in any datacenter.
+//! External ones are looked up in the answers of recursors.
 //!
 //! Ends after three of our own names, so loops are harmless. Only this part of answering allocates, and it is rare.
 
 use super::{
-    InstancePicker, answer_own_name,
+    InstancePicker,
     context::AnswerContext,
     ede::info_code,
     external_names::ExternalRecord,
     record_query::RecordQuery,
+    resolve::resolve,
     response::{Answer, TruncationStyle, buffered},
     without_edns::{answers_max_without_edns, truncate_inner},
 };
 use crate::{
     answer_config::AnswerConfig,
-    query_target::parse_target,
+    query_target::parse_name,
     wire::{
         name::{RecordBytes, RecordName},
         qname::QName,
@@ -35,7 +36,7 @@ impl Answer<'_> {
             rcode::SERVFAIL => {
                 self.set_ede(
                     info_code::NO_REACHABLE_AUTHORITY,
-                    format_args!("no recursor answered for the target of the alias"),
+                    format_args!("no server answered for the target of the alias"),
                 );
             }
             _ => {}
@@ -258,18 +259,19 @@ fn answer_internally<'a>(
     picker: &mut InstancePicker,
     out: &mut Answer<'a>,
 ) -> ChaseResult<'a> {
-    // The outer answer is still using the picker's order. It is restored afterwards.
-    let order = std::mem::take(&mut picker.order);
-    let (seen, is_ordered) = (std::mem::take(&mut picker.seen), picker.is_ordered);
     let mut found = Answer { unresolved_names: std::mem::take(&mut out.unresolved_names), ..Answer::default() };
-    answer_own_name(parse_target(name, inner.qtype, context.config), inner, name, context, picker, &mut found);
-    picker.order = order;
-    (picker.seen, picker.is_ordered) = (seen, is_ordered);
+    let parsed = parse_name(name, inner.qtype, context.config);
+    let resolution = picker.nested(|picker| resolve(parsed, name, inner, context, picker, &mut found));
     out.unresolved_names = std::mem::take(&mut found.unresolved_names);
     out.is_for_subnet |= found.is_for_subnet;
-    std::mem::take(&mut found.needed_subscriptions)
-        .into_iter()
-        .for_each(|subscription_key| out.need_subscription(subscription_key));
+    out.take_needs_of(&mut found);
+    if found.failure.is_some() {
+        return ChaseResult::new(Vec::new(), rcode::SERVFAIL, None);
+    }
+    let source = &resolution.answering().context;
+    if source.stale_seconds.is_some() {
+        found.external_ttl = Some(source.cap_ttl(found.external_ttl.unwrap_or(u32::MAX)));
+    }
     if found.truncation_style == TruncationStyle::Service {
         truncate_inner(&mut found, inner.owner_wire, context.config);
     }

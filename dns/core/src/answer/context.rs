@@ -1,21 +1,27 @@
-//! Data from which an answer is made.
+//! Data from which an answer is made: that of one datacenter, and the way to the others.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use usher_catalog::{CatalogState, authz::AclResolver};
+use usher_catalog::{CatalogState, SubscriptionKey, authz::AclResolver, prepared_query::PreparedQuery};
 
 use super::{
     external_names::ExternalNames,
     read_scope::{DnsAuthorizer, ReadScope},
 };
-use crate::{answer_config::AnswerConfig, dnssec::ZoneSigner};
+use crate::{answer_config::AnswerConfig, dnssec::ZoneSigner, lookup::LookupFailure};
 
-/// Everything an answer is made from, at one point in time.
+/// Maximum TTL in seconds while the catalog may be stale.
+const STALE_CATALOG_TTL_MAX: u32 = 5;
+/// Data of another datacenter that is younger counts as current.
+const MAX_CURRENT_AGE: Duration = Duration::from_secs(2);
+
+/// Everything an answer is made from, at one point in time. Catalog, settings, permissions and age are those of one
+/// datacenter: at first the agent's own.
 #[derive(Clone, Copy)]
 pub struct AnswerContext<'a> {
     pub catalog: &'a CatalogState,
     pub config: &'a AnswerConfig,
-    /// The part of the catalog that DNS clients may read.
+    /// The part of the catalog that the client may read.
     pub read_scope: ReadScope<'a>,
     /// Resolves the tokens of prepared queries. `None` without ACLs.
     pub acl_resolver: Option<&'a Arc<AclResolver>>,
@@ -25,51 +31,147 @@ pub struct AnswerContext<'a> {
     pub now: u32,
     /// For how many seconds the catalog may have been stale, because there is no leader or no server can be reached.
     pub stale_seconds: Option<u32>,
-    /// Context for answers about other datacenters.
     pub remote: RemoteContext<'a>,
     /// Signs the answers, if DNSSEC is enabled.
     pub signer: Option<&'a ZoneSigner>,
+    /// Whether `prefer_zone` applies.
+    pub prefers_zone: bool,
 }
 
-/// Context for answers that involve other datacenters.
+/// The way to other datacenters. The default has none.
 #[derive(Clone, Copy, Default)]
 pub struct RemoteContext<'a> {
-    /// This agent's own catalog, if the answer is made from that of another datacenter. The zone's serial comes from
-    /// it.
-    pub own_catalog: Option<&'a CatalogState>,
-    /// The catalog with the prepared queries, if it is another one.
-    pub query_catalog: Option<&'a CatalogState>,
-    /// Whether the query may be redirected to another datacenter.
-    pub may_redirect: bool,
-    /// Whether instances are returned with their WAN addresses.
-    pub uses_wan_addresses: bool,
+    views: Option<&'a dyn DatacenterViews>,
+    client: Option<usize>,
+    /// Whether the context is that of another datacenter than the agent's.
+    is_remote: bool,
 }
 
-/// Maximum TTL in seconds while the catalog may be stale.
-const STALE_CATALOG_TTL_MAX: u32 = 5;
+/// The datacenters as an agent knows them at one point in time. `client` is the number given to [`RemoteContext::new`], and
+/// selects the permissions.
+pub trait DatacenterViews {
+    fn own(&self, client: Option<usize>) -> DatacenterView<'_>;
 
-impl<'a> AnswerContext<'a> {
-    /// The catalog with the prepared queries.
-    pub(super) fn query_catalog(&self) -> &'a CatalogState {
-        self.remote.query_catalog.unwrap_or(self.catalog)
+    /// The datacenter with that name (lower case), if it is known.
+    fn other(&self, name: &str, client: Option<usize>) -> Option<DatacenterView<'_>>;
+
+    /// The names of the other datacenters, the nearest first.
+    fn other_names(&self) -> &[String];
+
+    /// Whether these are all.
+    fn discovery(&self) -> DatacenterDiscovery;
+
+    /// For how long data of another datacenter may have been stale; `None` if it is not held here.
+    fn age(&self, name: &str, key: &SubscriptionKey) -> Option<Duration>;
+
+    /// Whether a subscription at another datacenter has failed for this query.
+    fn is_unreachable(&self, name: &str) -> bool;
+}
+
+/// The fields of an [`AnswerContext`] that differ between datacenters.
+#[derive(Clone, Copy)]
+pub struct DatacenterView<'a> {
+    pub catalog: &'a CatalogState,
+    pub config: &'a AnswerConfig,
+    pub read_scope: ReadScope<'a>,
+    pub stale_seconds: Option<u32>,
+}
+
+/// The state of the list of datacenters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DatacenterDiscovery {
+    Complete,
+    /// A server has to be asked for it.
+    Needed,
+    /// No server has sent it for this query.
+    Failed,
+}
+
+impl<'a> RemoteContext<'a> {
+    pub fn new(views: &'a dyn DatacenterViews, client: Option<usize>) -> Self {
+        Self { views: Some(views), client, is_remote: false }
     }
 
-    /// The permissions of a prepared query's own token, for the datacenter that answers. The token is one of the
-    /// datacenter that has the query.
-    pub(super) fn authorizer_of(&self, token: &str) -> Option<DnsAuthorizer> {
-        let (acl_resolver, datacenter) = (self.acl_resolver?, self.config.policy.datacenter.as_str());
-        Some(match (self.remote.query_catalog, self.remote.own_catalog) {
-            (Some(own_catalog), _) => {
-                DnsAuthorizer::new(acl_resolver, own_catalog, token).in_datacenter(datacenter, own_catalog)
-            }
-            (None, Some(_)) => DnsAuthorizer::of_remote_token(acl_resolver, datacenter, self.catalog, token),
-            (None, None) => DnsAuthorizer::new(acl_resolver, self.catalog, token),
+    pub(super) fn views(&self) -> Option<&'a dyn DatacenterViews> {
+        self.views
+    }
+}
+
+impl<'a> AnswerContext<'a> {
+    /// The context for the records of the zone as such, which are the same for every client and at every server: no other
+    /// datacenters, and all availability zones.
+    #[must_use]
+    pub(crate) fn for_zone_content(self) -> Self {
+        Self { remote: RemoteContext::default(), prefers_zone: false, ..self }
+    }
+
+    /// The name of the datacenter, unless it is the agent's own.
+    pub(crate) fn remote_datacenter(&self) -> Option<&'a str> {
+        self.remote.is_remote.then_some(self.config.policy.datacenter.as_str())
+    }
+
+    /// Whether instances are returned with their WAN addresses.
+    pub(super) fn uses_wan_addresses(&self) -> bool {
+        self.remote.is_remote && self.config.policy.translate_wan_addrs
+    }
+
+    /// The context of the agent's own datacenter.
+    pub(super) fn in_own_datacenter(&self) -> Self {
+        match self.remote.views.filter(|_| self.remote.is_remote) {
+            Some(views) => self.with_view(views.own(self.remote.client), false),
+            None => *self,
+        }
+    }
+
+    /// The context of the datacenter with that name (lower case), if it is known.
+    pub(super) fn in_datacenter(&self, name: &str) -> Option<Self> {
+        let own = self.in_own_datacenter();
+        if name.eq_ignore_ascii_case(&own.config.policy.datacenter) {
+            return Some(own);
+        }
+        Some(self.with_view(self.remote.views?.other(name, self.remote.client)?, true))
+    }
+
+    fn with_view(&self, view: DatacenterView<'a>, is_remote: bool) -> Self {
+        let DatacenterView { catalog, config, read_scope, stale_seconds } = view;
+        Self { catalog, config, read_scope, stale_seconds, remote: RemoteContext { is_remote, ..self.remote }, ..*self }
+    }
+
+    /// Notes that the answer reads the data of a subscription. Each part of another datacenter has its own age.
+    pub(super) fn note_age_of(&mut self, key: impl FnOnce() -> SubscriptionKey) -> Result<(), LookupFailure> {
+        let Some((views, name)) = self.remote.views.zip(self.remote_datacenter()) else { return Ok(()) };
+        // A service that does not exist may be known from the list of all.
+        let age = views.age(name, &key()).or_else(|| views.age(name, &SubscriptionKey::Services));
+        let Some(age) = age.filter(|age| *age >= MAX_CURRENT_AGE) else { return Ok(()) };
+        if age > self.config.policy.max_stale {
+            return Err(LookupFailure::DATACENTER_STALE);
+        }
+        self.stale_seconds = self.stale_seconds.max(Some(u32::try_from(age.as_secs()).unwrap_or(u32::MAX)));
+        Ok(())
+    }
+
+    /// Whether this datacenter has failed to send data for the query.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.remote.views.zip(self.remote_datacenter()).is_some_and(|(views, name)| views.is_unreachable(name))
+    }
+
+    /// The permissions in this datacenter of a prepared query's own token, which replaces the client's. `home` has the query.
+    /// Those of other datacenters come without their tokens.
+    pub(crate) fn authorizer_of_query(&self, query: &PreparedQuery, home: &Self) -> Option<DnsAuthorizer> {
+        if query.token.is_empty() || home.remote.is_remote {
+            return None;
+        }
+        let own_catalog = self.own_catalog();
+        let authorizer = DnsAuthorizer::new(self.acl_resolver?, own_catalog, query.token.reveal());
+        Some(match self.remote_datacenter() {
+            Some(name) => authorizer.in_datacenter(name, own_catalog),
+            None => authorizer,
         })
     }
 
-    /// The catalog of this agent's own datacenter.
+    /// The catalog of the agent's own datacenter.
     pub(super) fn own_catalog(&self) -> &'a CatalogState {
-        self.remote.own_catalog.unwrap_or(self.catalog)
+        self.in_own_datacenter().catalog
     }
 
     /// Limits a TTL while the catalog may be stale.

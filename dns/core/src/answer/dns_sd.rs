@@ -14,10 +14,9 @@ use super::{
     InstancePicker,
     context::AnswerContext,
     ede::info_code,
-    instance_records::ServiceLookup,
+    instance_records::{DrawnInstance, ServiceLookup},
     negative::answer_nodata,
     record_query::RecordQuery,
-    rendered_service::RenderedInstance,
     response::{Answer, TruncationStyle, buffered},
     service_type::{is_subtype, labels_after},
 };
@@ -65,7 +64,7 @@ pub(super) fn answer_service_types<'a>(query: &RecordQuery<'a>, context: &Answer
     }
     let names = match context.catalog.sorted_service_names() {
         Ok(names) => names,
-        Err(subscription_key) => return out.need_subscription(subscription_key),
+        Err(subscription_key) => return out.need_subscription(context, subscription_key),
     };
     let domain = labels_after(query.owner_wire, BEFORE_DOMAIN);
     let ttl = context.cap_ttl(context.config.node_ttl());
@@ -104,7 +103,7 @@ impl<'a> ServiceLookup<'a, '_> {
         let owner = self.query.owner_wire;
         let service_type = if is_subtype(owner) { labels_after(owner, 2) } else { owner };
         let instance_name =
-            |rendered: RenderedInstance<'_>| RecordName::joined(labels.shown(rendered.index)?, service_type);
+            |rendered: DrawnInstance<'_>| RecordName::joined(labels.shown(rendered.index)?, service_type);
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| out.answers.len() < self.query.list_max()) else {
                 break;
@@ -117,8 +116,6 @@ impl<'a> ServiceLookup<'a, '_> {
                 });
             }
         }
-        // The second loop visits the instances in the order of the first.
-        picker.is_ordered = true;
         for at in 0..ALONG_MAX {
             let Some(rendered) = self.pick(at, picker) else { break };
             if let Some(name) = instance_name(rendered) {
@@ -130,7 +127,7 @@ impl<'a> ServiceLookup<'a, '_> {
     /// Adds an instance's SRV, TXT and address records. External names are not resolved for them.
     fn add_instance_records(
         &self,
-        rendered: RenderedInstance<'a>,
+        rendered: DrawnInstance<'a>,
         owner: RecordName<'a>,
         picker: &mut InstancePicker,
         out: &mut Answer<'a>,
@@ -165,7 +162,7 @@ impl<'a> ServiceLookup<'a, '_> {
     }
 
     /// The instance's metadata as the TXT record of the query's name.
-    fn description(&self, rendered: RenderedInstance<'a>) -> ResourceRecord<'a> {
+    fn description(&self, rendered: DrawnInstance<'a>) -> ResourceRecord<'a> {
         let text = Some(rendered.rendering.txt()).filter(|text| !text.is_empty()).unwrap_or(NO_TEXT);
         ResourceRecord { owner: self.query.owner, ttl: self.ttl, data: RecordData::Txt(RecordBytes::Borrowed(text)) }
     }

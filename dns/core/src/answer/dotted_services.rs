@@ -7,38 +7,15 @@
 use usher_catalog::SubscriptionKey;
 use usher_model::discoverability::MAX_SERVICE_DOTS;
 
-use super::{
-    InstancePicker, context::AnswerContext, record_query::RecordQuery, rendered_service::RenderedService,
-    response::Answer, service,
-};
+use super::{context::AnswerContext, rendered_service::RenderedService, response::Answer};
 use crate::{
     query_target::{InstanceFilter, QueryTarget, TagFilter},
     wire::{qname::QName, rcode},
 };
 
-/// Answers for a service of this datacenter and a filter, as they were parsed from the query's name.
-pub(super) fn answer<'a>(
-    (service, filter): FoundService<'_>,
-    qname: &QName,
-    query: &RecordQuery<'a>,
-    context: &AnswerContext<'a>,
-    picker: &mut InstancePicker,
-    out: &mut Answer<'a>,
-) {
-    let (found, missing) = find(service, filter, qname, context);
-    missing.into_iter().for_each(|subscription_key| out.need_subscription(subscription_key));
-    let (name, found_filter) = found.unwrap_or((service, filter));
-    service::answer(name, found_filter, query, context, picker, out);
-    // Other services decide whether the name stands for this one.
-    out.shuffled = out.shuffled.filter(|_| found.is_none());
-    if out.rcode == rcode::NXDOMAIN && context.config.policy.is_rfc_mode() {
-        keep_ancestor_name(service, filter, qname, context, out);
-    }
-}
-
 /// Changes NXDOMAIN to NODATA if names of services are below the query's name, as `pay.api` is below `api`: the name
 /// then exists (RFC 8020).
-fn keep_ancestor_name(
+pub(super) fn keep_ancestor_name(
     service: &str,
     filter: InstanceFilter<'_>,
     qname: &QName,
@@ -51,34 +28,35 @@ fn keep_ancestor_name(
     let end = labels.map(|labels| if service.starts_with('_') && labels > 0 { labels } else { labels + 1 });
     let Some(name) = end.and_then(|end| str::from_utf8(qname.span(0, end)).ok()) else { return };
     if !context.catalog.is_service_loaded(name) {
-        out.need_subscription(SubscriptionKey::Service(name.to_owned()));
+        out.need_subscription(context, SubscriptionKey::Service(name.to_owned()));
     } else if context.catalog.has_services_below(name) {
         out.rcode = rcode::NOERROR;
     }
 }
 
-/// A target as [`answer`] finds it, for explanations.
+/// A target as [`find`] reads it, for explanations.
 pub(crate) fn resolve_target<'q>(
     target: QueryTarget<'q>,
     qname: &'q QName,
     context: &AnswerContext<'_>,
 ) -> QueryTarget<'q> {
-    let QueryTarget::Service { name: Some(service), filter, is_local: true } = target else { return target };
+    let QueryTarget::Service { name: Some(service), filter } = target else { return target };
     match find(service, filter, qname, context).0 {
-        Some((name, filter)) => QueryTarget::Service { name: Some(name), filter, is_local: true },
+        Some((name, filter)) => QueryTarget::Service { name: Some(name), filter },
         None => target,
     }
 }
 
-type FoundService<'q> = (&'q str, InstanceFilter<'q>);
+type DottedService<'q> = (&'q str, InstanceFilter<'q>);
 
-/// The service with dots in its name that the query is for, if the plain reading fits none.
-fn find<'q>(
+/// The service with dots in its name that the query is for, if the plain reading fits none, and the subscriptions
+/// that are needed to tell.
+pub(super) fn find<'q>(
     service: &str,
     filter: InstanceFilter<'q>,
     qname: &'q QName,
     context: &AnswerContext<'_>,
-) -> (Option<FoundService<'q>>, Vec<SubscriptionKey>) {
+) -> (Option<DottedService<'q>>, Vec<SubscriptionKey>) {
     let mut missing = Vec::new();
     let Some(labels) = tag_labels(service, filter, qname).filter(|_| context.config.policy.is_rfc_mode()) else {
         return (None, missing);
@@ -120,7 +98,8 @@ fn has_service(name: &str, tags: TagFilter<'_>, context: &AnswerContext<'_>) -> 
         return false;
     };
     match tags {
-        TagFilter::One(tag) => RenderedService::of(entry, context.remote.uses_wan_addresses)
+        TagFilter::One(tag) if entry.instances.has_tag(tag) => true,
+        TagFilter::One(tag) => RenderedService::of(entry, context.uses_wan_addresses())
             .is_some_and(|service| service.tagged(tags).next().is_some() || service.has_tag_below(tag)),
         TagFilter::Any | TagFilter::All(_) => true,
     }

@@ -102,11 +102,6 @@ impl InstanceLabels {
         let labels = self.by_index.get(index as usize)?;
         Some(labels.in_form(labels.shown_form?)).filter(|label| label.len() > 1)
     }
-
-    /// Whether `name` is a label of the instance at `index`.
-    pub(super) fn matches(&self, index: u32, name: &[u8]) -> bool {
-        self.by_index.get(index as usize).is_some_and(|labels| labels.matches(name))
-    }
 }
 
 /// A label without its length byte.
@@ -176,8 +171,6 @@ mod tests {
         );
         assert_eq!(shown_labels(&[("n1", "a.b c\n")]), ["a.b c "]);
         let (_, labels) = labels(&[("n1", "a"), ("n2", "a")]);
-        assert!(labels.matches(0, b"A") && labels.matches(1, b"a") && labels.matches(0, b"a@N1"));
-        assert!(!labels.matches(1, b"a@n1") && !labels.matches(0, b"") && !labels.matches(9, b"a"));
         let found = ["A", "a@N2", "a@n", ""].map(|name| Vec::from_iter(labels.instances_with(name.as_bytes())));
         assert_eq!(found, [vec![0, 1], vec![1], vec![], vec![]]);
     }

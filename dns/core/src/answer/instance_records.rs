@@ -1,18 +1,17 @@
-//! The records of a service's instances: addresses, SRV and TXT records, in the order of `InstancePicker`, without
-//! duplicates.
+//! The records of a service's instances: addresses, SRV and TXT records, in the order in which they are drawn,
+//! without duplicates.
 
-use std::net::IpAddr;
-
-use usher_catalog::ServiceEntry;
+use std::{net::IpAddr, ops::Deref};
 
 use super::{
     InstancePicker,
     chase::{self, ChaseResult},
     context::AnswerContext,
     record_query::{RecordQuery, matches_qtype},
-    rendered::{AddressFamily, RenderedAddress, SRV_KEY, low_word, node_ip, node_ips, record_key},
+    rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, node_ips, record_key},
     rendered_service::{RenderedInstance, RenderedService},
     response::Answer,
+    selection::{InstanceSelection, SelectedInstance},
     service_type,
 };
 use crate::wire::{
@@ -31,17 +30,32 @@ const ALIASES_MAX: usize = 3;
 /// A number of additional records that no message has room for: each takes at least 13 bytes.
 const ADDITIONAL_MAX: usize = 65_535 / 13;
 
-/// A query for one service. The selected instances are in `InstancePicker::order`.
+/// An instance as it is returned.
+#[derive(Clone, Copy)]
+pub(super) struct DrawnInstance<'a> {
+    pub(super) rendered: RenderedInstance<'a>,
+    rank: SrvRank,
+}
+
+impl<'a> Deref for DrawnInstance<'a> {
+    type Target = RenderedInstance<'a>;
+
+    fn deref(&self) -> &RenderedInstance<'a> {
+        &self.rendered
+    }
+}
+
+/// A query for one service, whose draw has started.
 pub(super) struct ServiceLookup<'a, 'v> {
-    pub(super) entry: &'a ServiceEntry,
     pub(super) rendered_service: &'a RenderedService,
+    pub(super) selection: &'v InstanceSelection,
+    /// The number of instances that can be drawn.
+    pub(super) drawable: usize,
     pub(super) ttl: u32,
     /// Maximum number of answers; 0 for no limit.
     pub(super) records_max: usize,
     /// Whether critical instances may be selected.
     pub(super) may_be_critical: bool,
-    /// Whether they are, because the name fails open.
-    pub(super) fails_open: bool,
     pub(super) port_name: Option<&'v str>,
     pub(super) query: &'v RecordQuery<'a>,
     pub(super) context: &'v AnswerContext<'a>,
@@ -50,19 +64,20 @@ pub(super) struct ServiceLookup<'a, 'v> {
 impl<'a> ServiceLookup<'a, '_> {
     /// Whether records of this kind may occur more than once.
     fn may_repeat(&self, kind: usize) -> bool {
-        self.may_be_critical || self.fails_open || self.rendered_service.may_have_duplicates(kind)
+        self.may_be_critical || self.rendered_service.may_have_duplicates(kind)
     }
 
-    /// Whether the `selected` instances, if they are in a uniform random order, make an answer of
-    /// [`ShuffledInstances`](super::ShuffledInstances).
-    pub(super) fn has_independent_records(&self, selected: usize) -> bool {
+    /// Whether the instances make an answer of [`ShuffledInstances`](super::ShuffledInstances).
+    pub(super) fn has_independent_records(&self) -> bool {
         let limit = self.context.config.policy.a_record_limit;
         let kind = match self.query.qtype {
-            rtype::A | rtype::AAAA if limit == 0 || selected <= limit => AddressFamily::of(self.query.qtype) as usize,
+            rtype::A | rtype::AAAA if limit == 0 || self.drawable <= limit => {
+                AddressFamily::of(self.query.qtype) as usize
+            }
             rtype::SRV => SRV_KEY,
             _ => return false,
         };
-        self.rendered_service.has_only_ips && !self.may_repeat(kind)
+        self.selection.is_uniform() && self.rendered_service.has_only_ips && !self.may_repeat(kind)
     }
 
     /// Whether the limit on answers is reached.
@@ -71,9 +86,17 @@ impl<'a> ServiceLookup<'a, '_> {
     }
 
     /// The instance at position `at` of the random order.
-    pub(super) fn pick(&self, at: usize, picker: &mut InstancePicker) -> Option<RenderedInstance<'a>> {
-        let index = picker.pick(at)?;
-        self.rendered_service.get(index)
+    #[inline]
+    pub(super) fn pick(&self, at: usize, picker: &mut InstancePicker) -> Option<DrawnInstance<'a>> {
+        let SelectedInstance { location, rank } = picker.draw.get(at, self.selection, &mut picker.rng)?;
+        Some(DrawnInstance { rendered: self.rendered_service.get(location)?, rank })
+    }
+
+    /// Adds the alias for a type of which the name has no records, if it is an alias for address queries.
+    pub(super) fn add_alias_only(&self, picker: &mut InstancePicker, out: &mut Answer<'a>) {
+        if self.may_be_critical || !self.rendered_service.has_only_ips {
+            self.add_addresses(picker, out);
+        }
     }
 
     pub(super) fn add_addresses(&self, picker: &mut InstancePicker, out: &mut Answer<'a>) {
@@ -81,17 +104,23 @@ impl<'a> ServiceLookup<'a, '_> {
         let repeats = self.may_repeat(family as usize);
         let limit = self.context.config.policy.a_record_limit;
         let mut alias = None;
-        let mut has_address = false;
+        let mut has_address = self.selection.rules.has_other_family;
         if repeats {
             picker.seen.clear();
         }
         let limits = [self.records_max, limit].into_iter().filter(|limit| *limit > 0);
-        let wanted = limits.fold(picker.order.len().min(self.query.answers_max), usize::min);
+        let wanted = limits.fold(self.drawable.min(self.query.answers_max), usize::min);
         if wanted >= self.rendered_service.len / 2 {
             self.rendered_service.preload_addresses(family);
         }
+        let is_rfc_mode = self.context.config.policy.is_rfc_mode();
+        let mut first_priority = None;
         for at in 0.. {
-            let Some(rendered) = self.pick(at, picker) else { break };
+            let Some(DrawnInstance { rendered, rank }) = self.pick(at, picker) else { break };
+            // Selections for other types have all priorities.
+            if is_rfc_mode && *first_priority.get_or_insert(rank.priority) != rank.priority {
+                break;
+            }
             let address = match rendered.address(family) {
                 RenderedAddress::Node(address) | RenderedAddress::Other(address) => address,
                 RenderedAddress::Invalid => continue,
@@ -128,7 +157,7 @@ impl<'a> ServiceLookup<'a, '_> {
         }
         match alias {
             // A name with an address of either family cannot be an alias for the other (RFC 2181 10.1).
-            Some(_) if has_address && self.context.config.policy.is_rfc_mode() => {}
+            Some(_) if has_address && is_rfc_mode => {}
             Some(_) if self.query.answers_max == 0 => out.is_incomplete = true,
             Some(host) if out.answers.is_empty() && !out.is_incomplete => self.add_alias(host, picker, out),
             _ => {}
@@ -177,13 +206,11 @@ impl<'a> ServiceLookup<'a, '_> {
         out: &mut Answer<'a>,
     ) -> (&'a [u8], ChaseResult<'a>) {
         let (mut best, mut tried) = ((host, chased), 0);
-        for at in 0..picker.order.len() {
+        for at in 0.. {
             if best.1.rcode == rcode::NOERROR || tried >= ALIASES_MAX {
                 break;
             }
-            let Some(rendered) = picker.order.get(at).and_then(|index| self.rendered_service.get(*index)) else {
-                continue;
-            };
+            let Some(rendered) = self.pick(at, picker) else { break };
             let RenderedAddress::HostName(next) = rendered.address(AddressFamily::of(self.query.qtype)) else {
                 continue;
             };
@@ -228,7 +255,7 @@ impl<'a> ServiceLookup<'a, '_> {
         picker.seen.clear();
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| !self.has_enough(out)) else { break };
-            let text = self.rendered_service.service_txt(rendered);
+            let text = self.rendered_service.service_txt(*rendered);
             if text.is_empty() || !picker.seen.insert(record_key(text)) {
                 continue;
             }
@@ -261,9 +288,9 @@ impl<'a> ServiceLookup<'a, '_> {
     }
 
     /// Adds an SRV record, the addresses of its target, and the metadata of its node.
-    fn add_srv_with_metadata(&self, rendered: RenderedInstance<'a>, picker: &mut InstancePicker, out: &mut Answer<'a>) {
+    fn add_srv_with_metadata(&self, rendered: DrawnInstance<'a>, picker: &mut InstancePicker, out: &mut Answer<'a>) {
         if self.add_srv_and_addresses(rendered, picker, out) {
-            self.add_node_txt(rendered, out);
+            self.add_node_txt(*rendered, out);
         }
     }
 
@@ -272,7 +299,7 @@ impl<'a> ServiceLookup<'a, '_> {
     /// be added.
     pub(super) fn add_srv_and_addresses(
         &self,
-        rendered: RenderedInstance<'a>,
+        rendered: DrawnInstance<'a>,
         picker: &mut InstancePicker,
         out: &mut Answer<'a>,
     ) -> bool {
@@ -296,7 +323,7 @@ impl<'a> ServiceLookup<'a, '_> {
             }
             RenderedAddress::HostName(host) => {
                 let host = rendered.rendering.bytes(host);
-                if let Some(address) = self.address_at_own_name(host, rendered, AddressFamily::Any) {
+                if let Some(address) = self.address_at_own_name(host, *rendered, AddressFamily::Any) {
                     let node = rendered.rendering.node_name().and_then(|head| RecordName::joined(head, dc_domain));
                     let Some(node) = node else { return false };
                     let node_addresses = node_ips(&rendered.instance.node).filter(|_| is_rfc_mode);
@@ -318,7 +345,7 @@ impl<'a> ServiceLookup<'a, '_> {
     /// Adds an SRV record and the given addresses of its target.
     fn add_srv_with(
         &self,
-        rendered: RenderedInstance<'_>,
+        rendered: DrawnInstance<'_>,
         target: RecordName<'a>,
         addresses: [Option<IpAddr>; 2],
         out: &mut Answer<'a>,
@@ -328,10 +355,10 @@ impl<'a> ServiceLookup<'a, '_> {
         out.additional.extend(addresses.into_iter().flatten().map(record));
     }
 
-    fn srv(&self, rendered: RenderedInstance<'_>, target: RecordName<'a>) -> ResourceRecord<'a> {
+    fn srv(&self, rendered: DrawnInstance<'_>, target: RecordName<'a>) -> ResourceRecord<'a> {
         let named_port = self.port_name.and_then(|port| rendered.instance.service.port_named(port));
         let port = named_port.map_or(rendered.port, low_word);
-        let srv = Srv { priority: rendered.priority, weight: rendered.srv_weight(self.fails_open), port, target };
+        let srv = Srv { priority: rendered.rank.priority, weight: rendered.rank.weight, port, target };
         ResourceRecord { owner: self.query.owner, ttl: self.ttl, data: RecordData::Srv(srv) }
     }
 

@@ -19,17 +19,15 @@ use super::{
     InstancePicker,
     context::AnswerContext,
     ede::info_code,
-    instance_order::order_instances,
     instance_records::ServiceLookup,
-    metadata::{self, InstanceMetadataRecords, MetadataRecordCache, SvcParams},
+    metadata::{self, MetadataRecordCache, SvcParams},
     negative::answer_nodata,
+    port_prefix::{PortPrefix, listens_on},
     record_query::RecordQuery,
-    rendered::{SRV_KEY, low_word},
-    rendered_service::{RenderedInstance, VisibleInstances},
+    rendered::SRV_KEY,
     response::{Answer, TruncationStyle, buffered},
 };
 use crate::{
-    query_target::{InstanceFilter, TagFilter},
     record_types::by_code,
     wire::{
         name::{RecordBytes, RecordName},
@@ -38,87 +36,10 @@ use crate::{
     },
 };
 
-/// The labels before a name in `_443._tcp` or `_8443._https`, or only the last one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PortPrefix<'q> {
-    /// The port. Without it the name is an empty non-terminal.
-    port: Option<u16>,
-    protocol: &'q str,
-}
-
-impl<'q> PortPrefix<'q> {
-    fn new(text: &'q str) -> Option<Self> {
-        let (port, protocol) = match text.split_once('.') {
-            Some((port, protocol)) => (Some(port_number(port.strip_prefix('_')?)?), protocol),
-            None => (None, text),
-        };
-        let protocol = protocol.strip_prefix('_').filter(|name| !name.is_empty() && !name.contains('.'))?;
-        Some(Self { port, protocol })
-    }
-
-    /// The prefix, if the filter's tag is one.
-    pub(crate) fn of(filter: InstanceFilter<'q>) -> Option<Self> {
-        match filter {
-            InstanceFilter { tags: TagFilter::One(tag), port_name: None, label: None } => Self::new(tag),
-            _ => None,
-        }
-    }
-
-    /// The prefix of a node's name, and the name without it.
-    fn split_node_name(name: &'q str) -> Option<(Self, &'q str)> {
-        let (first, rest) = name.split_once('.').filter(|(first, _)| first.starts_with('_'))?;
-        match rest.split_once('.').filter(|(second, _)| second.starts_with('_')) {
-            Some((second, node)) => Some((Self::new(name.get(..first.len() + 1 + second.len())?)?, node)),
-            None => Some((Self::new(first)?, rest)),
-        }
-    }
-
-    /// Whether the prefix is for TLSA records, not for SVCB or HTTPS.
-    fn is_for_tlsa(&self) -> bool {
-        matches!(self.protocol, "tcp" | "udp" | "sctp")
-    }
-
-    /// Whether an instance has records at the prefix. An instance without a port matches every port.
-    fn matches(&self, service: &Service, records: &InstanceMetadataRecords) -> bool {
-        let has = match self.is_for_tlsa() {
-            true => records.of_type(rtype::TLSA).next().is_some(),
-            false => records.svc_params.is_some(),
-        };
-        let own_port = records.svc_params.as_ref().and_then(|params| params.port);
-        has && self.port.is_none_or(|port| own_port == Some(port) || listens_on(service, port))
-    }
-
-    /// The type of the records at the prefix.
-    fn rtype(&self) -> Option<u16> {
-        self.port?;
-        Some(match self.protocol {
-            _ if self.is_for_tlsa() => rtype::TLSA,
-            "https" => rtype::HTTPS,
-            _ => rtype::SVCB,
-        })
-    }
-}
-
-/// Parses decimal digits.
-fn port_number(text: &str) -> Option<u16> {
-    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
-}
-
-fn listens_on(service: &Service, port: u16) -> bool {
-    let mut ports = service.ports.iter().map(|other| other.port);
-    service.port == 0 || low_word(service.port) == port || ports.any(|other| low_word(other) == port)
-}
-
-/// Whether the instance has records at the prefix that the filter's tag may be. For explanations.
-pub(crate) fn matches_prefix(instance: &ServiceInstance, filter: InstanceFilter<'_>) -> bool {
-    let has_records =
-        |prefix: PortPrefix<'_>| Some(prefix.matches(&instance.service, single_instance_cache(instance).of(0)?));
-    PortPrefix::of(filter).and_then(has_records) == Some(true)
-}
-
 /// The metadata key that the instance lacks for a record of type `qtype`. For explanations.
 pub(crate) fn missing_metadata(instance: &ServiceInstance, qtype: u16) -> Option<&'static str> {
-    let cache = single_instance_cache(instance);
+    let node = instance.service.address.is_empty().then_some(&instance.node.meta);
+    let cache = MetadataRecordCache::new([(0, &instance.service.meta, node)].into_iter());
     let records = cache.of(0);
     let (has, key) = match qtype {
         rtype::SVCB | rtype::HTTPS => (records.is_some_and(|records| records.svc_params.is_some()), metadata::ALPN_KEY),
@@ -128,11 +49,6 @@ pub(crate) fn missing_metadata(instance: &ServiceInstance, qtype: u16) -> Option
         }
     };
     (!has).then_some(key)
-}
-
-fn single_instance_cache(instance: &ServiceInstance) -> MetadataRecordCache {
-    let node = instance.service.address.is_empty().then_some(&instance.node.meta);
-    MetadataRecordCache::new([(0, &instance.service.meta, node)].into_iter())
 }
 
 impl<'a> ServiceLookup<'a, '_> {
@@ -148,40 +64,7 @@ impl<'a> ServiceLookup<'a, '_> {
         out.is_incomplete || !out.answers.is_empty()
     }
 
-    /// Selects into `picker.order` the instances with records at the prefix. Separate from the normal selection, which
-    /// is on the hot path.
-    #[cold]
-    pub(super) fn select_at_prefix(
-        &self,
-        prefix: PortPrefix<'_>,
-        visible: Option<&VisibleInstances>,
-        picker: &mut InstancePicker,
-    ) {
-        picker.order.clear();
-        let Some(cache) = self.rendered_service.metadata_records().filter(|cache| !cache.is_empty()) else {
-            return;
-        };
-        let only_passing = self.context.config.policy.only_passing;
-        let has_records = |rendered: RenderedInstance<'_>| {
-            Some(prefix.matches(&rendered.instance.service, cache.of(rendered.index)?))
-        };
-        let is_selected = |rendered: &RenderedInstance<'_>| {
-            (rendered.passing || !only_passing)
-                && visible.is_none_or(|visible| visible.contains(*rendered))
-                && has_records(*rendered) == Some(true)
-        };
-        picker.order.extend(self.rendered_service.answerable().filter(is_selected).map(|rendered| rendered.index));
-        order_instances(
-            self.rendered_service,
-            self.rendered_service.is_uniform,
-            false,
-            rtype::SRV,
-            self.context,
-            picker,
-        );
-    }
-
-    /// Answers with the records that the instances in `picker.order` have at the prefix.
+    /// Answers with the records that the selected instances have at the prefix.
     pub(super) fn answer_at_prefix(&self, prefix: PortPrefix<'_>, picker: &mut InstancePicker, out: &mut Answer<'a>) {
         let Some(cache) = self.rendered_service.metadata_records() else { return };
         match prefix.rtype() {
@@ -287,7 +170,7 @@ pub(super) fn answer_below_node<'a>(
         return false;
     };
     if !context.catalog.is_node_loaded(node) {
-        out.need_subscription(SubscriptionKey::Node(node.to_owned()));
+        out.need_subscription(context, SubscriptionKey::Node(node.to_owned()));
         return true;
     }
     let Some(entry) = context.catalog.node_entry(node).filter(|_| context.read_scope.may_read_node(node)) else {

@@ -1,14 +1,12 @@
 //! Turns a query and the catalog into records. Pure: no I/O, no clock, no randomness of its own.
 //!
 //! ```text
-//!   DnsRequest ─► query_target ─► service | node | addr | reverse | apex ─► Answer (borrowed data) ─► truncation ─► wire
-//!                                    │
-//!                      external names that are not in `ExternalNames` are added to `unresolved_names`,
-//!                      resolved by `recurse`, and the query is answered again
+//!   DnsRequest ─► query_target ─► resolve ─► selection ─► Answer (borrowed data) ─► truncation ─► wire
+//!                      └► reverse | apex | zone_files ──────┘
 //! ```
 //!
-//! The catalog may be partial. Missing parts are added to `needed_subscriptions`, fetched by `serve::async_lookup`, and
-//! the query is answered again.
+//! Data may be missing: parts of a partial catalog, or external names that are not in `ExternalNames`. The answer then names
+//! a lookup. `serve::async_lookup` does it, and the query is answered again.
 //!
 //! Records borrow from the catalog's cache and the configuration. Nothing is copied before the message is written, and
 //! in the steady state nothing is allocated: see [`AnswerBuffer`].
@@ -20,16 +18,15 @@
 //! | RFC mode: negative and unusual answers have an extended DNS error (RFC 8914) | [`mod@ede`] |
 //! | RFC mode: service browsing (RFC 6763) | [`mod@dns_sd`] |
 //! | RFC mode: records from metadata, as HTTPS, TLSA and SSHFP | [`mod@metadata_records`] |
-//! | critical instances are left out, with `only_passing` also warning ones; the order is random, without duplicates | [`mod@service`] |
-//! | a name with too few healthy instances may return failing ones | [`fail_open`] |
+//! | which instances are returned, and in which order: health, priority, weight, draining, zones | [`selection`] |
 //! | RFC mode: services with dots in their names | [`dotted_services`] |
 //! | prepared queries: selection, nearest first, limit | [`mod@prepared_query`] |
 //! | an address that is a host name: CNAME and the records of its target; in RFC mode own names give addresses | [`chase`] |
 //! | RFC mode, without RD: external host names give addresses, too, if they can be resolved | [`chase`] |
 //! | RFC mode: the response code is that of the last name in a chain of aliases | [`chase`] |
-//! | names in another datacenter, and failover: [`RemoteContext`], then `serve::remote_datacenter` answers again | here |
+//! | names in another datacenter, and failover | [`mod@resolve`], [`failover`] |
 //! | TXT records from metadata (RFC 1464) | [`txt`] |
-//! | RFC mode: TXT records from dynamic updates | this module |
+//! | RFC mode: TXT records from dynamic updates | [`registered_texts`] |
 //! | SOA and NS at a zone apex, with the servers' addresses | [`mod@apex`] |
 //! | entries that the ACL hides do not exist | [`read_scope`] |
 //! | PTR: a node with the address, else a service; unknown addresses go to the recursors | [`mod@reverse`] |
@@ -43,25 +40,30 @@ mod dns_sd;
 pub(crate) mod dotted_services;
 pub mod ede;
 mod external_names;
-pub(crate) mod fail_open;
+mod failover;
 mod instance_labels;
-mod instance_order;
+mod instance_name;
 mod instance_picker;
 mod instance_records;
 pub mod metadata;
 mod metadata_records;
 mod negative;
 mod node;
+mod port_prefix;
 mod prepared_query;
 pub mod read_scope;
 mod record_query;
 pub(crate) mod registered_instances;
+mod registered_texts;
 mod rendered;
 mod rendered_service;
+mod resolve;
 mod response;
 mod reverse;
+pub(crate) mod selection;
 mod service;
 mod service_type;
+mod spelled_address;
 mod tag_index;
 pub mod txt;
 mod wan_addresses;
@@ -70,30 +72,30 @@ mod zone_files;
 
 use std::net::IpAddr;
 
-use usher_catalog::SubscriptionKey;
-
 pub use self::{
-    context::{AnswerContext, RemoteContext},
+    context::{AnswerContext, DatacenterDiscovery, DatacenterView, DatacenterViews, RemoteContext},
     external_names::{AliasTarget, ExternalData, ExternalNames, ExternalRecord},
     instance_picker::InstancePicker,
-    response::{Answer, AnswerBuffer, DatacenterChoice, TruncationStyle},
+    resolve::NameResolution,
+    response::{Answer, AnswerBuffer, TruncationStyle},
 };
 use self::{
     ede::info_code,
-    negative::{answer_external_name, answer_nodata, answer_nxdomain, answer_parent_side_ds, soa},
-    record_query::{CHASES_MAX, RecordQuery, matches_qtype},
+    negative::{answer_external_name, answer_parent_side_ds, soa},
+    record_query::{CHASES_MAX, RecordQuery},
 };
 pub(crate) use self::{
     instance_labels::matches_label,
-    instance_order::has_all_priorities,
-    metadata_records::{matches_prefix, missing_metadata},
-    rendered::instance_address,
+    instance_name::SelectedService,
+    metadata_records::missing_metadata,
+    rendered::{SrvRank, instance_address},
+    rendered_service::RenderedInstance,
+    resolve::DatacenterResult,
     response::{ShuffledInstances, buffered},
 };
 use crate::{
     answer_config::AnswerConfig,
-    query_target::{QueryTarget, datacenter_in, parse_target},
-    update::texts::{TEXTS_NODE, decode_texts, has_texts_below, stored_texts, text_id},
+    query_target::{QueryTarget, parse_name},
     wire::{
         IN, flag,
         name::{RecordBytes, RecordName},
@@ -114,7 +116,7 @@ pub fn answer<'a>(
     context: &AnswerContext<'a>,
     picker: &mut InstancePicker,
     out: &mut Answer<'a>,
-) {
+) -> NameResolution<'a> {
     let config = context.config;
     let is_rfc_mode = config.policy.is_rfc_mode();
     out.authoritative = true;
@@ -136,7 +138,9 @@ pub fn answer<'a>(
         client_ip: request.edns.and_then(|edns| edns.subnet?.ip()).or(client),
         answers_max: max,
     };
-    match parse_target(&request.qname, request.qtype, config) {
+    let parsed = parse_name(&request.qname, request.qtype, config);
+    let mut resolution = None;
+    match parsed.target {
         QueryTarget::NsHost => apex::answer_ns_host(&query, context, picker, out),
         QueryTarget::Ns => apex::answer_ns(&query, context, picker, out),
         QueryTarget::ExternalName => answer_external_name(&query, config, out),
@@ -162,24 +166,25 @@ pub fn answer<'a>(
             out.authoritative = false;
             out.set_ede(info_code::NOT_AUTHORITATIVE, format_args!("this is not a zone of this server"));
         }
-        target => {
-            answer_own_name(target, &query, &request.qname, context, picker, out);
-            if is_rfc_mode {
-                add(&query, &request.qname, context, out);
-            }
-        }
+        _ => resolution = Some(resolve::resolve(parsed, &request.qname, &query, context, picker, out)),
     }
+    if let Some(resolution) = resolution.as_ref().filter(|_| is_rfc_mode) {
+        registered_texts::add(&query, &request.qname, &resolution.named.context, out);
+    }
+    let resolution = resolution.unwrap_or_else(|| NameResolution::in_context(*context));
     if out.forward && config.is_in_zone_file(request.qname.wire()) {
-        return zone_files::answer(request, context, picker, out);
+        zone_files::answer(request, context, picker, out);
+        return resolution;
     }
     if request.qtype == rtype::ANY && config.policy.minimal_any {
         minimize_any(config, out);
     }
     if out.authoritative {
-        mark_old_data(context, out);
+        mark_old_data(&resolution.answering().context, out);
     }
     // An answer for class ANY is never authoritative (RFC 1035 section 6.2).
     out.authoritative &= request.qclass == IN || !is_rfc_mode;
+    resolution
 }
 
 /// Says so if the answer rests on data that may be old, or that the agent has overruled.
@@ -251,163 +256,4 @@ fn origin<'a>(name: &QName, qtype: u16, config: &'a AnswerConfig) -> RecordName<
     config
         .match_domain(name)
         .map_or_else(|| reverse::origin(name), |domain_match| RecordName::lent(domain_match.domain.wire(), &[]))
-}
-
-/// Answers for targets under our domains. Also used for own names that addresses refer to.
-pub(crate) fn answer_own_name<'a>(
-    target: QueryTarget<'_>,
-    query: &RecordQuery<'a>,
-    name: &QName,
-    context: &AnswerContext<'a>,
-    picker: &mut InstancePicker,
-    out: &mut Answer<'a>,
-) {
-    match target {
-        QueryTarget::EmptyNonTerminal => {
-            out.set_ede(info_code::OTHER, format_args!("there are names below this one, but it has no records"));
-            answer_nodata(query, context, out);
-        }
-        QueryTarget::Addr(address, other) => answer_spelled_address([Some(address), other], query, name, context, out),
-        QueryTarget::EmptyAnswer => {}
-        QueryTarget::RemoteNonTerminal
-        | QueryTarget::BrowsingDomain { is_local: false }
-        | QueryTarget::Node { is_local: false, .. }
-        | QueryTarget::PreparedQuery { is_local: false, .. }
-        | QueryTarget::Service { is_local: false, .. }
-        | QueryTarget::ServiceTypes { is_local: false }
-            if out
-                .try_redirect(query, context, || datacenter_in(name, context.config).map(DatacenterChoice::Named)) => {}
-        QueryTarget::BrowsingDomain { is_local: true } => dns_sd::answer_browsing_domain(query, context, out),
-        QueryTarget::ServiceTypes { is_local: true } => dns_sd::answer_service_types(query, context, out),
-        QueryTarget::NsHost => apex::answer_ns_host(query, context, picker, out),
-        QueryTarget::Node { name, is_local: true } => node::answer(name, query, context, picker, out),
-        QueryTarget::Service { name: Some(service), filter, is_local: true } => {
-            dotted_services::answer((service, filter), name, query, context, picker, out);
-        }
-        QueryTarget::Node { is_local: false, .. } if !context.config.policy.is_rfc_mode() => {
-            node::answer(None, query, context, picker, out)
-        }
-        QueryTarget::PreparedQuery { name: Some(name), is_local: true } => {
-            prepared_query::answer(name, query, context, picker, out)
-        }
-        QueryTarget::Node { .. }
-        | QueryTarget::RemoteNonTerminal
-        | QueryTarget::BrowsingDomain { is_local: false }
-        | QueryTarget::PreparedQuery { is_local: false, .. }
-        | QueryTarget::Service { is_local: false, .. }
-        | QueryTarget::ServiceTypes { is_local: false } => {
-            let datacenter = datacenter_in(name, context.config).unwrap_or_default();
-            out.set_ede(info_code::OTHER, format_args!("datacenter {datacenter:?} is not known"));
-            answer_nxdomain(query, context, out);
-        }
-        QueryTarget::Service { .. } => {
-            out.set_ede(info_code::OTHER, format_args!("this is not a valid name of a service"));
-            answer_nxdomain(query, context, out);
-        }
-        QueryTarget::PreparedQuery { .. } => {
-            out.set_ede(info_code::OTHER, format_args!("this is not a valid name of a prepared query"));
-            answer_nxdomain(query, context, out);
-        }
-        QueryTarget::NoMatch(reason) => {
-            out.set_ede(info_code::OTHER, format_args!("{reason}"));
-            answer_nxdomain(query, context, out);
-        }
-        // Handled in [`answer`]. A name that an address refers to has none of these targets.
-        QueryTarget::NotAZone
-        | QueryTarget::Ns
-        | QueryTarget::ExternalName
-        | QueryTarget::ParentSideDs
-        | QueryTarget::Reverse(_)
-        | QueryTarget::Soa
-        | QueryTarget::ZoneTransfer => answer_nxdomain(query, context, out),
-    }
-}
-
-/// Answers with the addresses in an `.addr.` name. Consul mode returns them for every type, and the owner is the name
-/// under the main domain in lower case.
-fn answer_spelled_address<'a>(
-    addresses: [Option<IpAddr>; 2],
-    query: &RecordQuery<'a>,
-    name: &QName,
-    context: &AnswerContext<'a>,
-    out: &mut Answer<'a>,
-) {
-    let ttl = context.config.node_ttl();
-    if context.config.policy.is_rfc_mode() {
-        let has_qtype = |address: &IpAddr| matches_qtype(*address, query.qtype, context.config);
-        let records = addresses.into_iter().flatten().filter(has_qtype);
-        out.answers.extend(records.map(|address| ResourceRecord {
-            owner: query.owner,
-            ttl,
-            data: RecordData::address(address),
-        }));
-        if out.answers.is_empty() {
-            out.set_ede(info_code::OTHER, format_args!("the name has no address of this type"));
-            answer_nodata(query, context, out);
-        }
-        return;
-    }
-    let ([Some(address), _], Some(domain_match)) = (addresses, context.config.match_domain(name)) else { return };
-    let start = out.buffer.len();
-    for at in 0..domain_match.labels_before {
-        let label = name.label(at);
-        out.buffer.push(u8::try_from(label.len()).unwrap_or(0));
-        out.buffer.extend_from_slice(label);
-    }
-    let owner = RecordName::Parts(buffered(start, out.buffer.len()), context.config.domain().wire());
-    out.answers.push(ResourceRecord { owner, ttl, data: RecordData::address(address) });
-}
-
-// TXT records that clients have registered by dynamic updates. They may be at any name: at one that has other records,
-// or at one that exists only for them, as `_acme-challenge.web.service`.
-
-/// Adds the records at the query's name, or changes NXDOMAIN to NODATA if there are records of this kind at or below
-/// it. Only these two cases cost a lookup.
-fn add<'a>(query: &RecordQuery<'a>, name: &QName, context: &AnswerContext<'a>, out: &mut Answer<'a>) {
-    let is_text_query = matches!(query.qtype, rtype::TXT | rtype::ANY);
-    let is_denied = out.rcode == rcode::NXDOMAIN;
-    if !(is_text_query || is_denied) || out.other_datacenter.is_some() || !out.needed_subscriptions.is_empty() {
-        return;
-    }
-    if !context.catalog.is_node_loaded(TEXTS_NODE) {
-        // Any name may have such records, and resolvers take NXDOMAIN for all of its types and all names below it.
-        out.need_subscription(SubscriptionKey::Node(TEXTS_NODE.to_owned()));
-        return;
-    }
-    if context.catalog.node_entry(TEXTS_NODE).is_none() || !context.read_scope.may_read_node(TEXTS_NODE) {
-        return;
-    }
-    let Some(id) = text_id(name, context.config) else { return };
-    let Some(check) = stored_texts(context.catalog, id) else {
-        if is_denied && has_texts_below(context.catalog, id) {
-            out.rcode = rcode::NOERROR;
-        }
-        return;
-    };
-    if is_denied {
-        out.rcode = rcode::NOERROR;
-    }
-    if !is_text_query || out.answers.iter().any(|record| matches!(record.data, RecordData::Cname(_))) {
-        return;
-    }
-    // All records of an RRset have the same TTL (RFC 2181 5.2).
-    let ttl = out.answers.iter().find(|record| matches!(record.data, RecordData::Txt(_))).map(|record| record.ttl);
-    let ttl = ttl.unwrap_or_else(|| context.cap_ttl(context.config.node_ttl()));
-    let Answer { answers, buffer, authority, ede, .. } = out;
-    let mut texts = Vec::new();
-    decode_texts(check, buffer, |start, end| texts.push(buffered(start, end)));
-    for text in texts {
-        // Metadata may give the same record (RFC 2181 section 5).
-        let is_same = |record: &ResourceRecord<'_>| match record.data {
-            RecordData::Txt(other) => other.of(buffer) == text.of(buffer),
-            _ => false,
-        };
-        if !answers.iter().any(is_same) {
-            answers.push(ResourceRecord { owner: query.owner, ttl, data: RecordData::Raw(rtype::TXT, text) });
-        }
-    }
-    if !answers.is_empty() {
-        authority.clear();
-        *ede = None;
-    }
 }

@@ -38,7 +38,7 @@ pub(super) fn answer<'a>(
     }
     let is_allowed = |name: &&str| context.read_scope.may_read_node(name);
     if let Some(name) = name.filter(|name| !context.catalog.is_node_loaded(name)) {
-        return out.need_subscription(SubscriptionKey::Node(name.to_owned()));
+        return out.need_subscription(context, SubscriptionKey::Node(name.to_owned()));
     }
     let Some(entry) = name.filter(is_allowed).and_then(|name| context.catalog.node_entry(name)) else {
         let name = name.unwrap_or_default();
@@ -59,7 +59,7 @@ pub(super) fn answer<'a>(
         out.set_ede(info_code::OTHER, format_args!("no node {name:?}"));
         return answer_nxdomain(query, context, out);
     };
-    let Some(rendered) = RenderedNode::of(entry, context.remote.uses_wan_addresses) else {
+    let Some(rendered) = RenderedNode::of(entry, context.uses_wan_addresses()) else {
         // Another type is in the entry's cache: a bug.
         out.rcode = rcode::SERVFAIL;
         return;

@@ -40,7 +40,7 @@ impl ReadScope<'_> {
                 false
             }
             Self::NeedsSubscription(subscription_key) => {
-                out.need_subscription((*subscription_key).clone());
+                out.need_permissions(subscription_key);
                 false
             }
             _ => true,
@@ -63,6 +63,15 @@ impl ReadScope<'_> {
             Self::All => true,
             Self::Rules(rules) => rules.may_read_all_nodes(),
             Self::Permissive(_) | Self::UnknownToken | Self::NeedsSubscription(_) => false,
+        }
+    }
+
+    /// A number that is equal for scopes with the same permissions for nodes, once these are known.
+    pub(super) fn nodes_id(&self) -> u64 {
+        match self {
+            Self::Rules(rules) if !rules.may_read_all_nodes() => rules.id(),
+            Self::Permissive(authorizer) => authorizer.compiled_rules().map_or(0, |rules| rules.id()),
+            _ => 0,
         }
     }
 
@@ -114,21 +123,7 @@ pub struct DnsAuthorizer {
 impl DnsAuthorizer {
     /// Resolves the token's permissions. An empty token stands for all DNS clients.
     pub fn new(acl_resolver: &Arc<AclResolver>, state: &CatalogState, token: &str) -> Self {
-        Self::resolved(acl_resolver, acl_resolver.resolve_token(state, token, EntryPoint::Dns))
-    }
-
-    /// Resolves the permissions that a token of another datacenter has there. `state` is that datacenter's catalog.
-    pub(crate) fn of_remote_token(
-        acl_resolver: &Arc<AclResolver>,
-        datacenter: &str,
-        state: &CatalogState,
-        token: &str,
-    ) -> Self {
-        let authorizer = acl_resolver.resolve_remote_token(datacenter, state, token, EntryPoint::Dns);
-        Self::resolved(acl_resolver, authorizer)
-    }
-
-    fn resolved(acl_resolver: &AclResolver, authorizer: Result<Authorizer, NeedsSubscription>) -> Self {
+        let authorizer = acl_resolver.resolve_token(state, token, EntryPoint::Dns);
         let authorizer = authorizer.map_err(|NeedsSubscription(subscription_key)| subscription_key);
         let rules = authorizer.as_ref().ok().and_then(Authorizer::compiled_rules);
         Self { authorizer, rules, is_permissive: !acl_resolver.settings().enforce }

@@ -2,10 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{
-    context::AnswerContext,
-    response::{Answer, DatacenterChoice},
-};
+use super::context::AnswerContext;
 use crate::{
     answer_config::{AnswerConfig, Domain},
     wire::{name::RecordName, rtype},
@@ -41,26 +38,15 @@ pub(super) const CHASES_MAX: u8 = 3;
 /// A number of records that exceeds a message of 512 bytes: each has at least 16.
 const LIST_MIN: usize = 33;
 
-impl RecordQuery<'_> {
+impl<'a> RecordQuery<'a> {
+    /// The same query for another datacenter, whose name the targets of its SRV records have.
+    pub(super) fn in_datacenter_of(&self, context: &AnswerContext<'a>) -> Self {
+        Self { domain: context.config.domain_of(self.domain.wire()).unwrap_or(self.domain), ..*self }
+    }
+
     /// Maximum number of records collected for a list that must be complete or have TC: a few more than fit.
     pub(super) fn list_max(&self) -> usize {
         self.answers_max.max(LIST_MIN)
-    }
-}
-
-impl Answer<'_> {
-    /// Redirects the query to another datacenter if it is the client's own, not one for a name followed, and redirects
-    /// are allowed. Returns whether it did.
-    pub(super) fn try_redirect(
-        &mut self,
-        query: &RecordQuery<'_>,
-        context: &AnswerContext<'_>,
-        choice: impl FnOnce() -> Option<DatacenterChoice>,
-    ) -> bool {
-        if context.remote.may_redirect && query.chases_left == CHASES_MAX {
-            self.other_datacenter = choice();
-        }
-        self.other_datacenter.is_some()
     }
 }
 

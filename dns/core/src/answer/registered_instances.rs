@@ -2,17 +2,15 @@
 
 use std::net::SocketAddr;
 
-use usher_catalog::{ServiceEntry, ServiceInstance};
+use usher_catalog::ServiceInstance;
 use usher_model::{Check, HealthStatus, api::UnlistedReason, is_maintenance};
 
 use super::{
-    context::AnswerContext,
-    read_scope::{DnsAuthorizer, ReadScope},
+    DatacenterResult, RenderedInstance,
+    read_scope::ReadScope,
     rendered::{AddressFamily, RenderedAddress, low_word},
-    rendered_service::{RenderedInstance, RenderedService},
-    service::InstanceSelector,
 };
-use crate::{query_target::QueryTarget, wire::name::display_name};
+use crate::wire::name::display_name;
 
 /// An instance that DNS clients may see.
 pub(crate) struct RegisteredInstance {
@@ -25,60 +23,16 @@ pub(crate) struct RegisteredInstance {
     pub(crate) reason: UnlistedReason,
 }
 
-/// The service that a target stands for, in lower case, if it is one of the datacenter of `context`.
-pub(crate) fn target_service(target: &QueryTarget<'_>, context: &AnswerContext<'_>) -> Option<String> {
-    match *target {
-        QueryTarget::Service { name: Some(name), is_local: true, .. } => Some(name.to_owned()),
-        QueryTarget::PreparedQuery { name: Some(name), is_local: true } => {
-            Some(context.query_catalog().resolve_prepared_query(name)?.service.folded_service_name().into_owned())
-        }
-        _ => None,
-    }
-}
-
-/// The instances of that service; `None` without it.
+/// The instances in one datacenter that `read_scope` has. With `port_name` their port is the one with that name.
 pub(crate) fn registered_instances(
-    target: &QueryTarget<'_>,
-    context: &AnswerContext<'_>,
-) -> Option<Vec<RegisteredInstance>> {
-    let name = target_service(target, context)?;
-    let entry: &ServiceEntry = context.catalog.service_entry(&name)?;
-    let service = (entry, RenderedService::of(entry, context.remote.uses_wan_addresses)?);
-    match *target {
-        QueryTarget::Service { filter, .. } => {
-            let selector = InstanceSelector::new(service.1, None, filter, context);
-            let reason = |rendered: RenderedInstance<'_>, instance: &ServiceInstance| {
-                reason(selector.health(rendered), instance, &[])
-            };
-            Some(describe(service, &context.read_scope, filter.port_name, reason))
-        }
-        QueryTarget::PreparedQuery { name: Some(name), .. } => {
-            let query = context.query_catalog().resolve_prepared_query(name)?;
-            let authorizer = (!query.token.is_empty()).then(|| context.authorizer_of(query.token.reveal())).flatten();
-            let scope = authorizer.as_ref().map_or(context.read_scope, DnsAuthorizer::read_scope);
-            let reason = |_: RenderedInstance<'_>, instance: &ServiceInstance| {
-                let health = query.service.selects(instance).then(|| query.service.considers_healthy(instance));
-                reason(health, instance, &query.service.ignore_checks)
-            };
-            Some(describe(service, &scope, None, reason))
-        }
-        _ => None,
-    }
-}
-
-/// The instances that `scope` may read. With `port_name` their port is the one with that name.
-fn describe(
-    (entry, service): (&ServiceEntry, &RenderedService),
-    scope: &ReadScope<'_>,
+    found: &DatacenterResult<'_>,
+    read_scope: ReadScope<'_>,
     port_name: Option<&str>,
-    reason: impl Fn(RenderedInstance<'_>, &ServiceInstance) -> UnlistedReason,
+    ignored_checks: &[String],
 ) -> Vec<RegisteredInstance> {
-    if !scope.may_read_service(entry.name()) {
-        return Vec::new();
-    }
-    let visible = service.visible_instances(scope);
+    let Some(service) = &found.service else { return Vec::new() };
     let registered = |rendered: RenderedInstance<'_>| {
-        let instance = Some(&rendered.instance).filter(|_| visible.as_ref().is_none_or(|it| it.contains(rendered)))?;
+        let instance = Some(&rendered.instance).filter(|instance| read_scope.may_read_node(&instance.node.name))?;
         let port = match port_name {
             Some(name) => low_word(instance.service.port_named(name)?),
             None => rendered.port,
@@ -91,10 +45,10 @@ fn describe(
             addresses: rendered.ip_addresses().map(|address| SocketAddr::new(address, port)).collect(),
             host: host.map(|host| format!("{}:{port}", host.trim_end_matches('.'))),
             is_critical: instance.status == HealthStatus::Critical,
-            reason: reason(rendered, instance),
+            reason: reason(service.selection.health_of(rendered), instance, ignored_checks),
         })
     };
-    service.iter().filter_map(registered).collect()
+    service.rendered.iter().filter_map(registered).collect()
 }
 
 /// `health` tells whether the name takes the instance for healthy, and is `None` if it does not stand for it.

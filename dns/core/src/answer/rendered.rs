@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, LazyLock, OnceLock},
 };
 
-use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance};
+use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpenFacts};
 use usher_model::{
     HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
     discoverability::{are_host_labels, is_usable_address, parse_address},
@@ -19,7 +19,7 @@ use usher_model::{
 
 use super::{txt, wan_addresses};
 use crate::{
-    policy::DnsPolicy,
+    locality::LocalityId,
     wire::{name::encode_name, rtype},
 };
 
@@ -33,8 +33,8 @@ pub(super) fn record_key(record: impl Hash) -> u64 {
 }
 
 /// Selects one of the addresses of a node or instance by the query's type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AddressFamily {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum AddressFamily {
     /// A: the tagged IPv4 address, if there is one.
     V4 = 0,
     /// AAAA: the tagged IPv6 address, if there is one.
@@ -54,8 +54,8 @@ impl AddressFamily {
 
     const ALL: [Self; 3] = [Self::V4, Self::V6, Self::Any];
 
-    /// The address of this family.
-    fn select(self, [v4, v6, any]: [RenderedAddress; 3]) -> RenderedAddress {
+    /// The value for this family.
+    fn select<T>(self, [v4, v6, any]: [T; 3]) -> T {
         match self {
             Self::V4 => v4,
             Self::V6 => v6,
@@ -82,10 +82,72 @@ pub(super) enum RenderedAddress {
     Invalid,
 }
 
+/// What an instance has for a query of one [`AddressFamily`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AddressKind {
+    /// An IP address of that family.
+    Matching,
+    OtherFamily,
+    HostName,
+}
+
+/// The priority and the weight of an SRV record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SrvRank {
+    pub(crate) priority: u16,
+    pub(crate) weight: u16,
+}
+
+/// All that decides whether an instance of a name is returned, besides its health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InstanceTraits {
+    pub(super) facts: FailOpenFacts,
+    /// Its SRV weight, which depends on its status.
+    weight: u16,
+    /// Its weight in a name that fails open, where a critical instance counts as one with a warning.
+    open_weight: u16,
+    pub(super) is_draining: bool,
+    pub(crate) locality: LocalityId,
+    address_kinds: [AddressKind; 3],
+}
+
+impl InstanceTraits {
+    fn new(instance: &ServiceInstance, addresses: [RenderedAddress; 3]) -> Self {
+        let kind = |family: AddressFamily| match family.select(addresses) {
+            RenderedAddress::Node(address) | RenderedAddress::Other(address) => match (family, address) {
+                (AddressFamily::V4, IpAddr::V6(_)) | (AddressFamily::V6, IpAddr::V4(_)) => AddressKind::OtherFamily,
+                _ => AddressKind::Matching,
+            },
+            RenderedAddress::HostName(_) | RenderedAddress::Invalid => AddressKind::HostName,
+        };
+        let locality = instance.service.locality.as_ref();
+        Self {
+            facts: instance.into(),
+            weight: weight(instance, &instance.status),
+            open_weight: match &instance.status {
+                HealthStatus::Critical => weight(instance, &HealthStatus::Warning),
+                status => weight(instance, status),
+            },
+            is_draining: instance.service.draining,
+            locality: locality.map(|it| LocalityId::new(&it.region, &it.zone)).unwrap_or_default(),
+            address_kinds: AddressFamily::ALL.map(kind),
+        }
+    }
+
+    /// Its priority and weight in a name that `fails_open`, or in another one.
+    pub(super) fn rank(&self, fails_open: bool) -> SrvRank {
+        SrvRank { priority: self.facts.priority, weight: if fails_open { self.open_weight } else { self.weight } }
+    }
+
+    pub(super) fn address_kind(&self, family: AddressFamily) -> AddressKind {
+        family.select(self.address_kinds)
+    }
+}
+
 /// An instance in the form that answers need.
 #[derive(Clone, Debug)]
-pub(super) struct InstanceRendering {
-    pub(super) instance: Arc<ServiceInstance>,
+pub(crate) struct InstanceRendering {
+    pub(crate) instance: Arc<ServiceInstance>,
     bytes: Arc<[u8]>,
     /// The [`record_key`]s of its address by [`AddressFamily`], then at [`SRV_KEY`] that of its SRV record.
     pub(super) record_keys: [u64; 4],
@@ -106,11 +168,7 @@ pub(super) struct InstanceRendering {
     mongodb_txt: ByteRange,
     /// Whether a client can connect to its address.
     pub(super) has_usable_address: bool,
-    pub(super) priority: u16,
-    /// Its SRV weight, which depends on its status.
-    weight: u16,
-    /// Its weight in a name that fails open, where a critical instance counts as one with a warning.
-    open_weight: u16,
+    pub(crate) traits: InstanceTraits,
     pub(super) port: u16,
     pub(super) passing: bool,
     pub(super) is_critical: bool,
@@ -147,16 +205,6 @@ pub(super) fn get_or_set<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> Opt
 }
 
 impl InstanceRendering {
-    /// Whether answers may have it. Consul mode returns any text as an address.
-    pub(super) fn is_usable(&self, policy: &DnsPolicy) -> bool {
-        self.has_usable_address || !policy.is_rfc_mode()
-    }
-
-    /// Its SRV weight in a name that `fails_open`, or in another one.
-    pub(super) fn srv_weight(&self, fails_open: bool) -> u16 {
-        if fails_open { self.open_weight } else { self.weight }
-    }
-
     /// Brings what [`Self::new`] reads into the processor's cache, so that instances wait for memory together.
     pub(super) fn preload(instances: &[Arc<ServiceInstance>]) {
         for instance in instances {
@@ -237,12 +285,7 @@ impl InstanceRendering {
             mongodb_txt,
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
                 || is_usable_address(instance_address(&instance.node, service)),
-            priority: instance.service.srv_priority(),
-            weight: weight(instance, &instance.status),
-            open_weight: match &instance.status {
-                HealthStatus::Critical => weight(instance, &HealthStatus::Warning),
-                status => weight(instance, status),
-            },
+            traits: InstanceTraits::new(instance, addresses),
             port: low_word(service.port),
             passing: instance.status == HealthStatus::Passing,
             is_critical: instance.status == HealthStatus::Critical,

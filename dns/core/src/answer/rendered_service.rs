@@ -4,31 +4,58 @@
 use std::{
     hint::black_box,
     ops::Deref,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
-use arc_swap::ArcSwapOption;
 use usher_catalog::{InstanceChunk, ServiceEntry};
 
 use super::{
     instance_labels::InstanceLabels,
     metadata::MetadataRecordCache,
-    read_scope::ReadScope,
-    rendered::{AddressFamily, InstanceRendering, RenderCache, RenderedAddress, get_or_cache, get_or_set},
+    rendered::{
+        AddressFamily, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache, get_or_set,
+    },
     tag_index::TagIndex,
     txt,
 };
-use crate::{policy::DnsPolicy, query_target::TagFilter};
+use crate::query_target::TagFilter;
 
 /// The largest service that is searched for equal records after each change. Answers from larger ones drop these as they go,
 /// and are not cached.
 const SEARCHED_MAX: usize = 256;
 
+/// The chunk of an instance, and its slot there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct InstanceLocation(u32);
+
+impl InstanceLocation {
+    pub(super) fn new(chunk: u32, slot: u32) -> Self {
+        Self(chunk * u64::BITS + slot)
+    }
+
+    /// The chunk, and the instance's bit in its sets.
+    pub(super) fn chunk_and_bit(self) -> (usize, u64) {
+        (self.chunk(), 1 << self.slot())
+    }
+
+    fn chunk(self) -> usize {
+        (self.0 / u64::BITS) as usize
+    }
+
+    fn slot(self) -> u32 {
+        self.0 % u64::BITS
+    }
+}
+
 /// An instance of a rendered service.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RenderedInstance<'a> {
+pub(crate) struct RenderedInstance<'a> {
     /// Its position in the service.
     pub(super) index: u32,
+    pub(super) location: InstanceLocation,
     pub(super) rendering: &'a InstanceRendering,
 }
 
@@ -42,13 +69,15 @@ impl Deref for RenderedInstance<'_> {
 
 /// The instances of a chunk. The sets have a bit for each.
 #[derive(Debug)]
-struct RenderedChunk {
+pub(super) struct RenderedChunk {
+    /// No other chunk of this process has it.
+    pub(super) id: u64,
     instances: Box<[InstanceRendering]>,
-    answerable: u64,
-    passing: u64,
-    usable: u64,
-    /// The lowest and the highest pair of priority and weight among the answerable ones.
-    ranks: Option<[(u16, u16); 2]>,
+    /// The sets of instances with equal traits.
+    pub(super) groups: Box<[(InstanceTraits, u64)]>,
+    pub(super) answerable: u64,
+    pub(super) passing: u64,
+    pub(super) usable: u64,
     draining: bool,
     has_only_ips: bool,
     /// Built on first use.
@@ -86,15 +115,21 @@ impl RenderedChunk {
             |has: fn(&InstanceRendering) -> bool| instances.iter().rfold(0, |set, it| set << 1 | u64::from(has(it)));
         let answerable = || instances.iter().filter(|it| !it.is_critical);
         Self {
+            id: next_id(),
+            groups: group_by_traits(&instances),
             answerable: set_of(|it| !it.is_critical),
             passing: set_of(|it| it.passing),
             usable: set_of(|it| it.has_usable_address),
-            ranks: extremes(answerable().map(|it| (it.priority, it.srv_weight(false)))),
-            draining: answerable().any(|it| it.instance.service.draining),
+            draining: answerable().any(|it| it.traits.is_draining),
             has_only_ips: answerable().all(InstanceRendering::has_only_ips),
             tags: OnceLock::new(),
             instances,
         }
+    }
+
+    /// The set of all instances.
+    pub(super) fn all(&self) -> u64 {
+        !u64::MAX.unbounded_shl(u32::try_from(self.instances.len()).unwrap_or(u64::BITS))
     }
 
     fn tags(&self) -> Option<&TagIndex> {
@@ -102,7 +137,7 @@ impl RenderedChunk {
     }
 
     /// The set of the instances that the filter selects. Without a tag all bits are set.
-    fn tagged(&self, filter: TagFilter<'_>) -> u64 {
+    pub(super) fn tagged(&self, filter: TagFilter<'_>) -> u64 {
         match filter {
             TagFilter::Any => u64::MAX,
             _ => self.tags().map_or(0, |tags| tags.select(filter)),
@@ -110,44 +145,88 @@ impl RenderedChunk {
     }
 }
 
-fn extremes<T: Copy + Ord>(values: impl Iterator<Item = T>) -> Option<[T; 2]> {
-    values.map(|value| [value; 2]).reduce(|[low, high], [value, _]| [low.min(value), high.max(value)])
+fn next_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+fn group_by_traits(instances: &[InstanceRendering]) -> Box<[(InstanceTraits, u64)]> {
+    let mut groups: Vec<(InstanceTraits, u64)> = Vec::with_capacity(1);
+    for (slot, instance) in instances.iter().enumerate() {
+        match groups.iter_mut().find(|(traits, _)| *traits == instance.traits) {
+            Some((_, members)) => *members |= 1 << slot,
+            None => groups.push((instance.traits, 1 << slot)),
+        }
+    }
+    groups.into()
+}
+
+/// The slots in a set of instances, in order.
+pub(super) fn set_members(mut set: u64) -> impl Iterator<Item = u32> {
+    (0..set.count_ones()).map(move |_| {
+        let slot = set.trailing_zeros();
+        set &= set - 1;
+        slot
+    })
+}
+
+/// A chunk as a part of one version of a service.
+#[derive(Clone, Copy)]
+pub(super) struct RenderedChunkRef<'a> {
+    chunk: &'a RenderedChunk,
+    number: u32,
+    /// The index of its first instance.
+    first: u32,
+}
+
+impl Deref for RenderedChunkRef<'_> {
+    type Target = RenderedChunk;
+
+    fn deref(&self) -> &RenderedChunk {
+        self.chunk
+    }
+}
+
+impl<'a> RenderedChunkRef<'a> {
+    /// The instances of `set` that pass a test.
+    pub(super) fn filter(self, set: u64, passes: impl Fn(RenderedInstance<'a>) -> bool) -> u64 {
+        let passing = set_members(set).filter(|slot| self.get(*slot).is_some_and(&passes));
+        passing.fold(0, |set, slot| set | 1 << slot)
+    }
+
+    /// The bit of the instance at an index of the service; 0 if another chunk has it.
+    pub(super) fn bit_of(self, index: u32) -> u64 {
+        index.checked_sub(self.first).map_or(0, |slot| 1_u64.unbounded_shl(slot) & self.all())
+    }
+
+    fn get(self, slot: u32) -> Option<RenderedInstance<'a>> {
+        let rendering = self.chunk.instances.get(slot as usize)?;
+        Some(RenderedInstance {
+            index: self.first + slot,
+            location: InstanceLocation::new(self.number, slot),
+            rendering,
+        })
+    }
 }
 
 /// The rendered instances of a service.
 #[derive(Debug)]
-pub(super) struct RenderedService {
+pub(crate) struct RenderedService {
+    /// No other rendered service of this process has it.
+    pub(super) version: u64,
     /// Each with the index of its first instance.
     chunks: Box<[(u32, Arc<RenderedChunk>)]>,
     pub(super) len: usize,
-    /// Whether a record occurs more than once, for each of the `record_keys`, found on first use. This and the next three
+    /// Whether a record occurs more than once, for each of the `record_keys`, found on first use. This and the next two
     /// fields describe only the instances that are not critical.
     has_duplicates: [OnceLock<bool>; 4],
-    /// Whether all have the same priority and weight.
-    pub(super) is_uniform: bool,
     pub(super) draining: bool,
     pub(super) has_only_ips: bool,
     is_mongodb: bool,
-    /// The instances visible by the most recent rules. The rules of DNS rarely change.
-    last_visible: ArcSwapOption<VisibleInstances>,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
     /// Records from the instances' metadata, parsed on first use.
     metadata_records: OnceLock<MetadataRecordCache>,
-}
-
-/// The instances that a set of rules allows, by index.
-#[derive(Debug)]
-pub(super) struct VisibleInstances {
-    rules_id: u64,
-    is_visible: Box<[bool]>,
-}
-
-impl VisibleInstances {
-    /// Whether the instance is visible.
-    pub(super) fn contains(&self, rendered: RenderedInstance<'_>) -> bool {
-        self.is_visible.get(rendered.index as usize).copied().unwrap_or(false)
-    }
 }
 
 impl RenderedService {
@@ -163,35 +242,33 @@ impl RenderedService {
             chunks.push((u32::try_from(len).unwrap_or(u32::MAX), chunk));
             len += chunk.instances.len();
         }
-        let ranks = extremes(chunks.iter().filter_map(|(_, chunk)| chunk.ranks).flatten());
         Self {
+            version: next_id(),
             len,
             has_duplicates: Default::default(),
-            is_uniform: ranks.is_none_or(|[low, high]| low == high),
             draining: chunks.iter().any(|(_, chunk)| chunk.draining),
             has_only_ips: chunks.iter().all(|(_, chunk)| chunk.has_only_ips),
             is_mongodb: entry.tags().any(txt::is_mongodb_tag),
             // Last, when all are in the processor's cache: counting a reference holds up the reads that follow it.
             chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
-            last_visible: ArcSwapOption::empty(),
             labels: OnceLock::new(),
             metadata_records: OnceLock::new(),
         }
     }
 
-    /// The instance at an index.
-    pub(super) fn get(&self, index: u32) -> Option<RenderedInstance<'_>> {
-        let (first, chunk) = match &*self.chunks {
-            [only] => only,
-            chunks => chunks.get(chunks.partition_point(|(first, _)| *first <= index).checked_sub(1)?)?,
-        };
-        Some(RenderedInstance { index, rendering: chunk.instances.get((index - first) as usize)? })
+    pub(super) fn get(&self, location: InstanceLocation) -> Option<RenderedInstance<'_>> {
+        let (first, chunk) = self.chunks.get(location.chunk())?;
+        let rendering = chunk.instances.get(location.slot() as usize)?;
+        Some(RenderedInstance { index: first + location.slot(), location, rendering })
+    }
+
+    pub(super) fn chunks(&self) -> impl Iterator<Item = RenderedChunkRef<'_>> + Clone {
+        (0..).zip(&self.chunks).map(|(number, (first, chunk))| RenderedChunkRef { chunk, number, first: *first })
     }
 
     /// All instances, in the catalog's order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = RenderedInstance<'_>> + Clone {
-        let numbered = self.chunks.iter().flat_map(|(first, chunk)| (*first..).zip(&chunk.instances));
-        numbered.map(|(index, rendering)| RenderedInstance { index, rendering })
+    pub(crate) fn iter(&self) -> impl Iterator<Item = RenderedInstance<'_>> + Clone {
+        self.chunks().flat_map(|chunk| (0..).map_while(move |slot| chunk.get(slot)))
     }
 
     /// Whether answerable instances may have the same record, of this `kind` among their `record_keys`.
@@ -213,7 +290,7 @@ impl RenderedService {
     }
 
     /// The instances that are not critical.
-    pub(super) fn answerable(&self) -> impl Iterator<Item = RenderedInstance<'_>> {
+    fn answerable(&self) -> impl Iterator<Item = RenderedInstance<'_>> {
         self.iter().filter(|rendered| !rendered.is_critical)
     }
 
@@ -229,38 +306,6 @@ impl RenderedService {
         self.chunks.iter().filter_map(|(_, chunk)| chunk.tags()).any(|tags| tags.has_tag_below(name))
     }
 
-    /// Adds the indexes of the instances with these tags that are healthy and usable by `policy`. It reads none of them.
-    pub(super) fn add_healthy(&self, policy: &DnsPolicy, tags: TagFilter<'_>, indexes: &mut Vec<u32>) {
-        for (first, chunk) in &self.chunks {
-            let healthy = chunk.tagged(tags) & if policy.only_passing { chunk.passing } else { chunk.answerable };
-            let mut left = if policy.is_rfc_mode() { healthy & chunk.usable } else { healthy };
-            while left != 0 {
-                let start = left.trailing_zeros();
-                let end = start + (left >> start).trailing_ones();
-                indexes.extend(first + start..first + end);
-                left &= u64::MAX.unbounded_shl(end);
-            }
-        }
-    }
-
-    /// The instances that may be returned; `None` for all.
-    pub(super) fn visible_instances(&self, scope: &ReadScope<'_>) -> Option<Arc<VisibleInstances>> {
-        if scope.may_read_all_nodes() {
-            return None;
-        }
-        let rules_id = if let ReadScope::Rules(rules) = scope { rules.id() } else { 0 };
-        if let Some(visible) = &*self.last_visible.load()
-            && visible.rules_id == rules_id
-            && rules_id != 0
-        {
-            return Some(visible.clone());
-        }
-        let is_visible = self.iter().map(|rendered| scope.may_read_node(&rendered.instance.node.name)).collect();
-        let visible = Arc::new(VisibleInstances { rules_id, is_visible });
-        self.last_visible.store(Some(visible.clone()));
-        Some(visible)
-    }
-
     /// The strings of an instance's metadata that are returned at the name of the service.
     pub(super) fn service_txt<'a>(&self, rendered: RenderedInstance<'a>) -> &'a [u8] {
         if self.is_mongodb { rendered.rendering.mongodb_txt() } else { rendered.rendering.txt() }
@@ -274,7 +319,7 @@ impl RenderedService {
     /// The records from the instances' metadata, by index. An instance at its node's address has the node's keys as
     /// well.
     pub(super) fn metadata_records(&self) -> Option<&MetadataRecordCache> {
-        let metas = self.iter().map(|RenderedInstance { index, rendering }| {
+        let metas = self.iter().map(|RenderedInstance { index, rendering, .. }| {
             let is_node = matches!(rendering.address(AddressFamily::Any), RenderedAddress::Node(_));
             (index, &rendering.instance.service.meta, is_node.then_some(&rendering.instance.node.meta))
         });

@@ -2,21 +2,13 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{ServiceEntry, SubscriptionKey, prepared_query::QueryFailover};
+use usher_catalog::{ServiceEntry, SubscriptionKey};
 
-use crate::wire::{name::RecordBytes, record::ResourceRecord};
-
-/// The datacenter that is to answer instead of this one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DatacenterChoice {
-    Named(String),
-    /// Failover: a datacenter with an instance of the service, because there is none here.
-    Failover {
-        /// The service, lower case.
-        service: String,
-        candidates: QueryFailover,
-    },
-}
+use super::context::AnswerContext;
+use crate::{
+    lookup::{AsyncLookup, LookupFailure, MissingData},
+    wire::{name::RecordBytes, record::ResourceRecord},
+};
 
 /// How an answer that is too large is truncated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,8 +82,11 @@ pub struct Answer<'a> {
     /// The number of names followed.
     pub chased_names: usize,
     /// Parts of the catalog that the answer needs and that are not held here. Until they are, the answer is not valid.
-    pub needed_subscriptions: Vec<SubscriptionKey>,
-    pub other_datacenter: Option<DatacenterChoice>,
+    pub(super) missing_data: Vec<MissingData>,
+    /// Whether it needs the list of datacenters.
+    pub(super) needs_datacenters: bool,
+    /// The reason why there is no answer. It replaces all records.
+    pub(crate) failure: Option<LookupFailure>,
 }
 
 impl<'a> Answer<'a> {
@@ -104,11 +99,59 @@ impl<'a> Answer<'a> {
         })
     }
 
-    /// Adds a part of the catalog that is not held here.
-    pub(super) fn need_subscription(&mut self, subscription_key: SubscriptionKey) {
-        if !self.needed_subscriptions.contains(&subscription_key) {
-            self.needed_subscriptions.push(subscription_key);
+    /// Notes that a part of the catalog of `context` is not held here.
+    pub(super) fn need_subscription(&mut self, context: &AnswerContext<'_>, key: SubscriptionKey) {
+        if context.is_unreachable() {
+            self.failure = Some(LookupFailure::DATACENTER_UNREACHABLE);
+            return;
         }
+        self.add_missing(MissingData { datacenter: context.remote_datacenter().map(str::to_owned), key });
+    }
+
+    /// Notes that the permissions of a token are not held here. They are in the agent's own datacenter.
+    pub(super) fn need_permissions(&mut self, key: &SubscriptionKey) {
+        self.add_missing(MissingData { datacenter: None, key: key.clone() });
+    }
+
+    /// Notes what the answer for another name lacks.
+    pub(super) fn take_needs_of(&mut self, other: &mut Answer<'_>) {
+        other.missing_data.drain(..).for_each(|missing| self.add_missing(missing));
+        self.needs_datacenters |= other.needs_datacenters;
+    }
+
+    fn add_missing(&mut self, missing: MissingData) {
+        if !self.missing_data.contains(&missing) {
+            self.missing_data.push(missing);
+        }
+    }
+
+    /// Whether data of a catalog is missing, or cannot be had.
+    pub(super) fn is_unresolved(&self) -> bool {
+        self.needs_datacenters || !self.missing_data.is_empty() || self.failure.is_some()
+    }
+
+    /// The lookup that the answer needs, if it is not complete and has not failed.
+    pub(crate) fn take_needed_lookup(&mut self) -> Option<AsyncLookup> {
+        if self.failure.is_some() {
+            return None;
+        }
+        if self.needs_datacenters {
+            return Some(AsyncLookup::DiscoverDatacenters);
+        }
+        if !self.missing_data.is_empty() {
+            return Some(AsyncLookup::Subscribe(std::mem::take(&mut self.missing_data)));
+        }
+        if let Some(target) = self.alias_target.take() {
+            return Some(AsyncLookup::FollowAlias(target));
+        }
+        if self.forward {
+            return Some(AsyncLookup::Forward);
+        }
+        if self.unresolved_names.is_empty() {
+            return None;
+        }
+        let names = self.unresolved_names.iter().map(|(name, qtype)| (name.to_vec(), *qtype));
+        Some(AsyncLookup::ResolveNames(names.collect()))
     }
 }
 

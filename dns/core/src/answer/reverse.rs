@@ -43,10 +43,10 @@ pub(super) fn answer<'a>(
         if is_external {
             return answer_external_name(query, context.config, out);
         }
-        return out.need_subscription(SubscriptionKey::Address(address));
+        return out.need_subscription(context, SubscriptionKey::Address(address));
     }
     if let ReadScope::NeedsSubscription(subscription_key) = context.read_scope {
-        return out.need_subscription(subscription_key.clone());
+        return out.need_permissions(subscription_key);
     }
     let is_rfc_mode = context.config.policy.is_rfc_mode();
     match address.and_then(|address| target(address, context, &mut out.buffer)) {

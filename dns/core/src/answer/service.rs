@@ -1,191 +1,131 @@
-//! Answers for services: the instances as address or SRV records, in random order and without duplicates.
+//! Names of services: the instances with some tags, a port or a label, and the reasons why there are none.
 
 use std::fmt;
 
-use usher_catalog::{ServiceEntry, ServiceInstance, SubscriptionKey, prepared_query::QueryFailover};
+use usher_catalog::{ServiceEntry, ServiceInstance, prepared_query::QueryFailover};
 use usher_model::discoverability::is_usable_address;
 
 use super::{
     InstancePicker,
     context::AnswerContext,
+    dotted_services,
     ede::info_code,
-    fail_open,
-    instance_order::order_instances,
+    instance_name::{FoundService, InstanceName, NamingStyle, SelectedService, ServiceRequest},
     instance_records::ServiceLookup,
-    metadata::has_metadata_at_names,
-    metadata_records::PortPrefix,
     negative::{answer_nodata, answer_nxdomain},
+    port_prefix::PortPrefix,
     record_query::RecordQuery,
     rendered::instance_address,
-    rendered_service::{RenderedInstance, RenderedService, VisibleInstances},
-    response::{Answer, DatacenterChoice, ShuffledInstances, TruncationStyle},
+    response::{Answer, ShuffledInstances},
+    selection::InstanceCriteria,
     service_type,
 };
 use crate::{
-    policy::{DnsPolicy, TcPolicy},
     query_target::{InstanceFilter, TagFilter},
-    wire::{rcode, rtype},
+    wire::{qname::QName, rcode, rtype},
 };
 
-/// Maximum TTL in seconds of a service with a draining instance.
-const DRAINING_TTL: u32 = 1;
-
-/// How instances are returned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NamingStyle<'q> {
-    Addresses,
-    InstanceNames,
-    /// As the one instance that the query names.
-    OneInstance,
-    /// By their metadata records at a port prefix.
-    AtPrefix(PortPrefix<'q>),
+/// The name of a service, as it was parsed.
+pub(super) struct ServiceName<'q> {
+    /// Lower case.
+    pub(super) service: &'q str,
+    pub(super) filter: InstanceFilter<'q>,
+    pub(super) qname: &'q QName,
 }
 
-/// Answers with the instances of `name` that `filter` selects.
-pub(super) fn answer<'a>(
-    name: &str,
-    filter: InstanceFilter<'_>,
-    query: &RecordQuery<'a>,
-    context: &AnswerContext<'a>,
-    picker: &mut InstancePicker,
-    out: &mut Answer<'a>,
-) {
-    if !context.read_scope.is_decided(out) {
-        return;
-    }
-    if !context.catalog.is_service_loaded(name) {
-        return out.need_subscription(SubscriptionKey::Service(name.to_owned()));
-    }
-    let Some(entry) = context.catalog.service_entry(name).filter(|_| context.read_scope.may_read_service(name)) else {
-        if try_failover(name, query, context, out) {
-            return;
+impl<'a> InstanceName<'a> for ServiceName<'_> {
+    fn find<'q>(
+        &'q self,
+        context: &AnswerContext<'a>,
+        is_failover: bool,
+        query: &RecordQuery<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    ) -> Option<FoundService<'a, 'q>> {
+        let (dotted, missing) = dotted_services::find(self.service, self.filter, self.qname, context);
+        if !missing.is_empty() {
+            missing.into_iter().for_each(|subscription_key| out.need_subscription(context, subscription_key));
+            return None;
         }
-        return answer_no_service(name, filter, query, context, out);
-    };
-    out.service = Some(entry.name());
-    let Some(rendered_service) = RenderedService::of(entry, context.remote.uses_wan_addresses) else {
-        // Another type is in the entry's cache: a bug.
-        out.rcode = rcode::SERVFAIL;
-        return;
-    };
-    let visible = rendered_service.visible_instances(&context.read_scope);
-    let selector = InstanceSelector::new(rendered_service, visible.as_deref(), filter, context);
-    selector.select_healthy(picker);
-    let prefix = PortPrefix::of(filter).filter(|_| context.config.policy.is_rfc_mode());
-    if picker.order.is_empty() && prefix.is_none() && try_failover(name, query, context, out) {
-        return;
+        let (name, filter) = dotted.unwrap_or((self.service, self.filter));
+        let request = ServiceRequest {
+            name,
+            criteria: InstanceCriteria::Filter(filter),
+            read_scope: context.read_scope,
+            near: None,
+            may_fail_open: !is_failover,
+        };
+        let found = request.select(query.qtype, context, picker, out)?;
+        if found.has_instances() || !context.config.policy.is_rfc_mode() {
+            return Some(found);
+        }
+        // A tag that no instance has may be a port prefix.
+        let Some(prefix) = PortPrefix::of(filter) else { return Some(found) };
+        let request = ServiceRequest { criteria: InstanceCriteria::Prefix(prefix), may_fail_open: false, ..request };
+        request.select(rtype::SRV, context, picker, out).filter(FoundService::has_instances).or(Some(found))
     }
-    fail_open::add_failing(name, (entry, rendered_service), |it| selector.health(it), context, picker, out);
-    order_instances(rendered_service, rendered_service.is_uniform, out.fails_open, query.qtype, context, picker);
-    let lookup = ServiceLookup {
-        entry,
-        rendered_service,
-        ttl: context.config.service_ttl(name),
-        records_max: 0,
-        may_be_critical: false,
-        fails_open: out.fails_open,
-        port_name: filter.port_name,
-        query,
-        context,
-    };
-    if picker.order.is_empty() {
-        if let Some(prefix) = prefix {
-            lookup.select_at_prefix(prefix, visible.as_deref(), picker);
-            if !picker.order.is_empty() {
-                return answer_selected(lookup, NamingStyle::AtPrefix(prefix), picker, out);
+
+    /// The settings are those of this agent's datacenter. Who names another one gets its instances alone.
+    fn failover<'q>(&'q self, named: &FoundService<'a, 'q>) -> Option<&'q QueryFailover>
+    where
+        'a: 'q,
+    {
+        named.context.config.failover(named.name).filter(|_| named.context.remote_datacenter().is_none())
+    }
+
+    fn add_records(
+        &self,
+        found: &FoundService<'a, '_>,
+        query: &RecordQuery<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    ) {
+        let context = &found.context;
+        let is_rfc_mode = context.config.policy.is_rfc_mode();
+        let Some(lookup) = found.start_draw(context.config.service_ttl(found.name), query, picker, out) else {
+            if found.proves_absence(out) {
+                self.deny(found, query, out);
+            }
+            return;
+        };
+        let naming = match found.criteria {
+            InstanceCriteria::Prefix(prefix) => NamingStyle::AtPrefix(prefix),
+            _ if self.filter.label.is_some() => NamingStyle::OneInstance,
+            _ if query.qtype == rtype::PTR && is_rfc_mode && service_type::is_type(query.owner_wire) => {
+                NamingStyle::InstanceNames
+            }
+            _ => NamingStyle::Addresses,
+        };
+        let lookup = ServiceLookup { port_name: self.filter.port_name, ..lookup };
+        lookup.add_records(naming, picker, out);
+        // Other services decide whether the name stands for one with dots.
+        let depends_on_entry_alone = found.name == self.service && context.remote_datacenter().is_none();
+        if let Some(SelectedService { entry, rendered, selection }) = &found.selected
+            && naming == NamingStyle::Addresses
+            && depends_on_entry_alone
+            && !out.answers.is_empty()
+            && lookup.has_independent_records()
+        {
+            out.shuffled = Some(ShuffledInstances { entry, may_fail_open: selection.healthy < rendered.len });
+        }
+    }
+}
+
+impl ServiceName<'_> {
+    fn deny<'a>(&self, found: &FoundService<'a, '_>, query: &RecordQuery<'a>, out: &mut Answer<'a>) {
+        let context = &found.context;
+        let filter = if let InstanceCriteria::Filter(filter) = found.criteria { filter } else { self.filter };
+        match found.selected.as_ref().filter(|_| context.read_scope.may_read_all_nodes()) {
+            Some(selected) => answer_no_instance(selected, filter, query, context, out),
+            None => {
+                out.service = None;
+                answer_no_service(found.name, filter, query, context, out);
             }
         }
-        if try_failover(name, query, context, out) {
-            return;
+        if out.rcode == rcode::NXDOMAIN && context.config.policy.is_rfc_mode() {
+            dotted_services::keep_ancestor_name(self.service, self.filter, self.qname, context, out);
         }
-        if context.catalog.may_lack_instances(name) {
-            return out.need_subscription(SubscriptionKey::Service(name.to_owned()));
-        }
-        if visible.is_some() {
-            out.service = None;
-            return answer_no_service(name, filter, query, context, out);
-        }
-        return answer_no_instance((entry, rendered_service), filter, query, context, out);
     }
-    let naming = match query.qtype {
-        _ if filter.label.is_some() => NamingStyle::OneInstance,
-        rtype::PTR if service_type::is_type(query.owner_wire) && context.config.policy.is_rfc_mode() => {
-            NamingStyle::InstanceNames
-        }
-        _ => NamingStyle::Addresses,
-    };
-    let selected = picker.order.len();
-    let is_shuffled =
-        naming == NamingStyle::Addresses && !picker.is_ordered && lookup.has_independent_records(selected);
-    answer_selected(lookup, naming, picker, out);
-    if is_shuffled && !out.answers.is_empty() {
-        out.shuffled = Some(ShuffledInstances { entry, may_fail_open: selected < rendered_service.len });
-    }
-}
-
-/// Answers with the instances in `picker.order`, which must not be empty.
-pub(super) fn answer_selected<'a>(
-    mut lookup: ServiceLookup<'a, '_>,
-    naming: NamingStyle<'_>,
-    picker: &mut InstancePicker,
-    out: &mut Answer<'a>,
-) {
-    let (query, context) = (lookup.query, lookup.context);
-    (out.truncation_style, out.has_instances) = (TruncationStyle::Service, true);
-    // All records of an RRset have the same TTL (RFC 2181 5.2).
-    if lookup.rendered_service.draining {
-        lookup.ttl = lookup.ttl.min(DRAINING_TTL);
-    }
-    lookup.ttl = context.cap_ttl(lookup.ttl);
-    match naming {
-        NamingStyle::Addresses => add_records(&lookup, picker, out),
-        NamingStyle::InstanceNames => lookup.add_instance_names(picker, out),
-        NamingStyle::OneInstance => lookup.answer_instance(picker, out),
-        NamingStyle::AtPrefix(prefix) => lookup.answer_at_prefix(prefix, picker, out),
-    }
-    let has_tc = out.is_incomplete && context.config.policy.truncation != TcPolicy::Never;
-    if out.answers.is_empty() && !has_tc && out.rcode == rcode::NOERROR {
-        if out.unresolved_names.is_empty() {
-            let name = lookup.entry.name();
-            out.set_ede(info_code::OTHER, format_args!("service {name:?}: no instance has a record of this type"));
-        }
-        answer_nodata(query, context, out);
-    }
-}
-
-/// Adds the records of the query's type at the service's plain name.
-fn add_records<'a>(lookup: &ServiceLookup<'a, '_>, picker: &mut InstancePicker, out: &mut Answer<'a>) {
-    let is_rfc_mode = lookup.context.config.policy.is_rfc_mode();
-    match lookup.query.qtype {
-        rtype::A | rtype::AAAA | rtype::ANY => lookup.add_addresses(picker, out),
-        rtype::SRV => lookup.add_srv(picker, out),
-        rtype::TXT if is_rfc_mode => lookup.add_txt(picker, out),
-        qtype if is_rfc_mode && has_metadata_at_names(qtype) => {
-            if !lookup.answer_from_metadata(picker, out) {
-                // As for any other type without records: addresses of the lowest priority.
-                let rendered_service = lookup.rendered_service;
-                order_instances(
-                    rendered_service,
-                    rendered_service.is_uniform,
-                    out.fails_open,
-                    rtype::ANY,
-                    lookup.context,
-                    picker,
-                );
-                lookup.add_addresses(picker, out);
-            }
-        }
-        _ => lookup.add_addresses(picker, out),
-    }
-}
-
-/// Redirects the query to another datacenter, if the settings have failover datacenters for the service.
-fn try_failover(name: &str, query: &RecordQuery<'_>, context: &AnswerContext<'_>, out: &mut Answer<'_>) -> bool {
-    out.try_redirect(query, context, || {
-        let datacenters = context.config.failover(name)?.to_vec();
-        let candidates = QueryFailover { nearest: 0, datacenters };
-        Some(DatacenterChoice::Failover { service: name.to_owned(), candidates })
-    })
 }
 
 /// Answers for a service that does not exist. In RFC mode a name like `_tcp` is an empty non-terminal.
@@ -211,7 +151,7 @@ fn answer_no_service<'a>(
 
 /// Answers for a service none of whose instances can be returned.
 fn answer_no_instance<'a>(
-    (entry, rendered_service): (&ServiceEntry, &RenderedService),
+    SelectedService { entry, rendered: rendered_service, .. }: &SelectedService<'_>,
     filter: InstanceFilter<'_>,
     query: &RecordQuery<'a>,
     context: &AnswerContext<'a>,
@@ -279,61 +219,5 @@ impl fmt::Display for TagList<'_> {
             write!(out, "{}{tag}", if at == 0 { "" } else { ", " })?;
         }
         Ok(())
-    }
-}
-
-/// Selects the instances of a service by health, filter and permissions.
-pub(super) struct InstanceSelector<'s> {
-    rendered_service: &'s RenderedService,
-    visible: Option<&'s VisibleInstances>,
-    filter: InstanceFilter<'s>,
-    policy: &'s DnsPolicy,
-}
-
-impl<'s> InstanceSelector<'s> {
-    pub(super) fn new(
-        rendered_service: &'s RenderedService,
-        visible: Option<&'s VisibleInstances>,
-        filter: InstanceFilter<'s>,
-        context: &AnswerContext<'s>,
-    ) -> Self {
-        Self { rendered_service, visible, filter, policy: &context.config.policy }
-    }
-
-    /// Selects the healthy instances into `picker.order`.
-    fn select_healthy(&self, picker: &mut InstancePicker) {
-        let (service, order) = (self.rendered_service, &mut picker.order);
-        order.clear();
-        if let Some((labels, label)) = self.filter.label.and_then(|label| Some((service.labels()?, label))) {
-            let is_healthy = |index: &u32| service.get(*index).and_then(|it| self.health(it)) == Some(true);
-            return order.extend(labels.instances_with(label).filter(is_healthy));
-        }
-        service.add_healthy(self.policy, self.filter.tags, order);
-        if self.filter.port_name.is_some() || self.visible.is_some() {
-            order.retain(|index| service.get(*index).is_some_and(|it| self.may_return(it) && self.has_port(it)));
-        }
-    }
-
-    /// Whether an instance is healthy; `None` if the name does not stand for it.
-    pub(super) fn health(&self, rendered: RenderedInstance<'_>) -> Option<bool> {
-        let is_selected = self.may_return(rendered) && self.is_match(rendered);
-        is_selected.then_some(!rendered.is_critical && (rendered.passing || !self.policy.only_passing))
-    }
-
-    fn may_return(&self, rendered: RenderedInstance<'_>) -> bool {
-        rendered.is_usable(self.policy) && self.visible.is_none_or(|visible| visible.contains(rendered))
-    }
-
-    fn is_match(&self, rendered: RenderedInstance<'_>) -> bool {
-        let filter = &self.filter;
-        let labels = filter.label.and_then(|label| Some((self.rendered_service.labels()?, label)));
-        if labels.is_some_and(|(labels, label)| !labels.matches(rendered.index, label)) {
-            return false;
-        }
-        filter.tags.matches(rendered.instance.service.tags.iter().map(String::as_str)) && self.has_port(rendered)
-    }
-
-    fn has_port(&self, rendered: RenderedInstance<'_>) -> bool {
-        self.filter.port_name.is_none_or(|port| rendered.instance.service.port_named(port).is_some())
     }
 }

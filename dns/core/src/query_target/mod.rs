@@ -1,4 +1,4 @@
-//! Parses a query's name and type into its target.
+//! Parses a query's name and type into a datacenter and a target in it.
 //!
 //! ```text
 //!   [tag.]<service>.service[.<name>.port][.<datacenter>].<domain>      <node>.node[.<datacenter>].<domain>
@@ -26,7 +26,7 @@
 //! | a label that begins with `_` replaces the keyword `service`; in Consul mode for SRV only | [`QueryTarget::Service`] |
 //! | SOA and NS are answered at a zone apex, in Consul mode at every name; zone transfers at an apex only | [`QueryTarget::Soa`], [`QueryTarget::Ns`], [`QueryTarget::ZoneTransfer`], [`QueryTarget::NotAZone`] |
 //! | a keyword or the domain alone is an empty non-terminal (RFC 8020); in Consul mode it does not exist | [`QueryTarget::EmptyNonTerminal`] |
-//! | RFC mode: a datacenter alone, or a keyword in another one, may have names below it | [`QueryTarget::RemoteNonTerminal`] |
+//! | RFC mode: a datacenter alone, or a keyword in another one, is one if that datacenter exists | [`ParsedName::datacenter`] |
 //! | more than one label after the keyword, or no keyword | [`QueryTarget::NoMatch`], NXDOMAIN |
 //! | in Consul mode `.addr.` takes any labels after it, and hex of a wrong length gives an empty answer | [`QueryTarget::Addr`] |
 //! | the DS record of a zone is in its parent zone; elsewhere DS is a type like others | [`QueryTarget::ParentSideDs`] |
@@ -50,25 +50,41 @@ const AND: &[u8] = b"_and";
 /// Separates a subtype from its type (RFC 6763 7.1). Subtypes are tags.
 const SUB: &[u8] = b"_sub";
 
+/// What a query asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ParsedName<'q> {
+    /// The label of the datacenter that has the target, lower case; `None` for that of the settings.
+    pub datacenter: Option<&'q [u8]>,
+    pub target: QueryTarget<'q>,
+}
+
+impl<'q> ParsedName<'q> {
+    /// The target, unless it is in another datacenter.
+    pub fn local_target(self) -> Option<QueryTarget<'q>> {
+        self.datacenter.is_none().then_some(self.target)
+    }
+}
+
+impl<'q> From<QueryTarget<'q>> for ParsedName<'q> {
+    fn from(target: QueryTarget<'q>) -> Self {
+        Self { datacenter: None, target }
+    }
+}
+
 /// The target of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueryTarget<'q> {
     /// An empty non-terminal: the name has no records, but names below it.
     EmptyNonTerminal,
-    /// An empty non-terminal if the datacenter at its end exists.
-    RemoteNonTerminal,
     /// Addresses in hex: one, or one of each family.
     Addr(IpAddr, Option<IpAddr>),
-    BrowsingDomain {
-        is_local: bool,
-    },
+    BrowsingDomain,
     /// No records and no error: Consul's answer to hex that is not an address.
     EmptyAnswer,
     /// A node's records. `name` is `None` if no node can have this name.
     Node {
         /// Lower case.
         name: Option<&'q str>,
-        is_local: bool,
     },
     /// The name server's host name, `ns.<domain>`.
     NsHost,
@@ -85,7 +101,6 @@ pub enum QueryTarget<'q> {
     PreparedQuery {
         /// Lower case name, or the id.
         name: Option<&'q str>,
-        is_local: bool,
     },
     Reverse(ReverseTarget),
     /// Instances of a service. `name` is `None` if no service can have this name.
@@ -93,14 +108,11 @@ pub enum QueryTarget<'q> {
         /// Lower case.
         name: Option<&'q str>,
         filter: InstanceFilter<'q>,
-        is_local: bool,
     },
     Soa,
     ZoneTransfer,
     /// The list of service types (RFC 6763 section 9).
-    ServiceTypes {
-        is_local: bool,
-    },
+    ServiceTypes,
 }
 
 /// Why a name cannot exist.
@@ -142,7 +154,7 @@ pub enum ReverseTarget {
 }
 
 /// Selects instances of a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct InstanceFilter<'q> {
     pub tags: TagFilter<'q>,
     /// By the name of a port they have, which is then the port returned; lower case.
@@ -159,7 +171,7 @@ impl<'q> InstanceFilter<'q> {
 }
 
 /// Tags that instances must have, lower case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TagFilter<'q> {
     /// All of these, separated by dots.
     All(&'q str),
@@ -180,31 +192,31 @@ impl TagFilter<'_> {
     }
 }
 
-/// Parses the target of a query for `name` and `qtype`.
-pub fn parse_target<'q>(name: &'q QName, qtype: u16, config: &AnswerConfig) -> QueryTarget<'q> {
+/// Parses a query for `name` and `qtype`.
+pub fn parse_name<'q>(name: &'q QName, qtype: u16, config: &AnswerConfig) -> ParsedName<'q> {
     let is_rfc_mode = config.policy.is_rfc_mode();
     if qtype == rtype::DS && config.is_apex(name) && config.parent_zone_of(name).is_none() {
-        return QueryTarget::ParentSideDs;
+        return QueryTarget::ParentSideDs.into();
     }
     if is_rfc_mode && matches!(qtype, rtype::AXFR | rtype::IXFR) {
-        return if config.is_apex(name) { QueryTarget::ZoneTransfer } else { QueryTarget::NotAZone };
+        return if config.is_apex(name) { QueryTarget::ZoneTransfer } else { QueryTarget::NotAZone }.into();
     }
     if let Some((_, 0)) = config.zone_cut_of(name).filter(|_| is_rfc_mode) {
         match qtype {
-            rtype::SOA | rtype::ANY => return QueryTarget::Soa,
-            rtype::NS => return QueryTarget::Ns,
+            rtype::SOA | rtype::ANY => return QueryTarget::Soa.into(),
+            rtype::NS => return QueryTarget::Ns.into(),
             _ => {}
         }
     }
     if name.label(name.label_count().saturating_sub(1)) == b"arpa" {
-        return QueryTarget::Reverse(parse_reverse(name));
+        return QueryTarget::Reverse(parse_reverse(name)).into();
     }
-    let Some(domain_match) = config.match_domain(name) else { return QueryTarget::ExternalName };
+    let Some(domain_match) = config.match_domain(name) else { return QueryTarget::ExternalName.into() };
     match qtype {
-        rtype::SOA if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Soa,
-        rtype::ANY if is_rfc_mode && domain_match.labels_before == 0 => QueryTarget::Soa,
-        rtype::NS if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Ns,
-        rtype::AXFR => QueryTarget::ZoneTransfer,
+        rtype::SOA if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Soa.into(),
+        rtype::ANY if is_rfc_mode && domain_match.labels_before == 0 => QueryTarget::Soa.into(),
+        rtype::NS if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Ns.into(),
+        rtype::AXFR => QueryTarget::ZoneTransfer.into(),
         _ => parse_below_domain(name, domain_match.labels_before, qtype, config),
     }
 }
@@ -220,60 +232,50 @@ pub fn has_own_names_below(name: &QName, config: &AnswerConfig) -> bool {
 }
 
 /// Parses a name under one of the domains, which has `labels` labels before it.
-fn parse_below_domain<'q>(name: &'q QName, labels: usize, qtype: u16, config: &AnswerConfig) -> QueryTarget<'q> {
+fn parse_below_domain<'q>(name: &'q QName, labels: usize, qtype: u16, config: &AnswerConfig) -> ParsedName<'q> {
     let is_rfc_mode = config.policy.is_rfc_mode();
+    let scope_from = |first: usize| DatacenterScope::of(name, first, labels, config);
     for at in (0..labels).rev() {
         let label = name.label(at);
         match label {
             b"service" => {
                 let (port, next) = port(name, at + 1, labels, is_rfc_mode);
-                let target = parse_service(name, at, DatacenterScope::of(name, next, labels, config), config);
-                return match (target, port) {
-                    (QueryTarget::Service { name, filter, is_local }, Some(port)) => {
+                let target = match (parse_service(name, at, is_rfc_mode), port) {
+                    (QueryTarget::Service { name, filter }, Some(port)) => {
                         // No port has a name that cannot be in the catalog: the filter then matches nothing.
                         let filter = InstanceFilter { port_name: Some(port.unwrap_or_default()), ..filter };
-                        QueryTarget::Service { name, filter, is_local }
+                        QueryTarget::Service { name, filter }
                     }
                     (target, _) => target,
                 };
+                return scope_from(next).with(target);
             }
-            b"node" => return parse_node(name, at, DatacenterScope::of(name, at + 1, labels, config), is_rfc_mode),
-            b"addr" => return parse_addr(name, at, DatacenterScope::of(name, at + 1, labels, config), is_rfc_mode),
-            b"query" => {
-                return parse_prepared_query(name, at, DatacenterScope::of(name, at + 1, labels, config), is_rfc_mode);
+            b"node" => return scope_from(at + 1).with(parse_node(name, at, is_rfc_mode)),
+            // An address is the same in every datacenter.
+            b"addr" if is_rfc_mode && scope_from(at + 1) == DatacenterScope::Invalid => {
+                return QueryTarget::NoMatch(NoMatchReason::LabelsAfterKeyword).into();
             }
+            b"addr" => return parse_addr(name, at, is_rfc_mode).into(),
+            b"query" => return scope_from(at + 1).with(parse_prepared_query(name, at, is_rfc_mode)),
             // Keywords of Consul's service mesh, which Usher does not have.
-            b"connect" | b"ingress" => return QueryTarget::NoMatch(NoMatchReason::ServiceMesh),
+            b"connect" | b"ingress" => return QueryTarget::NoMatch(NoMatchReason::ServiceMesh).into(),
             _ if label.starts_with(b"_") && (is_rfc_mode || qtype == rtype::SRV) => {
-                return parse_service(name, at + 1, DatacenterScope::of(name, at + 1, labels, config), config);
+                return scope_from(at + 1).with(parse_service(name, at + 1, is_rfc_mode));
             }
             _ => {}
         }
     }
     if !is_rfc_mode {
-        return QueryTarget::NoMatch(NoMatchReason::NoKeyword);
+        return QueryTarget::NoMatch(NoMatchReason::NoKeyword).into();
     }
-    // `port` and `<name>.port` have names of services below them.
-    if let Some(at) = (0..labels.min(2)).find(|at| name.label(*at) == PORT) {
-        match DatacenterScope::of(name, at + 1, labels, config) {
-            DatacenterScope::Local => return QueryTarget::EmptyNonTerminal,
-            DatacenterScope::Remote => return QueryTarget::RemoteNonTerminal,
-            DatacenterScope::Invalid => {}
-        }
+    if labels == 1 && name.label(0) == b"ns" {
+        return QueryTarget::NsHost.into();
     }
-    match labels {
-        0 => QueryTarget::EmptyNonTerminal,
-        1 if name.label(0) == b"ns" => QueryTarget::NsHost,
-        1 if DatacenterScope::of(name, 0, 1, config) == DatacenterScope::Local => QueryTarget::EmptyNonTerminal,
-        1 => QueryTarget::RemoteNonTerminal,
-        2 if name.label(1) == DC => {
-            if DatacenterScope::of(name, 0, 2, config) == DatacenterScope::Local {
-                QueryTarget::EmptyNonTerminal
-            } else {
-                QueryTarget::RemoteNonTerminal
-            }
-        }
-        _ => QueryTarget::NoMatch(NoMatchReason::NoKeyword),
+    // A datacenter has names below it, and so have `port` and `<name>.port`.
+    let after_port = (0..labels.min(2)).find(|at| name.label(*at) == PORT).map(|at| scope_from(at + 1));
+    match after_port.into_iter().chain([scope_from(0)]).find(|scope| *scope != DatacenterScope::Invalid) {
+        Some(scope) => scope.with(QueryTarget::EmptyNonTerminal),
+        None => QueryTarget::NoMatch(NoMatchReason::NoKeyword).into(),
     }
 }
 
@@ -287,9 +289,9 @@ fn port(name: &QName, from: usize, to: usize, is_rfc_mode: bool) -> (Option<Opti
 
 /// The datacenter that the labels after the keyword name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum DatacenterScope {
+enum DatacenterScope<'q> {
     Local,
-    Remote,
+    Remote(&'q [u8]),
     Invalid,
 }
 
@@ -298,60 +300,55 @@ const PORT: &[u8] = b"port";
 /// May follow the name of a datacenter.
 const DC: &[u8] = b"dc";
 
-/// The datacenter at the end of a name under one of the domains, if the label can be one.
-pub(crate) fn datacenter_in(name: &QName, config: &AnswerConfig) -> Option<String> {
-    let domain_match = config.match_domain(name)?;
-    let last = domain_match.labels_before.checked_sub(1)?;
-    let at = if last > 0 && name.label(last) == DC && config.policy.is_rfc_mode() { last - 1 } else { last };
-    catalog_name(name, name.label(at)).map(str::to_owned)
-}
-
-impl DatacenterScope {
-    fn of(name: &QName, from: usize, to: usize, config: &AnswerConfig) -> Self {
+impl<'q> DatacenterScope<'q> {
+    fn of(name: &'q QName, from: usize, to: usize, config: &AnswerConfig) -> Self {
         let label_count = to.saturating_sub(from);
         let is_long = label_count == 2 && config.policy.is_rfc_mode() && name.label(from + 1) == DC;
         match if is_long { 1 } else { label_count } {
             0 => Self::Local,
             1 if name.label(from).eq_ignore_ascii_case(config.policy.datacenter.as_bytes()) => Self::Local,
-            1 => Self::Remote,
+            1 => Self::Remote(name.label(from)),
             _ => Self::Invalid,
+        }
+    }
+
+    /// A target in this datacenter.
+    fn with(self, target: QueryTarget<'q>) -> ParsedName<'q> {
+        match (self, target) {
+            (Self::Invalid, _) => QueryTarget::NoMatch(NoMatchReason::LabelsAfterKeyword).into(),
+            (Self::Local, _) | (_, QueryTarget::NoMatch(_)) => target.into(),
+            (Self::Remote(datacenter), _) => ParsedName { datacenter: Some(datacenter), target },
         }
     }
 }
 
 /// The target of a keyword without a name before it.
-fn bare_keyword<'q>(scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'q> {
-    match scope {
-        DatacenterScope::Local if is_rfc_mode => QueryTarget::EmptyNonTerminal,
-        DatacenterScope::Remote if is_rfc_mode => QueryTarget::RemoteNonTerminal,
-        DatacenterScope::Invalid => QueryTarget::NoMatch(NoMatchReason::LabelsAfterKeyword),
-        _ => QueryTarget::NoMatch(NoMatchReason::NoKeyword),
-    }
+fn bare_keyword<'q>(is_rfc_mode: bool) -> QueryTarget<'q> {
+    if is_rfc_mode { QueryTarget::EmptyNonTerminal } else { QueryTarget::NoMatch(NoMatchReason::NoKeyword) }
 }
 
-fn parse_service<'q>(name: &'q QName, parts: usize, scope: DatacenterScope, config: &AnswerConfig) -> QueryTarget<'q> {
-    if parts == 0 || scope == DatacenterScope::Invalid {
-        return bare_keyword(scope, config.policy.is_rfc_mode());
+fn parse_service(name: &QName, parts: usize, is_rfc_mode: bool) -> QueryTarget<'_> {
+    if parts == 0 {
+        return bare_keyword(is_rfc_mode);
     }
-    let is_local = scope == DatacenterScope::Local;
     if let (2, [b'_', service @ ..], [b'_', tag @ ..]) = (parts, name.label(0), name.label(1))
-        && !(config.policy.is_rfc_mode() && is_dns_sd(service, tag))
+        && !(is_rfc_mode && is_dns_sd(service, tag))
     {
-        return service_by_tag(name, service, tag_of_protocol(tag), is_local);
+        return service_by_tag(name, service, tag_of_protocol(tag));
     }
-    if config.policy.is_rfc_mode() {
-        if let Some(target) = parse_service_type(name, parts, is_local) {
+    if is_rfc_mode {
+        if let Some(target) = parse_service_type(name, parts) {
             return target;
         }
         if let Some(at) = (0..parts - 1).rfind(|at| name.label(*at) == AND) {
             return match (catalog_name(name, name.span(at + 1, parts)), catalog_name(name, name.span(0, at))) {
                 (_, Some("")) => QueryTarget::EmptyNonTerminal,
-                (service, Some(tags)) => by_tags(service, TagFilter::All(tags), is_local),
-                (_, None) => by_tags(None, TagFilter::Any, is_local),
+                (service, Some(tags)) => by_tags(service, TagFilter::All(tags)),
+                (_, None) => by_tags(None, TagFilter::Any),
             };
         }
     }
-    service_by_tag(name, name.label(parts - 1), name.span(0, parts - 1), is_local)
+    service_by_tag(name, name.label(parts - 1), name.span(0, parts - 1))
 }
 
 /// The tag of the second label in the RFC 2782 form.
@@ -366,25 +363,22 @@ fn is_dns_sd(service: &[u8], tag: &[u8]) -> bool {
 
 /// Parses the first `parts` labels, if they end in `_<service>._<tag>`: that name, and those of DNS-SD below it. The service
 /// may have dots.
-fn parse_service_type(name: &QName, parts: usize, is_local: bool) -> Option<QueryTarget<'_>> {
+fn parse_service_type(name: &QName, parts: usize) -> Option<QueryTarget<'_>> {
     let tag = name.label(parts - 1).strip_prefix(b"_")?;
     let at = (0..parts - 1).rfind(|at| name.label(*at).starts_with(b"_"))?;
     let service = name.span(at, parts - 1).strip_prefix(b"_")?;
     let first = name.label(0);
     if is_dns_sd(service, tag) {
         return Some(match (at, first) {
-            (0, _) if is_local => QueryTarget::EmptyNonTerminal,
-            (0, _) => QueryTarget::RemoteNonTerminal,
-            (1, b"_services") => QueryTarget::ServiceTypes { is_local },
-            (1, b"b" | b"db" | b"lb") => QueryTarget::BrowsingDomain { is_local },
+            (0, _) => QueryTarget::EmptyNonTerminal,
+            (1, b"_services") => QueryTarget::ServiceTypes,
+            (1, b"b" | b"db" | b"lb") => QueryTarget::BrowsingDomain,
             _ => QueryTarget::NoMatch(NoMatchReason::UnknownBrowsingName),
         });
     }
     match at {
-        0 => Some(service_by_tag(name, service, tag_of_protocol(tag), is_local)),
-        1 if first == SUB => {
-            Some(if is_local { QueryTarget::EmptyNonTerminal } else { QueryTarget::RemoteNonTerminal })
-        }
+        0 => Some(service_by_tag(name, service, tag_of_protocol(tag))),
+        1 if first == SUB => Some(QueryTarget::EmptyNonTerminal),
         1 => {
             // The instance's label may be any text. Only the other labels are checked for being names.
             let service =
@@ -394,58 +388,53 @@ fn parse_service_type(name: &QName, parts: usize, is_local: bool) -> Option<Quer
                 tag => TagFilter::One(catalog_label(tag)?),
             };
             let filter = InstanceFilter { label: Some(first), ..InstanceFilter::by_tags(tags) };
-            Some(QueryTarget::Service { name: service, filter, is_local })
+            Some(QueryTarget::Service { name: service, filter })
         }
         2 if name.label(1) == SUB && tag == b"tcp" => {
-            Some(service_by_tag(name, service, first.strip_prefix(b"_").unwrap_or(first), is_local))
+            Some(service_by_tag(name, service, first.strip_prefix(b"_").unwrap_or(first)))
         }
         _ => None,
     }
 }
 
-fn by_tags<'q>(name: Option<&'q str>, tags: TagFilter<'q>, is_local: bool) -> QueryTarget<'q> {
-    QueryTarget::Service { name, filter: InstanceFilter::by_tags(tags), is_local }
+fn by_tags<'q>(name: Option<&'q str>, tags: TagFilter<'q>) -> QueryTarget<'q> {
+    QueryTarget::Service { name, filter: InstanceFilter::by_tags(tags) }
 }
 
-fn service_by_tag<'q>(name: &'q QName, service: &'q [u8], tag: &'q [u8], is_local: bool) -> QueryTarget<'q> {
+fn service_by_tag<'q>(name: &'q QName, service: &'q [u8], tag: &'q [u8]) -> QueryTarget<'q> {
     match (catalog_name(name, service), catalog_name(name, tag)) {
-        (service, Some("")) => by_tags(service, TagFilter::Any, is_local),
-        (service, Some(tag)) => by_tags(service, TagFilter::One(tag), is_local),
-        (_, None) => by_tags(None, TagFilter::Any, is_local),
+        (service, Some("")) => by_tags(service, TagFilter::Any),
+        (service, Some(tag)) => by_tags(service, TagFilter::One(tag)),
+        (_, None) => by_tags(None, TagFilter::Any),
     }
 }
 
-fn parse_node(name: &QName, parts: usize, scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'_> {
-    if parts == 0 || scope == DatacenterScope::Invalid {
-        return bare_keyword(scope, is_rfc_mode);
+fn parse_node(name: &QName, parts: usize, is_rfc_mode: bool) -> QueryTarget<'_> {
+    if parts == 0 {
+        return bare_keyword(is_rfc_mode);
     }
-    QueryTarget::Node { name: catalog_name(name, name.span(0, parts)), is_local: scope == DatacenterScope::Local }
+    QueryTarget::Node { name: catalog_name(name, name.span(0, parts)) }
 }
 
-fn parse_prepared_query(name: &QName, parts: usize, scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'_> {
-    if parts == 0 || scope == DatacenterScope::Invalid {
-        return bare_keyword(scope, is_rfc_mode);
+fn parse_prepared_query(name: &QName, parts: usize, is_rfc_mode: bool) -> QueryTarget<'_> {
+    if parts == 0 {
+        return bare_keyword(is_rfc_mode);
     }
-    let is_local = scope == DatacenterScope::Local;
     // Consul has this since 1.14. The protocol label is ignored.
     if is_rfc_mode
         && parts >= 2
         && name.label(parts - 1).starts_with(b"_")
         && let [b'_', query @ ..] = name.span(0, parts - 1)
     {
-        return QueryTarget::PreparedQuery { name: catalog_name(name, query), is_local };
+        return QueryTarget::PreparedQuery { name: catalog_name(name, query) };
     }
-    QueryTarget::PreparedQuery { name: catalog_name(name, name.span(0, parts)), is_local }
+    QueryTarget::PreparedQuery { name: catalog_name(name, name.span(0, parts)) }
 }
 
-fn parse_addr<'q>(name: &QName, parts: usize, scope: DatacenterScope, is_rfc_mode: bool) -> QueryTarget<'q> {
+fn parse_addr<'q>(name: &QName, parts: usize, is_rfc_mode: bool) -> QueryTarget<'q> {
     let digits = name.label(0);
-    if is_rfc_mode && (parts == 0 || scope == DatacenterScope::Invalid) {
-        // An address is the same in every datacenter.
-        return bare_keyword(
-            if scope == DatacenterScope::Remote { DatacenterScope::Local } else { scope },
-            is_rfc_mode,
-        );
+    if is_rfc_mode && parts == 0 {
+        return QueryTarget::EmptyNonTerminal;
     }
     if parts != 1 {
         return QueryTarget::NoMatch(NoMatchReason::InvalidAddress);

@@ -12,16 +12,16 @@ fn read(text: &str, qtype: u16, policy: DnsPolicy) -> String {
     let mut name = QName::default();
     let labels = if text == "." { Vec::new() } else { encoded_name(text).unwrap() };
     name.set(&labels).unwrap();
-    let datacenter_note = |is_local: bool| if is_local { "" } else { " elsewhere" };
-    match parse_target(&name, qtype, &config) {
+    let ParsedName { datacenter, target } = parse_name(&name, qtype, &config);
+    let target = match target {
         QueryTarget::Addr(address, None) | QueryTarget::Reverse(ReverseTarget::Address(address)) => address.to_string(),
         QueryTarget::Addr(v4, Some(v6)) => format!("{v4} {v6}"),
         QueryTarget::Reverse(other) => format!("reverse {other:?}").to_ascii_lowercase(),
         QueryTarget::NoMatch(_) => "nothing".into(),
-        QueryTarget::Node { name, is_local } => format!("node {}{}", name.unwrap_or("?"), datacenter_note(is_local)),
-        QueryTarget::ServiceTypes { is_local } => format!("types{}", datacenter_note(is_local)),
-        QueryTarget::BrowsingDomain { is_local } => format!("browsed{}", datacenter_note(is_local)),
-        QueryTarget::Service { name, filter: InstanceFilter { tags, port_name: port, label: instance }, is_local } => {
+        QueryTarget::Node { name } => format!("node {}", name.unwrap_or("?")),
+        QueryTarget::ServiceTypes => "types".into(),
+        QueryTarget::BrowsingDomain => "browsed".into(),
+        QueryTarget::Service { name, filter: InstanceFilter { tags, port_name: port, label: instance } } => {
             let port = port.map(|port| format!(" port {port}")).unwrap_or_default();
             let label_note = instance.map(|label| format!(" called {}", String::from_utf8_lossy(label)));
             let tags = match tags {
@@ -29,18 +29,12 @@ fn read(text: &str, qtype: u16, policy: DnsPolicy) -> String {
                 TagFilter::Any => String::new(),
                 TagFilter::One(tag) => format!(" tag {tag}"),
             };
-            format!(
-                "service {}{tags}{port}{}{}",
-                name.unwrap_or("?"),
-                label_note.unwrap_or_default(),
-                datacenter_note(is_local)
-            )
+            format!("service {}{tags}{port}{}", name.unwrap_or("?"), label_note.unwrap_or_default())
         }
-        QueryTarget::PreparedQuery { name, is_local } => {
-            format!("query {}{}", name.unwrap_or("?"), datacenter_note(is_local))
-        }
+        QueryTarget::PreparedQuery { name } => format!("query {}", name.unwrap_or("?")),
         other => format!("{other:?}").to_ascii_lowercase(),
-    }
+    };
+    datacenter.map_or(target.clone(), |label| format!("{target} in {}", String::from_utf8_lossy(label)))
 }
 
 fn policy() -> DnsPolicy {
@@ -57,7 +51,7 @@ fn names_have_their_targets() {
         ("web.service.alt.test", a, "service web"),
         ("web.service.dc1.consul", a, "service web"),
         ("web.service.DC1.consul", a, "service web"),
-        ("web.service.dc2.consul", a, "service web elsewhere"),
+        ("web.service.dc2.consul", a, "service web in dc2"),
         ("web.service.dc1.extra.consul", a, "nothing"),
         ("v1.web.service.consul", a, "service web tag v1"),
         ("a.b.web.service.consul", a, "service web tag a.b"),
@@ -81,13 +75,13 @@ fn names_have_their_targets() {
         ("ns.consul", a, "nothing"),
         ("n1.node.consul", a, "node n1"),
         ("dot.ted.node.dc1.consul", a, "node dot.ted"),
-        ("n1.node.dc2.consul", a, "node n1 elsewhere"),
+        ("n1.node.dc2.consul", a, "node n1 in dc2"),
         ("node.consul", a, "nothing"),
         ("n1.node.a.b.consul", a, "nothing"),
         ("node.service.consul", a, "service node"),
         ("x.query.consul", a, "query x"),
         ("a.b.query.dc1.consul", a, "query a.b"),
-        ("x.query.dc2.consul", a, "query x elsewhere"),
+        ("x.query.dc2.consul", a, "query x in dc2"),
         ("_x._tcp.query.consul", srv, "query _x._tcp"),
         ("query.consul", a, "nothing"),
         ("x.query.a.b.consul", a, "nothing"),
@@ -146,12 +140,12 @@ fn rfc_mode_has_empty_non_terminals() {
         ("dc1.consul", a, "emptynonterminal"),
         ("DC1.consul", a, "emptynonterminal"),
         ("service.dc1.consul", a, "emptynonterminal"),
-        ("dc2.consul", a, "remotenonterminal"),
-        ("service.dc2.consul", a, "remotenonterminal"),
-        ("service.dc2.dc.consul", a, "remotenonterminal"),
+        ("dc2.consul", a, "emptynonterminal in dc2"),
+        ("service.dc2.consul", a, "emptynonterminal in dc2"),
+        ("service.dc2.dc.consul", a, "emptynonterminal in dc2"),
         ("dc1.dc.consul", a, "emptynonterminal"),
         ("web.service.dc1.dc.consul", a, "service web"),
-        ("web.service.dc2.dc.consul", a, "service web elsewhere"),
+        ("web.service.dc2.dc.consul", a, "service web in dc2"),
         ("web.service.dc2.peer.consul", a, "nothing"),
         ("web.bogus.consul", a, "nothing"),
         ("ns.consul", a, "nshost"),
@@ -165,8 +159,8 @@ fn rfc_mode_has_empty_non_terminals() {
         ("web.service.http.port.consul", srv, "service web port http"),
         ("v1.web.service.HTTP.port.dc1.consul", a, "service web tag v1 port http"),
         ("_web._tcp.service.http.port.consul", srv, "service web port http"),
-        ("web.service.http.port.dc2.dc.consul", srv, "service web port http elsewhere"),
-        ("web.service.port.consul", srv, "service web elsewhere"),
+        ("web.service.http.port.dc2.dc.consul", srv, "service web port http in dc2"),
+        ("web.service.port.consul", srv, "service web in port"),
         ("service.http.port.consul", a, "emptynonterminal"),
         ("http.port.consul", a, "emptynonterminal"),
         ("port.consul", a, "emptynonterminal"),
@@ -198,20 +192,16 @@ fn browsing_names_are_parsed() {
     let cases = [
         ("_services._dns-sd._udp.consul", "types", "nothing"),
         ("_services._dns-sd._udp.service.consul", "types", "service _udp tag _services._dns-sd"),
-        (
-            "_services._dns-sd._udp.service.dc2.consul",
-            "types elsewhere",
-            "service _udp tag _services._dns-sd elsewhere",
-        ),
+        ("_services._dns-sd._udp.service.dc2.consul", "types in dc2", "service _udp tag _services._dns-sd in dc2"),
         ("B._dns-sd._udp.consul", "browsed", "nothing"),
-        ("lb._dns-sd._udp.dc2.consul", "browsed elsewhere", "nothing"),
+        ("lb._dns-sd._udp.dc2.consul", "browsed in dc2", "nothing"),
         ("r._dns-sd._udp.consul", "nothing", "nothing"),
         ("x.b._dns-sd._udp.consul", "nothing", "nothing"),
         ("_dns-sd._udp.service.consul", "emptynonterminal", "service dns-sd tag udp"),
-        ("_dns-sd._udp.service.dc2.consul", "remotenonterminal", "service dns-sd tag udp elsewhere"),
+        ("_dns-sd._udp.service.dc2.consul", "emptynonterminal in dc2", "service dns-sd tag udp in dc2"),
         ("Web-1._web._tcp.service.consul", "service web called web-1", "service _tcp tag web-1._web"),
         ("w._web._tcp.consul", "service web called w", "nothing"),
-        ("w._web._v1.service.dc2.consul", "service web tag v1 called w elsewhere", "service _v1 tag w._web elsewhere"),
+        ("w._web._v1.service.dc2.consul", "service web tag v1 called w in dc2", "service _v1 tag w._web in dc2"),
         ("my web; 1._web._tcp.service.consul", "service web called my web; 1", "service ?"),
         ("w._we b._tcp.service.consul", "service ? called w", "service ?"),
         ("_sub._web._tcp.service.consul", "emptynonterminal", "service _tcp tag _sub._web"),
@@ -263,7 +253,7 @@ fn ds_belongs_to_the_parent_zone() {
         ("web.service.consul", "service web", "service web"),
         ("n1.node.consul", "node n1", "node n1"),
         ("web.service.alt.consul", "service web", "service web"),
-        ("x.consul", "remotenonterminal", "nothing"),
+        ("x.consul", "emptynonterminal in x", "nothing"),
         ("example.com", "externalname", "externalname"),
         // Consul mode has no zone cuts.
         ("10.in-addr.arpa", "parentsideds", "reverse addressprefix"),

@@ -10,13 +10,14 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::DefaultHashBuilder;
 use usher_catalog::{CatalogState, ServiceEntry};
 
 use super::reply::{WriteBuffers, name_style, reply_opt};
 use crate::{
     answer::{Answer, AnswerContext, InstancePicker, ShuffledInstances, read_scope::ReadScope},
     client::DnsClient,
+    clock_cache::ClockCache,
     truncation::MessageLimit,
     wire::{
         HEADER, IN, flag, rcode, read_u16, record_groups::RecordGroups, request::DnsRequest, rtype,
@@ -24,22 +25,16 @@ use crate::{
     },
 };
 
-/// Maximum size of the answers in bytes. Further ones are not cached.
+/// Maximum size of the answers in bytes.
 const BYTES_MAX: usize = 2 << 20;
 /// One of so many answers that could be cached is. Names that are rarely asked for, or often change, then cost little.
 const MISSES_PER_INSERT: u32 = 16;
-/// An insertion first empties a cache that is older than this, in seconds. So unused answers make room.
-const AGE_MAX: u32 = 60;
 
 /// The cached answers of one responder.
-#[derive(Default)]
 pub(super) struct AnswerCache {
-    answers: HashTable<CachedAnswer>,
+    answers: ClockCache<CachedAnswer>,
     hasher: DefaultHashBuilder,
-    bytes: usize,
     misses: u32,
-    /// When it was last emptied, in seconds since 1970.
-    emptied_at: u32,
     /// The state of the catalog and the second that `period` stands for. While these last, an answer is checked only once.
     followed: (Weak<CatalogState>, u32),
     period: u64,
@@ -74,6 +69,18 @@ pub(super) struct CachedAnswer {
     opt_len: u16,
 }
 
+impl Default for AnswerCache {
+    fn default() -> Self {
+        Self {
+            answers: ClockCache::new(BYTES_MAX),
+            hasher: DefaultHashBuilder::default(),
+            misses: 0,
+            followed: Default::default(),
+            period: 0,
+        }
+    }
+}
+
 impl AnswerCache {
     /// The key for a query; `None` if its answer is never cached.
     pub(super) fn key(
@@ -87,9 +94,7 @@ impl AnswerCache {
             && request.tsig.is_none()
             && !request.qname.has_escapes();
         let is_signed = context.signer.is_some() && request.edns.is_some_and(|edns| edns.dnssec_ok);
-        let is_plain_context = context.stale_seconds.is_none()
-            && !context.remote.uses_wan_addresses
-            && !context.config.policy.disable_compression;
+        let is_plain_context = context.stale_seconds.is_none() && !context.config.policy.disable_compression;
         let rules = match context.read_scope {
             _ if !is_plain_query || is_signed || !is_plain_context => return None,
             ReadScope::All => 0,
@@ -118,7 +123,7 @@ impl AnswerCache {
         request: &DnsRequest,
         context: &AnswerContext<'_>,
     ) -> Option<&CachedAnswer> {
-        let cached = self.answers.find_mut(key.hash, |cached| cached.is_for(key, request))?;
+        let cached = self.answers.get_mut(key.hash, |cached| cached.is_for(key, request))?;
         let is_followed = (self.followed.0.as_ptr(), self.followed.1) == (ptr::from_ref(context.catalog), context.now);
         let period = is_followed.then_some(self.period);
         if !is_followed || cached.checked_in != period {
@@ -129,29 +134,20 @@ impl AnswerCache {
     }
 
     /// Counts a query that was answered with `reply`, and not from the cache. Returns whether to insert its answer.
-    pub(super) fn admits(&mut self, answer: &Answer<'_>, reply: &[u8], context: &AnswerContext<'_>) -> bool {
+    pub(super) fn admits(&mut self, answer: &Answer<'_>, reply: &[u8]) -> bool {
         // Addresses have one size, so the same number of them fits in every order.
         let is_whole = !answer.is_incomplete && read_u16(reply, 6).map(usize::from) == Some(answer.answers.len());
         if answer.shuffled.is_none() || answer.is_stale || !(is_whole || answer.additional.is_empty()) {
             return false;
         }
         self.misses = self.misses.wrapping_add(1);
-        if !self.misses.is_multiple_of(MISSES_PER_INSERT) {
-            return false;
-        }
-        if context.now.abs_diff(self.emptied_at) > AGE_MAX {
-            (self.answers, self.bytes, self.emptied_at) = (HashTable::new(), 0, context.now);
-        }
-        self.bytes < BYTES_MAX
+        self.misses.is_multiple_of(MISSES_PER_INSERT)
     }
 
     /// Inserts the answer, or replaces the former one to the same query.
     pub(super) fn insert(&mut self, cached: CachedAnswer, request: &DnsRequest) {
-        if let Ok(former) = self.answers.find_entry(cached.key.hash, |former| former.is_for(&cached.key, request)) {
-            self.bytes -= former.remove().0.size();
-        }
-        self.bytes += cached.size();
-        self.answers.insert_unique(cached.key.hash, cached, |cached| cached.key.hash);
+        self.answers.remove(cached.key.hash, |former| former.is_for(&cached.key, request));
+        self.answers.insert(cached.key.hash, cached.heap_bytes(), cached);
     }
 }
 
@@ -240,7 +236,7 @@ impl CachedAnswer {
         both.split_at_checked(both.len() / 2).unwrap_or_default()
     }
 
-    fn size(&self) -> usize {
-        2 * size_of::<Self>() + self.names.len() + self.groups.encoded_len() + 8 * self.groups.len()
+    fn heap_bytes(&self) -> usize {
+        self.names.len() + self.groups.encoded_len() + 8 * self.groups.len()
     }
 }

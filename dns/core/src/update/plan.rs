@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     answer_config::AnswerConfig,
-    query_target::{InstanceFilter, QueryTarget, TagFilter, parse_target},
+    query_target::{InstanceFilter, QueryTarget, TagFilter, parse_name},
     wire::{qname::QName, rcode},
 };
 
@@ -56,12 +56,11 @@ impl UpdateTarget {
     pub(crate) fn of(name: &Name, config: &AnswerConfig) -> Option<Self> {
         let mut labels = QName::default();
         labels.set(&wire(name))?;
-        match parse_target(&labels, RecordType::SRV.into(), config) {
-            QueryTarget::Node { name: Some(name), is_local: true } => Some(Self::Node(name.to_owned())),
+        match parse_name(&labels, RecordType::SRV.into(), config).local_target()? {
+            QueryTarget::Node { name: Some(name) } => Some(Self::Node(name.to_owned())),
             QueryTarget::Service {
                 name: Some(name),
                 filter: InstanceFilter { tags, port_name: None, label: None },
-                is_local: true,
             } => match tags {
                 TagFilter::Any => Some(Self::Service(name.to_owned())),
                 TagFilter::One(tag) if config.policy.is_rfc_mode() && labels.label(0).first() != Some(&b'_') => {
@@ -367,7 +366,7 @@ impl UpdatePlanner<'_> {
     /// The address of an SRV target: the one spelled in an `.addr.` name, else the name itself.
     fn address(&self, host: &Name) -> String {
         let mut labels = QName::default();
-        let target = labels.set(&wire(host)).map(|()| parse_target(&labels, RecordType::A.into(), self.config));
+        let target = labels.set(&wire(host)).map(|()| parse_name(&labels, RecordType::A.into(), self.config).target);
         match target {
             Some(QueryTarget::Addr(address, None)) => address.to_string(),
             _ => host.to_lowercase().to_string().trim_end_matches('.').to_owned(),

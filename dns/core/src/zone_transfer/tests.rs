@@ -111,6 +111,7 @@ impl ZoneFixture {
             stale_seconds: None,
             signer: None,
             remote: RemoteContext::default(),
+            prefers_zone: true,
         };
         ZoneSource { context, state: self.state.clone(), same_settings: true }
     }

@@ -135,7 +135,7 @@ impl From<SortedRecords> for PartRecords {
 
 impl<'v> ZoneContent<'v> {
     pub(super) fn new(context: AnswerContext<'v>, origin: &'v [u8]) -> Self {
-        Self { context, origin, compression: CompressionState::default() }
+        Self { context: context.for_zone_content(), origin, compression: CompressionState::default() }
     }
 
     /// The records of a part; none if it is not in this zone.

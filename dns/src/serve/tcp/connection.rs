@@ -24,15 +24,13 @@ use tokio::{
     task::JoinSet,
     time::{Instant, Sleep, sleep_until},
 };
-use usher_dns_core::{
-    client::DnsClient,
-    responder::{LookupFailure, Responder, ResponderOutcome},
-};
+use usher_dns_core::{client::DnsClient, responder::Responder};
 
 use crate::serve::{
     async_lookup,
     connection_limits::{ConnectionPermit, DRAIN, Eviction, IDLE},
     frames,
+    pipeline::{ClientQuery, PendingLookup, publish_all_counts},
     server_state::DnsServerState,
     zone_transfer,
 };
@@ -269,17 +267,10 @@ impl<S: MessageStream> StreamConnection<S> {
     ) -> io::Result<&'b [u8]> {
         let ReplyBuffers { responder, reply, batch } = reply_buffers;
         let (state, client) = (&self.state, &self.client);
-        let snapshot = state.snapshot(Some(client));
-        let context = state.context(&snapshot, None);
+        let snapshot = state.snapshot();
+        let context = snapshot.context_for(client);
         snapshot.announce_to(responder);
-        let (previous, started) = (responder.counters(), Instant::now());
-        let is_recorded = state.query_log.is_active();
-        let push_reply = |batch: &mut Vec<u8>, reply: &[u8]| {
-            frames::push(batch, reply);
-            if is_recorded {
-                state.query_log.record(client, reply);
-            }
-        };
+        let started = Instant::now();
         let mut rest = bytes;
         batch.clear();
         while let Some((request, after)) = frames::next(rest).filter(|_| batch.len() < BATCH) {
@@ -293,42 +284,24 @@ impl<S: MessageStream> StreamConnection<S> {
                 rest = after;
                 continue;
             }
-            match responder.respond(request, client, &context, reply) {
-                ResponderOutcome::Dropped => {}
-                ResponderOutcome::Replied => push_reply(batch, reply),
-                ResponderOutcome::NeedsLookup(_) if self.lookups.len() >= LOOKUPS_MAX => break,
-                ResponderOutcome::NeedsLookup(lookup)
-                    if let Some(cached) = async_lookup::try_from_memory(state, request, client, &lookup) =>
-                {
-                    push_reply(batch, &cached);
+            match (ClientQuery { state, packet: request, client }).answer(responder, &context, reply) {
+                None if reply.is_empty() => {}
+                None => frames::push(batch, reply),
+                Some(_) if self.lookups.len() >= LOOKUPS_MAX => break,
+                Some(PendingLookup { lookup, permit }) => {
+                    let state = state.clone();
+                    let packet = request.to_vec();
+                    let client = client.clone();
+                    self.lookups.spawn(async move {
+                        let query = ClientQuery { state: &state, packet: &packet, client: &client };
+                        (async_lookup::run(query, lookup).await, permit)
+                    });
                 }
-                ResponderOutcome::NeedsLookup(lookup) => match state.permit_for(&lookup) {
-                    Some(permit) => {
-                        let (state, request, client) = (state.clone(), request.to_vec(), client.clone());
-                        self.lookups
-                            .spawn(async move { (async_lookup::run(&state, &request, lookup, &client).await, permit) });
-                    }
-                    None => {
-                        reply.clear();
-                        responder.respond_with_failure(
-                            request,
-                            LookupFailure::TOO_MANY_LOOKUPS,
-                            client,
-                            &context,
-                            reply,
-                        );
-                        push_reply(batch, reply);
-                    }
-                },
             }
             rest = after;
         }
-        let answered = started.elapsed();
-        state.stream_counters.add_services(responder.service_counters());
-        state.query_stats.add_samples(responder.samples());
-        let mut added = responder.counters().since(previous);
-        added.record_latency(answered, added.by_rcode.iter().sum());
-        state.stream_counters.add(added);
+        publish_all_counts(state, responder, client.transport, started.into_std());
+        drop(snapshot);
         if rest.len() < bytes.len() {
             self.mark_used();
         }

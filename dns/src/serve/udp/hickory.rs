@@ -26,7 +26,12 @@ use usher_dns_core::client::{DnsClient, DnsTransport};
 use super::UdpWorker;
 use crate::{
     recurse::self_detection::interface_addresses,
-    serve::{async_lookup, server_state::DnsServerState, single_request},
+    serve::{
+        async_lookup,
+        pipeline::{ClientQuery, PendingLookup},
+        server_state::DnsServerState,
+        single_request,
+    },
 };
 
 /// The addresses to bind in place of `address`. hickory-server does not tell where a datagram was sent to, so a reply from
@@ -80,14 +85,15 @@ impl RequestHandler for QueryHandler {
     async fn handle_request<R: ResponseHandler, T: Time>(&self, request: &Request, _: R) -> ResponseInfo {
         let (packet, peer) = (request.as_slice(), request.src());
         let client = DnsClient { address: Some(peer.ip()), ..DnsClient::by(DnsTransport::Udp) };
-        match single_request::answer_at_once(&self.state, packet, &client) {
+        match single_request::answer_at_once(ClientQuery { state: &self.state, packet, client: &client }) {
             Ok(reply) => send(&self.socket, &reply, peer),
-            Err((lookup, permit)) => {
+            Err(PendingLookup { lookup, permit }) => {
                 let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
                 self.runtime.spawn(async move {
                     // The socket is dropped first: whoever holds all permits knows that all sockets are free.
                     let (_permit, socket) = (permit, socket);
-                    let reply = async_lookup::run(&state, &packet, lookup, &client);
+                    let reply =
+                        async_lookup::run(ClientQuery { state: &state, packet: &packet, client: &client }, lookup);
                     send(&socket, &state.ending.run_until_cancelled(reply).await.unwrap_or_default(), peer);
                 });
             }

@@ -10,8 +10,9 @@ use hickory_proto::{op::Message, rr::RecordType, serialize::binary::DecodeError}
 use usher_dns_core::{
     answer::{AnswerContext, ExternalData, ExternalNames, ExternalRecord},
     client::{DnsClient, DnsTransport},
+    lookup::{AsyncLookup, LookupFailure},
     policy::CompatMode,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
+    responder::{Responder, ResponderOutcome, ResponseSource},
     wire::request::{DnsRequest, RequestVerdict},
 };
 
@@ -144,7 +145,7 @@ impl FuzzedServer {
                 outcome => return outcome,
             }
         }
-        responder.respond_with_failure(packet, LookupFailure::NO_RECURSOR, client, &context, reply)
+        responder.respond_from(ResponseSource::Failure(LookupFailure::NO_RECURSOR), packet, client, &context, reply)
     }
 }
 

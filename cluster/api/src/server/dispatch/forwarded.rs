@@ -82,8 +82,8 @@ impl ApiHandler for ForwardedRequestHandler {
         self.api.upgrade().is_none_or(admits)
     }
 
-    fn answer_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {
-        async move { self.api.upgrade()?.dns.as_ref()?.answer_update(&message).await }.boxed()
+    fn answer_signed_dns(&self, message: Vec<u8>, is_stream: bool) -> BoxFuture<'_, Option<Vec<u8>>> {
+        async move { self.api.upgrade()?.dns.as_ref()?.answer_signed(&message, is_stream).await }.boxed()
     }
 }
 

@@ -31,9 +31,9 @@ pub trait DnsInspector: Send + Sync {
     /// The secondaries that this server notifies, with each zone that they may transfer.
     fn secondaries(&self) -> Vec<SecondaryStatus>;
 
-    /// Responds to a dynamic update that a client agent passes on; `None` if it is none. The client's address is not known
-    /// here, so the update has to be signed.
-    fn answer_update<'a>(&'a self, packet: &'a [u8]) -> Inspection<'a, Option<Vec<u8>>>;
+    /// Responds to a dynamic update or a query that a client agent passes on, which got it over a stream or over UDP. The
+    /// client's address is not known here, so a request without a signature gets `None`.
+    fn answer_signed<'a>(&'a self, packet: &'a [u8], is_stream: bool) -> Inspection<'a, Option<Vec<u8>>>;
 }
 
 pub type Inspection<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -2,7 +2,7 @@
 //! datagrams in batches and writes to no shared memory.
 //!
 //! ```text
-//!   receive a batch ─► load catalog, settings and clock once ─► responder, for each request ─► send the replies
+//!   receive a batch ─► load catalog, settings and clock once ─► pipeline, for each request ──► send the replies
 //!    mmsg                                                          └─► async_lookup: a task, if a permit is free │
 //!                                                         replies of one length to one client are sent together: gso
 //! ```
@@ -31,10 +31,9 @@ use std::{
 };
 
 use usher_dns_core::{
-    answer::AnswerContext,
     client::{DnsClient, DnsTransport},
     policy::UDP_REQUEST_MAX,
-    responder::{AsyncLookup, LookupFailure, Responder, ResponderOutcome},
+    responder::Responder,
 };
 use usher_platform::optional_call::{RECVMMSG, SIOCGSTAMPNS};
 
@@ -45,7 +44,10 @@ pub(super) use self::{
     trial::is_refused,
 };
 use super::UdpWorker;
-use crate::serve::async_lookup;
+use crate::serve::{
+    async_lookup,
+    pipeline::{ClientQuery, PendingLookup, publish_counts},
+};
 
 /// Maximum time that a thread waits before it checks whether to stop. Shutdown also wakes it; this is for systems where
 /// that fails.
@@ -93,14 +95,7 @@ impl UdpWorker {
                     sender
                         .group_replies(responses.filter_map(|(at, reply)| Some((batch.peer(at)?, reply))))
                         .send(&self.socket);
-                    responder.record_latency(started.elapsed(), count as u64);
-                    self.counters.set(responder.counters());
-                    self.state.query_stats.add_samples(responder.samples());
-                    if self.state.query_log.is_active() {
-                        for (at, reply) in replies.iter().take(count).enumerate() {
-                            self.state.query_log.record(&client_of(&batch, at), reply);
-                        }
-                    }
+                    publish_counts(&self.state, &mut responder, &self.counters, started);
                     self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen);
                 }
                 Err(error) if is_pause(&error) => {
@@ -125,49 +120,40 @@ impl UdpWorker {
     }
 
     fn answer(&self, batch: &MmsgBatch, count: usize, responder: &mut Responder, replies: &mut [Vec<u8>]) {
-        let snapshot = self.state.snapshot(None);
-        let context = self.state.context(&snapshot, None);
+        let snapshot = self.state.snapshot();
         snapshot.announce_to(responder);
         for (at, reply) in replies.iter_mut().enumerate().take(count) {
             if reply.capacity() > REPLY_KEPT {
                 *reply = Vec::new();
             }
-            reply.clear();
-            let packet = batch.packet(at);
             let client = client_of(batch, at);
-            let context =
-                snapshot.read_scope_of(&client).map_or(context, |scope| AnswerContext { read_scope: scope, ..context });
-            if let ResponderOutcome::NeedsLookup(lookup) = responder.respond(packet, &client, &context, reply) {
-                reply.clear();
-                if let Some(cached) = async_lookup::try_from_memory(&self.state, packet, &client, &lookup) {
-                    *reply = cached;
-                    continue;
-                }
-                let Some(peer) = batch.peer(at) else { continue };
-                if !self.spawn_lookup(packet, *peer, client.clone(), lookup) {
-                    responder.respond_with_failure(packet, LookupFailure::TOO_MANY_LOOKUPS, &client, &context, reply);
-                }
+            let query = ClientQuery { state: &self.state, packet: batch.packet(at), client: &client };
+            if let Some(pending) = query.answer(responder, &snapshot.context_for(&client), reply)
+                && let Some(peer) = batch.peer(at)
+            {
+                self.spawn_lookup(query, *peer, pending);
             }
         }
     }
 
-    /// Starts a task for the lookup. Returns false if there are too many.
-    fn spawn_lookup(&self, packet: &[u8], peer: DatagramPeer, client: DnsClient, lookup: AsyncLookup) -> bool {
-        let Some(permit) = self.state.permit_for(&lookup) else { return false };
-        let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
+    /// Starts a task for the lookup.
+    fn spawn_lookup(&self, query: ClientQuery<'_>, peer: DatagramPeer, pending: PendingLookup) {
+        let state = self.state.clone();
+        let socket = self.socket.clone();
+        let packet = query.packet.to_vec();
+        let client = query.client.clone();
         self.runtime.spawn(async move {
-            let _permit = permit;
+            let PendingLookup { lookup, permit: _permit } = pending;
             // Dropped before the permit: whoever holds all permits knows that all sockets are free.
             let socket = socket;
-            let reply = tokio::select! {
-                reply = async_lookup::run(&state, &packet, lookup, &client) => reply,
-                () = state.ending.cancelled() => return,
-            };
-            if let Err(error) = peer.send(&socket, &reply) {
+            let lookup = async_lookup::run(ClientQuery { state: &state, packet: &packet, client: &client }, lookup);
+            let reply = state.ending.run_until_cancelled(lookup).await.unwrap_or_default();
+            if !reply.is_empty()
+                && let Err(error) = peer.send(&socket, &reply)
+            {
                 tracing::debug!(%error, client = ?peer.address(), "cannot send a DNS reply");
             }
         });
-        true
     }
 }
 

@@ -4,19 +4,16 @@ use std::fmt;
 
 use usher_catalog::SubscriptionKey;
 
-use crate::{
-    answer::{Answer, DatacenterChoice},
-    wire::rcode,
-};
+use crate::wire::rcode;
 
 /// Why a lookup outside of the hot path failed: the response code, and an Extended DNS Error (RFC 8914).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LookupFailure {
-    pub(super) rcode: u8,
-    pub(super) info_code: u16,
-    pub(super) extra_text: &'static str,
+    pub(crate) rcode: u8,
+    pub(crate) info_code: u16,
+    pub(crate) extra_text: &'static str,
     /// Whether the name is in one of our zones. The response then has the AA flag, else RA.
-    pub(super) is_authoritative: bool,
+    pub(crate) is_authoritative: bool,
 }
 
 impl fmt::Display for LookupFailure {
@@ -83,6 +80,13 @@ impl LookupFailure {
         extra_text: "no instance is known, and a datacenter to fail over to is not reachable",
         is_authoritative: true,
     };
+    /// A client agent lacks the key of a signed query, and no server has answered in its place.
+    pub const UNVERIFIED_SIGNATURE: Self = Self {
+        rcode: rcode::SERVFAIL,
+        info_code: 14,
+        extra_text: "this agent does not have the key, and no server has answered the query",
+        is_authoritative: false,
+    };
     /// No recursor answered.
     pub const NO_RECURSOR: Self =
         Self { rcode: rcode::SERVFAIL, info_code: 22, extra_text: "no recursor answered", is_authoritative: false };
@@ -98,37 +102,27 @@ impl LookupFailure {
 /// A lookup that leaves the hot path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AsyncLookup {
+    /// Handle a dynamic update.
     Update,
+    /// Have a server answer a query that is signed with a key that this client agent lacks.
+    AskServer,
     /// Verify the signature, whose key is known.
     CheckTsig,
-    /// Subscribe to parts of the catalog that are not held here.
-    Subscribe(Vec<SubscriptionKey>),
+    Subscribe(Vec<MissingData>),
+    /// Ask a server for the list of datacenters.
+    DiscoverDatacenters,
+    /// Forward the query to the recursors.
     Forward,
-    AskDatacenter(DatacenterChoice),
     /// Repeat the query for this name (labels), which an alias of a zone file leads to.
     FollowAlias(Vec<u8>),
     /// Resolve the addresses of these names (labels), each with its qtype.
     ResolveNames(Vec<(Vec<u8>, u16)>),
 }
 
-impl AsyncLookup {
-    /// The lookup that the answer needs, if it is not complete.
-    pub(crate) fn needed_by(answer: &mut Answer<'_>) -> Option<Self> {
-        if let Some(choice) = answer.other_datacenter.take() {
-            return Some(Self::AskDatacenter(choice));
-        }
-        if !answer.needed_subscriptions.is_empty() {
-            return Some(Self::Subscribe(std::mem::take(&mut answer.needed_subscriptions)));
-        }
-        if let Some(target) = answer.alias_target.take() {
-            return Some(Self::FollowAlias(target));
-        }
-        if answer.forward {
-            return Some(Self::Forward);
-        }
-        if answer.unresolved_names.is_empty() {
-            return None;
-        }
-        Some(Self::ResolveNames(answer.unresolved_names.iter().map(|(name, qtype)| (name.to_vec(), *qtype)).collect()))
-    }
+/// A part of a catalog that is not held here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingData {
+    /// The datacenter that has it; `None` for the agent's own.
+    pub datacenter: Option<String>,
+    pub key: SubscriptionKey,
 }

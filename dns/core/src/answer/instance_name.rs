@@ -1,0 +1,232 @@
+//! Names that stand for instances: those of services and of prepared queries. Both find, select and return them alike.
+
+use std::sync::Arc;
+
+use usher_catalog::{NodeDistances, ServiceEntry, SubscriptionKey, prepared_query::QueryFailover};
+
+use super::{
+    InstancePicker,
+    context::AnswerContext,
+    ede::info_code,
+    instance_records::ServiceLookup,
+    metadata::has_metadata_at_names,
+    negative::answer_nodata,
+    port_prefix::PortPrefix,
+    read_scope::ReadScope,
+    record_query::RecordQuery,
+    rendered_service::RenderedService,
+    response::{Answer, TruncationStyle},
+    selection::{InstanceCriteria, InstanceSelection, SelectionInputs, SelectionPurpose},
+};
+use crate::{
+    policy::TcPolicy,
+    wire::{rcode, rtype},
+};
+
+/// Maximum TTL in seconds of a service with a draining instance.
+const DRAINING_TTL: u32 = 1;
+
+/// A name that stands for instances.
+pub(super) trait InstanceName<'a> {
+    /// Selects its instances in the datacenter of `context`. `None` if data is missing or there is an error: `out` says which.
+    fn find<'q>(
+        &'q self,
+        context: &AnswerContext<'a>,
+        is_failover: bool,
+        query: &RecordQuery<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    ) -> Option<FoundService<'a, 'q>>;
+
+    /// The datacenters to try if the one in the name has no healthy instance.
+    fn failover<'q>(&'q self, named: &FoundService<'a, 'q>) -> Option<&'q QueryFailover>
+    where
+        'a: 'q;
+
+    /// Adds the records of the instances, or the denial.
+    fn add_records(
+        &self,
+        found: &FoundService<'a, '_>,
+        query: &RecordQuery<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    );
+}
+
+/// What one datacenter has for a name.
+pub(super) struct FoundService<'a, 'q> {
+    pub(super) context: AnswerContext<'a>,
+    /// The service's name in lower case.
+    pub(super) name: &'q str,
+    pub(super) criteria: InstanceCriteria<'q>,
+    /// `None` if the service does not exist, or the client may not read it.
+    pub(super) selected: Option<SelectedService<'a>>,
+}
+
+/// A service, and the selection of a name from it.
+pub(crate) struct SelectedService<'a> {
+    pub(crate) entry: &'a Arc<ServiceEntry>,
+    pub(crate) rendered: &'a RenderedService,
+    pub(crate) selection: Arc<InstanceSelection>,
+}
+
+/// A selection that a name asks for.
+#[derive(Clone, Copy)]
+pub(super) struct ServiceRequest<'q, 's> {
+    /// The service's name in lower case.
+    pub(super) name: &'q str,
+    pub(super) criteria: InstanceCriteria<'q>,
+    pub(super) read_scope: ReadScope<'s>,
+    pub(super) near: Option<NodeDistances<'s>>,
+    /// A failover looks for healthy instances only.
+    pub(super) may_fail_open: bool,
+}
+
+/// How instances are returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NamingStyle<'q> {
+    Addresses,
+    InstanceNames,
+    /// As the one instance that the query names.
+    OneInstance,
+    /// By their metadata records at a port prefix.
+    AtPrefix(PortPrefix<'q>),
+}
+
+impl<'q> ServiceRequest<'q, '_> {
+    /// Selects the instances for a query of type `qtype`. `None` if data is missing or there is an error: `out` says which.
+    pub(super) fn select<'a>(
+        self,
+        qtype: u16,
+        context: &AnswerContext<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    ) -> Option<FoundService<'a, 'q>> {
+        let Self { name, criteria, read_scope, near, may_fail_open } = self;
+        if !read_scope.is_decided(out) {
+            return None;
+        }
+        if !context.catalog.is_service_loaded(name) {
+            out.need_subscription(context, SubscriptionKey::Service(name.to_owned()));
+            return None;
+        }
+        let mut found = FoundService { context: *context, name, criteria, selected: None };
+        if let Err(failure) = found.context.note_age_of(|| SubscriptionKey::Service(name.to_owned())) {
+            out.failure = Some(failure);
+            return None;
+        }
+        let Some(entry) = context.catalog.service_entry(name).filter(|_| read_scope.may_read_service(name)) else {
+            return Some(found);
+        };
+        let Some(rendered) = RenderedService::of(entry, context.uses_wan_addresses()) else {
+            // Another type is in the entry's cache: a bug.
+            out.rcode = rcode::SERVFAIL;
+            return None;
+        };
+        let config = context.config;
+        let may_fail_open = may_fail_open && entry.passing().len() < entry.instances.len();
+        let is_one_instance = matches!(criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
+        let inputs = SelectionInputs {
+            criteria,
+            purpose: SelectionPurpose::of(qtype, &config.policy),
+            read_scope,
+            config,
+            fail_open: may_fail_open.then(|| context.catalog.fail_open_rule(name, context.now.into())).flatten(),
+            zone: config.preferred_zone(name).filter(|_| context.prefers_zone && !is_one_instance),
+            near,
+        };
+        let selection = picker.selections.select(name, rendered, &inputs);
+        found.selected = Some(SelectedService { entry, rendered, selection });
+        Some(found)
+    }
+}
+
+impl<'a> FoundService<'a, '_> {
+    pub(super) fn has_healthy_instances(&self) -> bool {
+        self.selected.as_ref().is_some_and(|selected| selected.selection.healthy > 0)
+    }
+
+    /// Whether there are instances to return, healthy or not.
+    pub(super) fn has_instances(&self) -> bool {
+        self.selected.as_ref().is_some_and(|selected| selected.selection.has_instances())
+    }
+
+    /// Whether the absence of instances is certain. If not, `out` needs the service from a server.
+    pub(super) fn proves_absence(&self, out: &mut Answer<'a>) -> bool {
+        let may_lack_instances = self.context.catalog.may_lack_instances(self.name);
+        if may_lack_instances {
+            out.need_subscription(&self.context, SubscriptionKey::Service(self.name.to_owned()));
+        }
+        !may_lack_instances
+    }
+
+    /// Starts to draw the instances for an answer with this TTL; `None` if there are none.
+    pub(super) fn start_draw<'v>(
+        &'v self,
+        ttl: u32,
+        query: &'v RecordQuery<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    ) -> Option<ServiceLookup<'a, 'v>> {
+        let SelectedService { entry, rendered, selection } = self.selected.as_ref()?;
+        out.service = Some(entry.name());
+        if !selection.has_instances() {
+            return None;
+        }
+        (out.truncation_style, out.has_instances) = (TruncationStyle::Service, true);
+        if let Some(open) = selection.rules.failing_open {
+            out.fails_open = true;
+            let message = format_args!(
+                "service {:?} fails open: {} of {} instances are healthy, fewer than {} %",
+                entry.name(),
+                open.healthy,
+                open.total,
+                open.below
+            );
+            out.set_ede(info_code::OTHER, message);
+        }
+        // All records of an RRset have the same TTL (RFC 2181 5.2).
+        let ttl = if rendered.draining { ttl.min(DRAINING_TTL) } else { ttl };
+        Some(ServiceLookup {
+            rendered_service: rendered,
+            selection,
+            drawable: picker.draw.start(selection, &mut picker.rng),
+            ttl: self.context.cap_ttl(ttl),
+            records_max: 0,
+            may_be_critical: selection.fails_open(),
+            port_name: None,
+            query,
+            context: &self.context,
+        })
+    }
+}
+
+impl<'a> ServiceLookup<'a, '_> {
+    /// Adds the records of the drawn instances, or NODATA.
+    pub(super) fn add_records(&self, naming: NamingStyle<'_>, picker: &mut InstancePicker, out: &mut Answer<'a>) {
+        let policy = &self.context.config.policy;
+        match (naming, self.query.qtype) {
+            (NamingStyle::InstanceNames, _) => self.add_instance_names(picker, out),
+            (NamingStyle::OneInstance, _) => self.answer_instance(picker, out),
+            (NamingStyle::AtPrefix(prefix), _) => self.answer_at_prefix(prefix, picker, out),
+            (NamingStyle::Addresses, rtype::A | rtype::AAAA | rtype::ANY) => self.add_addresses(picker, out),
+            (NamingStyle::Addresses, rtype::SRV) => self.add_srv(picker, out),
+            (NamingStyle::Addresses, rtype::TXT) if policy.is_rfc_mode() => self.add_txt(picker, out),
+            // Consul answers TXT with addresses.
+            (NamingStyle::Addresses, rtype::TXT) => self.add_addresses(picker, out),
+            (NamingStyle::Addresses, qtype) => {
+                if !(policy.is_rfc_mode() && has_metadata_at_names(qtype) && self.answer_from_metadata(picker, out)) {
+                    self.add_alias_only(picker, out);
+                }
+            }
+        }
+        let has_tc = out.is_incomplete && policy.truncation != TcPolicy::Never;
+        if out.answers.is_empty() && !has_tc && out.rcode == rcode::NOERROR {
+            if out.unresolved_names.is_empty() {
+                let name = out.service.unwrap_or_default();
+                out.set_ede(info_code::OTHER, format_args!("service {name:?}: no instance has a record of this type"));
+            }
+            answer_nodata(self.query, self.context, out);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Draws the instances of one answer from a selection, which it does not change. Each instance takes constant time.
+//!
+//! Within a tier each instance comes next with the probability of its weight among those left (RFC 2782). A point is chosen
+//! as if all instances had the highest weight of their class, and chosen again if it is beyond the true weight. That is less
+//! likely than not.
+
+use std::ops::Range;
+
+use rand::{RngExt as _, rngs::SmallRng};
+
+use super::{InstanceSelection, SelectedInstance, WeightClass, draw_weight};
+
+/// The order of one answer, as far as it is drawn.
+#[derive(Debug, Default)]
+pub(in crate::answer) struct InstanceDraw {
+    drawn: Vec<SelectedInstance>,
+    /// The tiers that follow the current one.
+    tiers: Range<usize>,
+    /// The classes of the current tier, with the positions that are left.
+    classes: Vec<WeightClass>,
+    /// The sum of `max_weight` over these positions.
+    weight_left: u64,
+    /// The instance at each position (Fisher-Yates). It is the position itself, except at those in `moved`.
+    positions: Vec<u32>,
+    moved: Vec<u32>,
+}
+
+impl InstanceDraw {
+    /// Starts an answer. Returns the number of instances that it can have.
+    pub(in crate::answer) fn start(&mut self, selection: &InstanceSelection, rng: &mut SmallRng) -> usize {
+        for position in self.moved.drain(..) {
+            if let Some(instance) = self.positions.get_mut(position as usize) {
+                *instance = position;
+            }
+        }
+        let missing = selection.instances.len().saturating_sub(self.positions.len());
+        self.positions.extend((u32::try_from(self.positions.len()).unwrap_or(u32::MAX)..).take(missing));
+        self.drawn.clear();
+        self.weight_left = 0;
+        let mut point = if selection.pools.len() > 1 { rng.random::<f64>() } else { 0.0 };
+        let chosen = selection.pools.iter().find(|pool| {
+            point -= pool.share;
+            point < 0.0
+        });
+        let pool = chosen.or(selection.pools.last());
+        self.tiers = pool.map_or(0..0, |pool| pool.tiers.clone());
+        pool.map_or(0, |pool| pool.len)
+    }
+
+    /// The instance at position `at` of the answer, if all before it were taken.
+    #[inline]
+    pub(in crate::answer) fn get(
+        &mut self,
+        at: usize,
+        selection: &InstanceSelection,
+        rng: &mut SmallRng,
+    ) -> Option<SelectedInstance> {
+        if let Some(instance) = self.drawn.get(at) {
+            return Some(*instance);
+        }
+        if self.weight_left == 0 {
+            self.start_tier(selection)?;
+        }
+        let instance = self.draw(selection, rng)?;
+        self.drawn.push(instance);
+        Some(instance)
+    }
+
+    fn start_tier(&mut self, selection: &InstanceSelection) -> Option<()> {
+        let tier = selection.tiers.get(self.tiers.next()?)?;
+        self.classes.clear();
+        self.classes.extend_from_slice(selection.classes.get(tier.clone())?);
+        self.weight_left = self.classes.iter().map(WeightClass::weight_bound).sum();
+        Some(())
+    }
+
+    fn draw(&mut self, selection: &InstanceSelection, rng: &mut SmallRng) -> Option<SelectedInstance> {
+        loop {
+            let class = match &mut *self.classes {
+                [only] => only,
+                classes => {
+                    let point = rng.random_range(0..self.weight_left);
+                    // Counted without a branch, which could not be predicted.
+                    let (_, before) = classes.iter().fold((0, 0), |(end, before), class| {
+                        let end = end + class.weight_bound();
+                        (end, before + usize::from(end <= point))
+                    });
+                    classes.get_mut(before)?
+                }
+            };
+            let position = rng.random_range(class.instances.clone());
+            let instance = *selection.instances.get(*self.positions.get(position as usize)? as usize)?;
+            if !class.is_even && rng.random_range(0..class.max_weight) >= draw_weight(instance.rank.weight) {
+                continue;
+            }
+            let first = *self.positions.get(class.instances.next()? as usize)?;
+            *self.positions.get_mut(position as usize)? = first;
+            self.moved.push(position);
+            self.weight_left -= class.max_weight;
+            return Some(instance);
+        }
+    }
+}
+
+impl WeightClass {
+    /// Its total weight, if all instances had the highest.
+    fn weight_bound(&self) -> u64 {
+        u64::from(self.instances.end - self.instances.start) * self.max_weight
+    }
+}

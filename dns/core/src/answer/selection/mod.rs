@@ -1,0 +1,282 @@
+//! Selects the instances that a name returns, once for each version of a service.
+//!
+//! ```text
+//!   chunks of the service ─► criteria ─► groups of equal instances ─► rules ─► selection ─► draw, for each query
+//!                               │                                      └ zones     │
+//!                               └── only for chunks that have changed              └── kept in `cache`
+//! ```
+//!
+//! A selection lists its instances in nested ranges. An answer comes from one *pool*, which is chosen at random. It has the
+//! *tiers* of that pool in their order, and the instances of a tier in random order by weight (RFC 2782). A tier consists of
+//! *weight classes*, so that drawing an instance takes constant time.
+
+mod cache;
+mod criteria;
+mod draw;
+mod rules;
+mod zones;
+
+use std::ops::Range;
+
+use usher_catalog::{NodeDistances, fail_open::FailOpenRule};
+
+use self::criteria::ChunkMatch;
+pub(super) use self::{cache::SelectionCache, criteria::InstanceCriteria, draw::InstanceDraw};
+pub(crate) use self::{
+    rules::{ExclusionReason, SelectionPurpose, SelectionRules},
+    zones::ZoneShares,
+};
+use super::{
+    read_scope::ReadScope,
+    rendered::{InstanceTraits, SrvRank},
+    rendered_service::{InstanceLocation, RenderedInstance, RenderedService, set_members},
+};
+use crate::{
+    answer_config::AnswerConfig,
+    locality::{LocalityId, ZoneProximity},
+};
+
+/// Everything that a selection depends on, besides the version of the service.
+#[derive(Clone, Copy)]
+pub(super) struct SelectionInputs<'q> {
+    pub(super) criteria: InstanceCriteria<'q>,
+    pub(super) purpose: SelectionPurpose,
+    pub(super) read_scope: ReadScope<'q>,
+    pub(super) config: &'q AnswerConfig,
+    pub(super) fail_open: Option<&'q FailOpenRule>,
+    /// The zone that is preferred.
+    pub(super) zone: Option<LocalityId>,
+    /// The distances by which instances are sorted.
+    pub(super) near: Option<NodeDistances<'q>>,
+}
+
+/// The instances that a name returns from one version of a service.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct InstanceSelection {
+    /// The number of instances that the name stands for, whatever their health.
+    pub(crate) registered: usize,
+    pub(crate) healthy: usize,
+    pub(crate) rules: SelectionRules,
+    /// For each chunk of the service.
+    matches: Vec<ChunkMatch>,
+    instances: Vec<SelectedInstance>,
+    classes: Vec<WeightClass>,
+    /// Ranges of `classes`.
+    tiers: Vec<Range<usize>>,
+    pools: Vec<InstancePool>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SelectedInstance {
+    pub(super) location: InstanceLocation,
+    pub(super) rank: SrvRank,
+}
+
+/// Instances of one tier whose weights differ by less than a factor of two.
+#[derive(Clone, Debug)]
+struct WeightClass {
+    instances: Range<u32>,
+    /// The highest [`draw_weight`].
+    max_weight: u64,
+    /// Whether all have the same chance.
+    is_even: bool,
+}
+
+#[derive(Clone, Debug)]
+struct InstancePool {
+    tiers: Range<usize>,
+    /// The share of the answers that come from it.
+    share: f64,
+    len: usize,
+}
+
+/// Instances of one chunk that are equal for a selection.
+#[derive(Clone, Copy, Debug)]
+struct InstanceGroup {
+    chunk: u32,
+    members: u64,
+    traits: InstanceTraits,
+    is_healthy: bool,
+}
+
+impl InstanceGroup {
+    fn len(&self) -> usize {
+        self.members.count_ones() as usize
+    }
+}
+
+/// A group with its place in the selection.
+#[derive(Clone, Copy, Debug)]
+struct PlacedGroup {
+    chunk: u32,
+    members: u64,
+    rank: SrvRank,
+    pool: Option<ZoneProximity>,
+    /// Priority, and distance as a sortable number.
+    tier: (u16, i64),
+    class: u32,
+}
+
+/// Buffers for computing selections.
+#[derive(Default)]
+struct SelectionBuffers {
+    former_matches: Vec<ChunkMatch>,
+    groups: Vec<InstanceGroup>,
+    placed: Vec<PlacedGroup>,
+    localities: Vec<LocalityId>,
+}
+
+/// A weight for drawing. A weight of 0 stands for a very small chance (RFC 2782).
+fn draw_weight(srv_weight: u16) -> u64 {
+    (u64::from(srv_weight) << 10).max(1)
+}
+
+impl InstanceSelection {
+    /// Whether the name has instances, even if none has a record of the query's type.
+    pub(crate) fn has_instances(&self) -> bool {
+        self.healthy > 0 || self.fails_open()
+    }
+
+    pub(crate) fn fails_open(&self) -> bool {
+        self.rules.failing_open.is_some()
+    }
+
+    /// Whether every answer has the same instances, and every order has the same chance.
+    pub(super) fn is_uniform(&self) -> bool {
+        matches!(&*self.classes, [only] if only.is_even)
+    }
+
+    /// Whether an instance is healthy; `None` if the name does not stand for it.
+    pub(crate) fn health_of(&self, instance: RenderedInstance<'_>) -> Option<bool> {
+        let (chunk, bit) = instance.location.chunk_and_bit();
+        self.matches.get(chunk).filter(|found| found.registered & bit != 0).map(|found| found.healthy & bit != 0)
+    }
+
+    /// Computes the selection. With `has_same_criteria` it keeps what it knows of the chunks that have not changed.
+    fn update(
+        &mut self,
+        service: &RenderedService,
+        inputs: &SelectionInputs<'_>,
+        has_same_criteria: bool,
+        buffers: &mut SelectionBuffers,
+    ) {
+        let SelectionBuffers { former_matches, groups, placed, localities } = buffers;
+        former_matches.clear();
+        if has_same_criteria {
+            former_matches.extend_from_slice(&self.matches);
+        }
+        self.matches.clear();
+        self.matches.extend(criteria::match_chunks(service, inputs, former_matches));
+        groups.clear();
+        add_groups(service, &self.matches, groups);
+        self.registered = groups.iter().map(InstanceGroup::len).sum();
+        self.healthy = groups.iter().filter(|group| group.is_healthy).map(InstanceGroup::len).sum();
+        self.rules = SelectionRules::new(groups, inputs, localities);
+        placed.clear();
+        for group in groups.iter() {
+            self.place(group, service, inputs, placed);
+        }
+        placed.sort_unstable_by_key(|group| (group.pool, group.tier, group.class, group.chunk));
+        self.list_instances(placed, inputs.config.policy.is_rfc_mode());
+    }
+
+    /// Adds the group, unless it is left out. Consul mode ignores priorities and weights, except that of the nearest.
+    fn place(
+        &self,
+        group: &InstanceGroup,
+        service: &RenderedService,
+        inputs: &SelectionInputs<'_>,
+        placed: &mut Vec<PlacedGroup>,
+    ) {
+        let Ok(rank) = self.rules.judge(&group.traits, group.is_healthy) else { return };
+        let is_rfc_mode = inputs.config.policy.is_rfc_mode();
+        let whole = PlacedGroup {
+            chunk: group.chunk,
+            members: group.members,
+            rank,
+            pool: self.rules.pool_of(&group.traits),
+            tier: (if is_rfc_mode { rank.priority } else { 0 }, 0),
+            class: if is_rfc_mode { rank.weight.leading_zeros() } else { 0 },
+        };
+        let Some(near) = inputs.near else { return placed.push(whole) };
+        for slot in set_members(group.members) {
+            let Some(rendered) = service.get(InstanceLocation::new(group.chunk, slot)) else { continue };
+            let distance = sortable(near.distance_to(&rendered.instance.node.name));
+            placed.push(PlacedGroup { members: 1 << slot, tier: (rank.priority, distance), ..whole });
+        }
+    }
+
+    /// Lists the instances of sorted groups.
+    fn list_instances(&mut self, placed: &[PlacedGroup], has_weights: bool) {
+        self.instances.clear();
+        self.classes.clear();
+        self.tiers.clear();
+        self.pools.clear();
+        for pool in placed.chunk_by(|one, next| one.pool == next.pool) {
+            let first_tier = self.tiers.len();
+            let first_instance = self.instances.len();
+            for tier in pool.chunk_by(|one, next| one.tier == next.tier) {
+                let first_class = self.classes.len();
+                for class in tier.chunk_by(|one, next| one.class == next.class) {
+                    self.add_class(class, has_weights);
+                }
+                self.tiers.push(first_class..self.classes.len());
+            }
+            let zones = self.rules.zones.as_ref().zip(pool.first().and_then(|group| group.pool));
+            self.pools.push(InstancePool {
+                tiers: first_tier..self.tiers.len(),
+                share: zones.map_or(1.0, |(zones, proximity)| zones.share(proximity)),
+                len: self.instances.len() - first_instance,
+            });
+        }
+    }
+
+    /// Adds the instances in the catalog's order, so that a seed draws the same ones on every server.
+    fn add_class(&mut self, groups: &[PlacedGroup], has_weights: bool) {
+        let start = self.instances.len();
+        for equal in groups.chunk_by(|one, next| (one.chunk, one.rank) == (next.chunk, next.rank)) {
+            let [PlacedGroup { chunk, rank, .. }, ..] = *equal else { continue };
+            let slots = set_members(equal.iter().fold(0, |members, group| members | group.members));
+            self.instances
+                .extend(slots.map(|slot| SelectedInstance { location: InstanceLocation::new(chunk, slot), rank }));
+        }
+        let has_one_rank = groups.array_windows().all(|[one, next]| one.rank == next.rank);
+        if let Some(added) = self.instances.get_mut(start..).filter(|_| !has_one_rank) {
+            added.sort_unstable_by_key(|instance| instance.location);
+        }
+        let max_weight = groups.iter().map(|group| group.rank.weight).max().unwrap_or_default();
+        let position = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
+        self.classes.push(WeightClass {
+            instances: position(start)..position(self.instances.len()),
+            max_weight: draw_weight(max_weight),
+            is_even: has_one_rank || !has_weights,
+        });
+    }
+
+    fn heap_bytes(&self) -> usize {
+        fn bytes<T>(list: &Vec<T>) -> usize {
+            list.capacity() * size_of::<T>()
+        }
+        let lists = bytes(&self.matches) + bytes(&self.instances) + bytes(&self.classes) + bytes(&self.tiers);
+        size_of::<Self>() + lists + bytes(&self.pools)
+    }
+}
+
+/// Adds the instances that match, as groups.
+fn add_groups(service: &RenderedService, matches: &[ChunkMatch], groups: &mut Vec<InstanceGroup>) {
+    for ((chunk, rendered), found) in (0..).zip(service.chunks()).zip(matches) {
+        for (traits, equal) in &rendered.groups {
+            for (members, is_healthy) in [(found.healthy, true), (found.registered & !found.healthy, false)] {
+                if members & equal != 0 {
+                    groups.push(InstanceGroup { chunk, members: members & equal, traits: *traits, is_healthy });
+                }
+            }
+        }
+    }
+}
+
+/// An integer with the order of [`f64::total_cmp`].
+fn sortable(number: f64) -> i64 {
+    let bits = number.to_bits().cast_signed();
+    if bits < 0 { bits ^ i64::MAX } else { bits }
+}

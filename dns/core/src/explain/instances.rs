@@ -1,0 +1,251 @@
+//! Puts a selection into words: why each instance of a service is returned, or not. The selection decides.
+
+use usher_catalog::{ServiceInstance, fail_open::FailingOpen, prepared_query::ServiceQuery};
+use usher_model::{
+    Check, HealthStatus,
+    api::{Explanation, InstanceExplanation},
+    discoverability::is_usable_address,
+    permission::{Permission, Resource},
+};
+
+use crate::{
+    answer::{
+        AnswerContext, DatacenterResult, RenderedInstance, SelectedService, SrvRank, instance_address, matches_label,
+        metadata::describe_errors,
+        missing_metadata,
+        read_scope::ReadScope,
+        selection::{ExclusionReason, InstanceSelection, ZoneShares},
+    },
+    locality::ZoneProximity,
+    query_target::InstanceFilter,
+    wire::rtype,
+};
+
+/// Maximum number of instances that are listed.
+const INSTANCES_MAX: usize = 1000;
+
+/// The conditions of a name.
+#[derive(Clone, Copy)]
+pub(super) enum NameConditions<'e> {
+    Filter(InstanceFilter<'e>),
+    Query(&'e ServiceQuery),
+}
+
+/// Explains a query for the instances of one service.
+pub(super) struct InstanceExplainer<'e> {
+    /// Lower case.
+    pub(super) service: &'e str,
+    pub(super) conditions: NameConditions<'e>,
+    pub(super) qtype: u16,
+    pub(super) read_scope: ReadScope<'e>,
+    pub(super) found: &'e DatacenterResult<'e>,
+}
+
+impl InstanceExplainer<'_> {
+    pub(super) fn explain(&self, explanation: &mut Explanation) {
+        let name = self.service;
+        let context = &self.found.context;
+        let steps = &mut explanation.steps;
+        if !context.catalog.is_service_loaded(name) {
+            return steps.push(format!("this agent has no copy of the service {name:?}, and no server sent one"));
+        }
+        steps.extend(describe_freshness(name, context));
+        let Some(entry) = context.catalog.service_entry(name) else {
+            return steps.push(format!("the catalog has no service {name:?}"));
+        };
+        let all = count(entry.instances.len(), "instance");
+        let holder = if context.catalog.has_only_own_instances(name) { "this host" } else { "the catalog" };
+        steps.push(format!("{holder} has {all} of it"));
+        let verdicts: Vec<_> = match &self.found.service {
+            Some(SelectedService { rendered, selection, .. }) => {
+                steps.extend(selection.rules.failing_open.map(|FailingOpen { healthy, total, below, .. }| {
+                    format!("it fails open: {healthy} of {total} are healthy, fewer than {below} %")
+                }));
+                steps.extend(selection.rules.zones.as_ref().map(|zones| describe_zones(zones, context)));
+                rendered.iter().map(|instance| self.verdict(instance, selection)).collect()
+            }
+            None => entry.instances.iter().map(|instance| Err(self.describe_mismatch(instance))).collect(),
+        };
+        let answerable = verdicts.iter().filter(|verdict| verdict.is_ok()).count();
+        let listed = entry.instances.iter().zip(verdicts).take(INSTANCES_MAX);
+        explanation.instances.extend(listed.map(|(instance, verdict)| explain_instance(instance, verdict)));
+        steps.push(format!("{answerable} of {all} may be answered"));
+        if entry.instances.len() > INSTANCES_MAX {
+            steps.push(format!("the first {INSTANCES_MAX} are shown"));
+        }
+        let limit = context.config.policy.a_record_limit;
+        if limit > 0 && limit < answerable && self.qtype != rtype::SRV {
+            for instance in explanation.instances.iter_mut().filter(|it| it.answerable) {
+                instance.why.push_str(&format!("; each answer has {limit} of {answerable} (a_record_limit)"));
+            }
+            steps.push(format!("each answer has {limit} of them (a_record_limit)"));
+        }
+    }
+
+    /// How an instance is returned, or the reason why it is not.
+    fn verdict(&self, rendered: RenderedInstance<'_>, selection: &InstanceSelection) -> Result<String, String> {
+        let instance = &*rendered.instance;
+        let is_healthy = selection.health_of(rendered).ok_or_else(|| self.describe_mismatch(instance))?;
+        let rank = selection.rules.judge(&rendered.traits, is_healthy).map_err(|exclusion| match exclusion {
+            ExclusionReason::Unhealthy => self.describe_failure(instance),
+            ExclusionReason::Draining => "draining: there are other healthy instances".to_owned(),
+            ExclusionReason::Priority => {
+                format!("priority {}: there are instances with a lower one", instance.service.srv_priority())
+            }
+            ExclusionReason::AddressFamily if self.qtype == rtype::AAAA => "it has no IPv6 address".to_owned(),
+            ExclusionReason::AddressFamily if self.qtype == rtype::A => "it has no IPv4 address".to_owned(),
+            ExclusionReason::AddressFamily => "it has no IP address".to_owned(),
+            ExclusionReason::Zone => {
+                format!("{}: nearer zones have enough healthy instances", describe_locality(instance))
+            }
+        })?;
+        let has_metadata_records = matches!(self.conditions, NameConditions::Filter(_)) && self.is_rfc_mode();
+        if let Some(key) = missing_metadata(instance, self.qtype).filter(|_| has_metadata_records) {
+            return Err(format!("its metadata has no valid {key:?}"));
+        }
+        let weight = describe_weight(instance, rank, is_healthy);
+        let pool = selection.rules.zones.as_ref().map(|zones| (zones, selection.rules.pool_of(&rendered.traits)));
+        Ok(match pool {
+            _ if !is_healthy => format!("fails open, {weight}; {}", self.describe_failure(instance)),
+            Some((zones, Some(pool))) => {
+                format!("{weight}; {}, in {} of the answers", describe_locality(instance), percent(zones.share(pool)))
+            }
+            Some((_, None)) => format!("{weight}; {}, priority {}", describe_locality(instance), rank.priority),
+            None => weight,
+        })
+    }
+
+    fn is_rfc_mode(&self) -> bool {
+        self.found.context.config.policy.is_rfc_mode()
+    }
+
+    /// The reason why the name does not stand for an instance.
+    fn describe_mismatch(&self, instance: &ServiceInstance) -> String {
+        let ServiceInstance { node, service, .. } = instance;
+        let permissions = [(Resource::Service, &service.name), (Resource::Node, &node.name)];
+        let denied = |(resource, name): (_, &String)| self.read_scope.explain_denial(&Permission::read(resource, name));
+        if let Some(denial) = permissions.into_iter().find_map(denied) {
+            return denial;
+        }
+        let address = instance_address(node, service);
+        if self.is_rfc_mode() && !is_usable_address(address) {
+            return format!("its address {address:?} is neither an IP address nor a host name");
+        }
+        let tags = &service.tags;
+        match self.conditions {
+            NameConditions::Query(query) if query.connect => {
+                "the query is for the service mesh, which is not supported".to_owned()
+            }
+            NameConditions::Query(_) => {
+                format!("its tags are {tags:?}, its metadata {:?}, its node's {:?}", service.meta, node.meta)
+            }
+            NameConditions::Filter(filter) => match (filter.label, filter.port_name) {
+                _ if !filter.tags.matches(tags.iter().map(String::as_str)) => format!("its tags are {tags:?}"),
+                (Some(label), _) if !matches_label(instance, label) => "it has another name".to_owned(),
+                (_, Some(port)) => format!("it has no port {port:?}"),
+                _ => "the query has failed".to_owned(),
+            },
+        }
+    }
+
+    /// The reason why the name takes an instance for unhealthy.
+    fn describe_failure(&self, instance: &ServiceInstance) -> String {
+        let checks = describe_checks(instance, &instance.status);
+        match self.conditions {
+            NameConditions::Query(query) => {
+                let only = if query.only_passing { "only passing instances are returned; " } else { "" };
+                format!("{only}{}: {checks}", instance.status.as_str())
+            }
+            NameConditions::Filter(_) if instance.status == HealthStatus::Critical => format!("critical: {checks}"),
+            NameConditions::Filter(_) => format!("only_passing is set, and not passing: {checks}"),
+        }
+    }
+}
+
+fn describe_weight(instance: &ServiceInstance, SrvRank { weight, .. }: SrvRank, is_healthy: bool) -> String {
+    let checks = describe_checks(instance, &instance.status);
+    match &instance.status {
+        _ if instance.service.draining => "draining: weight 0, TTL of at most 1 s".into(),
+        HealthStatus::Critical if is_healthy => format!("weight {weight}; an ignored check is critical: {checks}"),
+        HealthStatus::Warning if is_healthy => format!("warning, weight {weight}: {checks}"),
+        _ => format!("weight {weight}"),
+    }
+}
+
+fn describe_zones(zones: &ZoneShares, context: &AnswerContext<'_>) -> String {
+    let (weight, zone_count) = zones.local_health();
+    let [zone, region, elsewhere] = ZoneProximity::ALL.map(|proximity| percent(zones.share(proximity)));
+    format!(
+        "prefer_zone: this agent's zone {:?} has {} of the healthy weight in {}, so it gets {zone} of the traffic, the \
+         rest of its region {region}, and others {elsewhere}",
+        context.config.policy.zone,
+        percent(weight),
+        count(zone_count as usize, "zone"),
+    )
+}
+
+fn describe_locality(instance: &ServiceInstance) -> String {
+    match instance.service.locality.as_deref().map(|locality| (&*locality.region, &*locality.zone)) {
+        None | Some(("", "")) => "no zone".to_owned(),
+        Some(("", zone)) => format!("zone {zone:?}"),
+        Some((region, "")) => format!("region {region:?}"),
+        Some((region, zone)) => format!("zone {zone:?} of {region:?}"),
+    }
+}
+
+fn percent(share: f64) -> String {
+    format!("{:.0} %", 100.0 * share)
+}
+
+/// The reasons why the data of a service may not be the servers' current one.
+fn describe_freshness(service: &str, context: &AnswerContext<'_>) -> impl Iterator<Item = String> {
+    let catalog = context.catalog;
+    let age = context.stale_seconds.map(|seconds| format!("this agent's copy of the catalog is {seconds} s old"));
+    let notes = [
+        (catalog.has_only_own_instances(service), "instances on other hosts are not known"),
+        (
+            catalog.may_lack_instances(service) && !catalog.has_only_own_instances(service),
+            "instances may have changed since, so a query that matches none gets SERVFAIL",
+        ),
+        (catalog.is_overruled(service), "this agent's own checks and gossip overrule the copy"),
+        (catalog.is_held_back(), "most hosts are silent for the servers, which hold back and mark none of them"),
+    ];
+    age.into_iter().chain(notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()))
+}
+
+/// The checks with this status, and their output.
+fn describe_checks(instance: &ServiceInstance, status: &HealthStatus) -> String {
+    let describe = |check: &Check| {
+        let output = check.short_output();
+        let kind = if check.service_id.is_empty() { "node check" } else { "check" };
+        if output.is_empty() { format!("{kind} {:?}", check.id) } else { format!("{kind} {:?}: {output}", check.id) }
+    };
+    let matching = instance.checks.iter().filter(|check| check.status == *status);
+    matching.map(|check| describe(check)).collect::<Vec<_>>().join("; ")
+}
+
+fn service_address(instance: &ServiceInstance) -> &str {
+    if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
+}
+
+fn explain_instance(instance: &ServiceInstance, verdict: Result<String, String>) -> InstanceExplanation {
+    let answerable = verdict.is_ok();
+    let metadata_errors = describe_errors(&instance.service.meta).into_iter();
+    InstanceExplanation {
+        node: instance.node.name.clone(),
+        id: instance.service.id.clone(),
+        address: service_address(instance).to_owned(),
+        port: instance.service.port,
+        status: instance.status.as_str().to_owned(),
+        answerable,
+        why: [verdict.unwrap_or_else(|reason| reason)]
+            .into_iter()
+            .chain(metadata_errors)
+            .collect::<Vec<_>>()
+            .join("; "),
+    }
+}
+
+fn count(number: usize, noun: &str) -> String {
+    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
+}

@@ -1,0 +1,243 @@
+//! The instances that answers have: by weight, draining and zone, and as a service changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hickory_proto::{op::Message, rr::RData};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use usher_catalog::{
+    command::Command,
+    fail_open::{FailOpenChange, FailOpenRule},
+};
+use usher_dns_core::{
+    client::{DnsClient, DnsTransport},
+    instance_query::InstanceQuery,
+    policy::DnsPolicy,
+    responder::{Responder, ResponderOutcome},
+};
+use usher_model::{
+    Locality, Service,
+    permission::{AccessLevel, AclRule, Resource},
+};
+
+use crate::common::{DnsFixture, query, render, service, tagged, weighted};
+
+fn ask(responder: &mut Responder, fixture: &DnsFixture, query_text: &str) -> Message {
+    let (packet, transport) = query(query_text);
+    let mut reply = Vec::new();
+    let outcome = responder.respond(&packet, &DnsClient::by(transport), &fixture.context(), &mut reply);
+    assert_eq!(outcome, ResponderOutcome::Replied, "{query_text}");
+    Message::from_vec(&reply).unwrap()
+}
+
+fn values(fixture: &DnsFixture, query_text: &str) -> Vec<String> {
+    let mut values: Vec<_> = fixture.message(query_text).1.answers.iter().map(|it| it.data.to_string()).collect();
+    values.sort();
+    values
+}
+
+/// For each second byte of an IPv4 address, the percentage of answers that have such an address at `position`.
+fn percent_by_network(fixture: &DnsFixture, query_text: &str, position: usize) -> BTreeMap<u8, usize> {
+    let mut responder = Responder::new(1);
+    let mut counts = BTreeMap::<u8, usize>::new();
+    for _ in 0..4000 {
+        let RData::A(address) = ask(&mut responder, fixture, query_text).answers[position].data else { panic!() };
+        *counts.entry(address.octets()[1]).or_default() += 1;
+    }
+    counts.into_iter().map(|(network, count)| (network, (count + 20) / 40)).collect()
+}
+
+#[track_caller]
+fn assert_about(found: &BTreeMap<u8, usize>, expected: &[(u8, usize)]) {
+    let is_near = |((network, found), expected): ((&u8, &usize), &(u8, usize))| {
+        *network == expected.0 && found.abs_diff(expected.1) <= 2
+    };
+    assert!(found.len() == expected.len() && found.iter().zip(expected).all(is_near), "{found:?}, not {expected:?}");
+}
+
+/// An agent in the zone `a` of `eu`.
+fn zone_fixture(policy: DnsPolicy) -> DnsFixture {
+    DnsFixture::new(DnsPolicy { region: "eu".into(), zone: "a".into(), prefer_zone: vec!["w*".into()], ..policy })
+}
+
+fn located(service: Service, region: &str, zone: &str) -> Service {
+    let locality = Locality { region: region.into(), zone: zone.into(), ..Locality::default() };
+    Service { locality: locality.non_empty(), ..service }
+}
+
+/// Adds ten instances in 10.`network`.0.0/16, of which the first ones are healthy.
+fn add_zone(fixture: &mut DnsFixture, network: u8, (region, zone): (&str, &str), healthy: u8) {
+    for number in 0..10 {
+        let node = format!("n{network}-{number}");
+        let address = format!("10.{network}.0.{number}");
+        fixture.add(&node, &address, located(service("web", "", 80), region, zone));
+        fixture.check(&node, &address, "web", if number < healthy { "passing" } else { "critical" });
+    }
+}
+
+/// The priority and the total weight of the instances that a forward gets, by the second byte of their addresses.
+fn srv_ranks(fixture: &DnsFixture) -> BTreeMap<u8, (u16, u16)> {
+    let instances = InstanceQuery::new("web", &fixture.config).unwrap();
+    let list = instances.list(1, &DnsClient::internal(DnsTransport::Tcp), &fixture.context()).1.unwrap();
+    let mut ranks = BTreeMap::new();
+    for instance in list.instances {
+        let std::net::IpAddr::V4(address) = instance.addresses[0] else { panic!() };
+        let (priority, weight) = ranks.entry(address.octets()[1]).or_insert((instance.priority, 0));
+        assert_eq!(*priority, instance.priority);
+        *weight += instance.weight;
+    }
+    ranks
+}
+
+#[test]
+fn each_instance_comes_next_by_its_weight() {
+    // The weights 4 and 6 are in one class.
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    for (network, weight) in [(1, 4), (2, 6), (3, 10)] {
+        let address = format!("10.{network}.0.1");
+        fixture.add(&format!("n{network}"), &address, weighted(service("few", "", 80), weight, 1));
+        for number in 0..100 {
+            let address = format!("10.{network}.1.{number}");
+            fixture.add(&format!("m{number}-{network}"), &address, weighted(service("many", "", 80), weight, 1));
+        }
+    }
+    assert_about(&percent_by_network(&fixture, "few.service.consul A", 0), &[(1, 20), (2, 30), (3, 50)]);
+    assert_about(&percent_by_network(&fixture, "few.service.consul A", 1), &[(1, 29), (2, 38), (3, 34)]);
+    assert_about(&percent_by_network(&fixture, "many.service.consul A", 2), &[(1, 20), (2, 30), (3, 50)]);
+    assert_eq!(BTreeSet::from_iter(values(&fixture, "many.service.consul A tcp")).len(), 300);
+}
+
+#[test]
+fn a_draining_instance_has_no_address_while_another_one_is_healthy() {
+    for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
+        let mut fixture = DnsFixture::new(policy);
+        fixture.add("old", "10.0.0.1", Service { draining: true, ..service("web", "", 80) });
+        fixture.add("new", "10.0.0.2", Service { priority: Some(2), ..service("web", "", 80) });
+        fixture.add_prepared_query("web", "web", |_| ());
+        for name in ["web.service.consul", "web.query.consul"] {
+            assert_eq!(values(&fixture, &format!("{name} A")), ["10.0.0.2"]);
+            let listed = values(&fixture, &format!("{name} SRV"));
+            assert_eq!(listed, ["1 0 80 old.node.dc1.consul.", "2 1 80 new.node.dc1.consul."]);
+        }
+        fixture.check("new", "10.0.0.2", "web", "critical");
+        assert_eq!(values(&fixture, "web.service.consul A"), ["10.0.0.1"]);
+    }
+}
+
+#[test]
+fn answers_spill_over_to_the_region_and_then_to_all() {
+    for (healthy, expected) in [
+        ([10, 10, 10], &[(1, 100)][..]),
+        ([7, 10, 10], &[(1, 100)]),
+        ([5, 10, 10], &[(1, 86), (2, 14)]),
+        ([1, 10, 10], &[(1, 20), (2, 80)]),
+        ([0, 10, 10], &[(2, 100)]),
+        ([0, 1, 10], &[(2, 26), (3, 74)]),
+        ([1, 0, 10], &[(1, 39), (3, 61)]),
+        ([0, 0, 1], &[(3, 100)]),
+    ] {
+        let mut fixture = zone_fixture(DnsPolicy::default());
+        for ((network, place), healthy) in (1..).zip([("eu", "a"), ("eu", "b"), ("us", "a")]).zip(healthy) {
+            add_zone(&mut fixture, network, place, healthy);
+        }
+        fixture.add_prepared_query("any", "web", |_| ());
+        assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), expected);
+        assert_about(&percent_by_network(&fixture, "any.query.consul A", 0), expected);
+
+        // A client that follows the SRV records gets the same shares.
+        let ranks = srv_ranks(&fixture);
+        assert_eq!(ranks.len(), healthy.iter().filter(|healthy| **healthy > 0).count());
+        let first = ranks.iter().filter(|(_, (priority, _))| *priority == 1);
+        let total: usize = first.clone().map(|(_, (_, weight))| usize::from(*weight)).sum();
+        assert_about(
+            &first.map(|(network, (_, weight))| (*network, usize::from(*weight) * 100 / total)).collect(),
+            expected,
+        );
+    }
+}
+
+#[test]
+fn zones_are_preferred_within_the_best_priority() {
+    let mut fixture = zone_fixture(DnsPolicy::default());
+    add_zone(&mut fixture, 2, ("eu", "b"), 10);
+    add_zone(&mut fixture, 3, ("us", "a"), 10);
+    fixture.add("standby", "10.4.0.1", located(Service { priority: Some(2), ..service("web", "", 80) }, "eu", "a"));
+    assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), &[(2, 100)]);
+    add_zone(&mut fixture, 1, ("eu", "a"), 10);
+    assert_eq!(srv_ranks(&fixture), BTreeMap::from([(1, (1, 10)), (2, (2, 10)), (3, (3, 10)), (4, (4, 1))]));
+}
+
+#[test]
+fn a_preference_never_empties_an_answer() {
+    for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
+        let mut fixture = zone_fixture(policy);
+        fixture.add("near", "10.1.0.1", located(service("web", "", 80), "eu", "a"));
+        fixture.add("far", "2001:db8::2", located(tagged(service("web", "", 80), &["far"]), "eu", "b"));
+        fixture.add("unknown", "10.3.0.1", tagged(service("web", "", 80), &["old"]));
+        assert_eq!(values(&fixture, "web.service.consul A"), ["10.1.0.1"]);
+        assert_eq!(values(&fixture, "web.service.consul AAAA"), ["2001:db8::2"]);
+        assert_eq!(values(&fixture, "old.web.service.consul A"), ["10.3.0.1"]);
+    }
+}
+
+#[test]
+fn no_zone_is_preferred_while_a_name_fails_open() {
+    let mut fixture = zone_fixture(DnsPolicy::default());
+    add_zone(&mut fixture, 1, ("eu", "a"), 1);
+    add_zone(&mut fixture, 2, ("eu", "b"), 1);
+    assert_eq!(values(&fixture, "web.service.consul A tcp"), ["10.1.0.0"]);
+    fixture.apply(Command::FailOpen(FailOpenChange::Set(FailOpenRule {
+        pattern: "web".into(),
+        below: 50,
+        until: None,
+    })));
+    assert_eq!(values(&fixture, "web.service.consul A tcp").len(), 20);
+}
+
+/// The service has several chunks. A new responder has no selection that could be out of date.
+#[test]
+fn cached_selections_follow_every_change() {
+    const QUERIES: [&str; 6] = [
+        "web.service.consul A tcp",
+        "web.service.consul SRV tcp",
+        "blue.web.service.consul A tcp",
+        "blue.query.consul A tcp",
+        "blue.query.consul SRV tcp",
+        "nearest.query.consul A tcp",
+    ];
+    let mut random = StdRng::seed_from_u64(7);
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    let mut responder = Responder::new(1);
+    fixture.add_prepared_query("blue", "web", |query| query.service.tags = vec!["blue".into()]);
+    fixture.add_prepared_query("nearest", "web", |query| (query.service.near, query.service.limit) = ("n1".into(), 1));
+    fixture.add("close", "10.9.0.1", service("web", "", 80));
+    fixture.add("distant", "10.9.0.2", service("web", "", 80));
+    fixture.set_distances(&[("n1", 0.0), ("close", 1.0), ("distant", 2.0)]);
+    for step in 0..400 {
+        let number = if step < 250 { step } else { random.random_range(0..250) };
+        let node = format!("host{number}");
+        let address = format!("10.0.0.{number}");
+        match if step < 250 { 0 } else { random.random_range(0..8) } {
+            0 | 1 => {
+                let web = tagged(service("web", "", 80), &[["blue", "green"][random.random_range(0..2)]]);
+                let web =
+                    Service { draining: random.random_bool(0.1), priority: Some(random.random_range(1..=2)), ..web };
+                fixture.add(&node, &address, weighted(web, random.random_range(1..10), 1));
+            }
+            2 | 3 => fixture.check(&node, &address, "", ["passing", "warning", "critical"][random.random_range(0..3)]),
+            4 => fixture.remove(&node),
+            5 => fixture.restrict_to(&[AclRule::exact(Resource::Node, &node, AccessLevel::Deny)]),
+            6 => fixture.set_distances(&[("close", random.random_range(0.0..4.0))]),
+            _ => {
+                let rule = FailOpenRule { pattern: "web".into(), below: random.random_range(90..=100), until: None };
+                fixture.apply(Command::FailOpen(FailOpenChange::Set(rule)));
+            }
+        }
+        for query_text in QUERIES.iter().filter(|_| step >= 250) {
+            assert_eq!(
+                render(&ask(&mut responder, &fixture, query_text)),
+                fixture.ask(query_text),
+                "{step}: {query_text}"
+            );
+        }
+    }
+}
