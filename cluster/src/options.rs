@@ -68,6 +68,9 @@ pub struct Options {
     /// Port of gossip between datacenters (UDP, TCP); `None` if disabled.
     pub serf_wan_port: Option<u16>,
     pub node_meta: BTreeMap<String, String>,
+    /// The region and the availability zone that instances inherit; empty if they are not set.
+    pub region: String,
+    pub zone: String,
     /// Additional addresses from the configuration; `lan`, `wan` and their `_ipv4`/`_ipv6` forms are added.
     pub tagged_addresses: BTreeMap<String, String>,
     pub raft: RaftTuning,
@@ -142,6 +145,8 @@ impl Default for Options {
             serf_lan_port: 8301,
             serf_wan_port: Some(8302),
             node_meta: BTreeMap::new(),
+            region: String::new(),
+            zone: String::new(),
             tagged_addresses: BTreeMap::new(),
             raft: RaftTuning::default(),
             rpc_hold: Duration::from_secs(7),

@@ -141,6 +141,8 @@ fn agent_options(
         serf_lan_port: settings.ports.serf_lan,
         serf_wan_port: enabled_port(settings.ports.serf_wan),
         node_meta: settings.node_meta.clone(),
+        region: settings.locality.region.clone(),
+        zone: settings.locality.zone.clone(),
         health: health::complete(parsed.health.clone(), settings)?,
         enable_local_script_checks: allow_local_scripts,
         enable_remote_script_checks: allow_remote_scripts,

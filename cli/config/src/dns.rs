@@ -61,6 +61,9 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
         compat,
         node_name: settings.node_name.clone(),
         datacenter: settings.datacenter.clone(),
+        region: settings.locality.region.clone(),
+        zone: settings.locality.zone.clone(),
+        prefer_zone: dns.prefer_zone.clone(),
         domain: zone(&settings.domain),
         alt_domain: zone(&settings.alt_domain),
         truncation: match dns.enable_truncate {
@@ -113,6 +116,9 @@ pub(crate) fn warn_of_conflicts(settings: &Settings, warnings: &mut Vec<Warning>
         let words = "transferred zones are not signed, so resolvers that validate reject the answers of secondary \
                      servers: set dns_config.dnssec.sign_transfers";
         warnings.push(Warning(format!("dns_config.transfers with dnssec: {words}")));
+    }
+    if !dns.prefer_zone.is_empty() && settings.locality.zone.is_empty() {
+        warnings.push(Warning("dns_config.prefer_zone has no effect: set locality.zone".into()));
     }
     if dns.dnssec.sign_transfers && dns.transfers.is_empty() {
         let words = "dns_config.dnssec.sign_transfers has no effect: dns_config.transfers has no zone";

@@ -235,13 +235,13 @@ impl LocalRegistry {
         tasks: &usher_platform::tasks::Tasks,
         stop: CancellationToken,
     ) -> Result<Arc<Self>, DataDirError> {
-        let node_name = options.node.name.clone();
+        let node = options.node.clone();
         let keep_api = options.data_dir.is_some();
         let (store, records) = match options.data_dir {
-            None => (None, RegistrationTable::new(&node_name)),
+            None => (None, RegistrationTable::new(&node)),
             Some(path) => {
                 let directory = path.clone();
-                let loaded = usher_platform::blocking::run(move || load(&path, &node_name, options.scripts)).await;
+                let loaded = usher_platform::blocking::run(move || load(&path, &node, options.scripts)).await;
                 let (store, records) = loaded.map_err(|error| data_dir_error(&directory, error.to_string()))??;
                 (Some(store), records)
             }
@@ -519,7 +519,7 @@ pub fn write_initial_registrations(
 
 fn load(
     data_dir: &std::path::Path,
-    node: &str,
+    node: &OwnNode,
     scripts: ScriptPolicy,
 ) -> Result<(RegistrationStore, RegistrationTable), DataDirError> {
     let store = RegistrationStore::open(data_dir)?;

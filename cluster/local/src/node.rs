@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use usher_catalog::command::Registration;
-use usher_model::Node;
+use usher_model::{Node, Service};
 
 /// Metadata key of the network segment. Every agent sets it on its own node, always to the only segment there is, and
 /// no other node has it.
@@ -18,12 +18,30 @@ pub struct OwnNode {
     pub datacenter: String,
     pub tagged_addresses: BTreeMap<String, String>,
     pub meta: BTreeMap<String, String>,
+    /// The place of its instances. The catalog has it with these, not with the node.
+    pub region: String,
+    pub zone: String,
 }
 
 impl OwnNode {
+    #[cfg(test)]
+    pub(crate) fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), ..Self::default() }
+    }
+
     /// Replaces the metadata that the user sets.
     pub fn set_meta(&mut self, meta: BTreeMap<String, String>) {
         self.meta = with_segment(meta);
+    }
+
+    /// Gives an instance the region and the zone of this node, unless it has its own.
+    pub(crate) fn locate(&self, service: &mut Service) {
+        let mut locality = service.locality.take().unwrap_or_default();
+        if locality.region.is_empty() && locality.zone.is_empty() {
+            locality.region.clone_from(&self.region);
+            locality.zone.clone_from(&self.zone);
+        }
+        service.locality = locality.non_empty();
     }
 
     /// Registration of this node without services or checks.
@@ -41,7 +59,7 @@ impl OwnNode {
 
     /// The node without indexes.
     pub(crate) fn to_node(&self) -> Node {
-        let Self { name, id, address, datacenter, tagged_addresses, meta } = self.clone();
+        let Self { name, id, address, datacenter, tagged_addresses, meta, .. } = self.clone();
         Node { id, name, address, datacenter, tagged_addresses, meta, create_index: 0, modify_index: 0 }
     }
 

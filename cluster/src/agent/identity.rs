@@ -25,6 +25,8 @@ pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {
         datacenter: options.datacenter.clone(),
         tagged_addresses,
         meta: with_segment(options.node_meta.clone()),
+        region: options.region.clone(),
+        zone: options.zone.clone(),
     }
 }
 

@@ -30,3 +30,5 @@ mod zone_files;
 mod zone_judge;
 #[cfg(target_os = "linux")]
 mod zone_transfers;
+#[cfg(target_os = "linux")]
+mod zones;

@@ -148,6 +148,7 @@ settings! {
     acl: Acl {}
     primary_datacenter: String { help: "Datacenter where ACL policies, roles and tokens are written." }
     performance: Performance {}
+    locality: AgentLocality {}
     raft_snapshot_threshold: u64 => AgentOptions.raft.snapshot_threshold { min: Some(1),
         debug: "RaftSnapshotThreshold",
         help: "Number of log entries between Raft snapshots." }
@@ -336,6 +337,13 @@ settings! {
 }
 
 settings! {
+    /// The place of the agent.
+    pub(crate) struct AgentLocality {}
+    region: String { help: "Region of this agent. Its instances inherit region and zone, unless they have their own." }
+    zone: String { help: "[Availability zone](zones.md) of this agent." }
+}
+
+settings! {
     /// Settings of DNS.
     pub(crate) struct DnsConfig { ineffective: unsupported::DNS_CONFIG }
     compat: String { default: "rfc", reload: Now, debug: "DNSCompat",
@@ -347,6 +355,8 @@ settings! {
         help: "TTL of records of services, by name. `web*` and `*` are patterns, and the most specific one applies." }
     failover: BTreeMap<String, Vec<String>> => DnsPolicy.failover { reload: Now, debug: "DNSFailover",
         help: "Datacenters that answer for a service [without instances here](datacenters.md#failover), by its name. `web*` and `*` are patterns, and the most specific one applies." }
+    prefer_zone: Vec<String> { reload: Now, debug: "DNSPreferZone",
+        help: "Services whose answers [prefer this agent's zone](zones.md), by name. `web*` and `*` are patterns." }
     max_stale: DurationNs => DnsPolicy.max_stale { reload: Now, debug: "DNSMaxStale",
         help: "Maximum age of the data in answers while there is no leader or server, or another datacenter is not reachable." }
     soa: Soa {}

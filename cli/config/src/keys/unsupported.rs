@@ -81,7 +81,6 @@ pub(super) const AGENT: &[SettingKey] = &[
     mesh("enable_central_service_config", ValueType::Bool),
     mesh("experiments", ValueType::StringList),
     enterprise("license_path", ValueType::String),
-    not_built("locality", ValueType::Object(&LOCALITY)),
     not_built("log_sublevels", ValueType::StringMap),
     SettingKey {
         flags: &["non-voting-server", "read-replica"],
@@ -252,9 +251,6 @@ pub(super) const LIMITS: &[SettingKey] = &[
     not_built("rpc_max_conns_per_client", ValueType::Int),
     not_built("rpc_rate", ValueType::Float),
 ];
-
-static LOCALITY: KeyTable =
-    table("locality", &[ignored("region", ValueType::String), ignored("zone", ValueType::String)]);
 
 static PEERING: KeyTable =
     table("peering", &[ignored("enabled", ValueType::Bool), ignored("test_allow_peer_registrations", ValueType::Bool)]);

@@ -48,6 +48,7 @@ const OURS: &[&str] = &[
     "dns_config.udp_backend",
     "dns_config.key_file",
     "dns_config.keys",
+    "dns_config.prefer_zone",
     "dns_config.notify",
     "dns_config.transfers",
     "dns_config.log_queries",

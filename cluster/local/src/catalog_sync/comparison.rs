@@ -235,7 +235,7 @@ mod tests {
     }
 
     fn records(services: Vec<ServiceDefinition>, node_checks: &[&str]) -> RegistrationTable {
-        let mut records = RegistrationTable::new("n1");
+        let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
         for definition in services {
             let definition = Box::new(definition);
             let operation = RegistrationOperation::RegisterService {

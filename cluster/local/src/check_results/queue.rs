@@ -121,7 +121,7 @@ mod tests {
     use crate::{RegistrationSource, registrations::RegistrationOperation};
 
     fn table() -> (Arc<ArcSwap<RegistrationTable>>, Arc<CheckSpec>) {
-        let mut records = RegistrationTable::new("n1");
+        let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
         let spec = CheckSpec {
             id: "c".to_owned(),
             name: "c".to_owned(),

@@ -173,7 +173,7 @@ mod tests {
     }
 
     fn table(services: &[(&str, &[CheckSpec])], node: &[CheckSpec]) -> RegistrationTable {
-        let mut table = RegistrationTable::new("n1");
+        let mut table = RegistrationTable::new(&crate::OwnNode::named("n1"));
         for (id, checks) in services {
             let definition = ServiceDefinition {
                 id: (*id).to_owned(),

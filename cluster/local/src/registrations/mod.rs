@@ -25,6 +25,7 @@ pub(crate) use self::{
 use super::{
     LocalError, LocalState, RegistrationSource,
     from_definition::{self, fold_id},
+    node::OwnNode,
     validate::{self, ScriptPolicy},
 };
 
@@ -147,7 +148,8 @@ struct LocalCheck {
 /// All registrations of an agent.
 #[derive(Clone, Debug)]
 pub struct RegistrationTable {
-    node: Arc<str>,
+    /// The node at the start. Its name and place never change.
+    node: Arc<OwnNode>,
     services: OrdMap<String, LocalService>,
     checks: OrdMap<String, LocalCheck>,
     /// Definitions of `checks`. Separate, so that the runner sees at once that a result changed none.
@@ -170,9 +172,9 @@ struct OrphanedCheck {
 
 impl RegistrationTable {
     /// Empty table for the node `node`.
-    pub(crate) fn new(node: &str) -> Self {
+    pub(crate) fn new(node: &OwnNode) -> Self {
         Self {
-            node: Arc::from(node),
+            node: Arc::new(node.clone()),
             services: OrdMap::new(),
             checks: OrdMap::new(),
             specs: OrdMap::new(),
@@ -186,7 +188,7 @@ impl RegistrationTable {
     /// Restores saved registrations. Checks with commands that are not allowed any more do not run: they are critical,
     /// and their output says why. Checks of unknown services wait for configuration files to declare these.
     pub(crate) fn restore(
-        node: &str,
+        node: &OwnNode,
         services: Vec<StoredService>,
         checks: Vec<StoredCheck>,
         scripts: ScriptPolicy,
@@ -377,6 +379,7 @@ impl RegistrationTable {
         effect: &mut OperationEffect,
     ) -> String {
         let mut service = from_definition::service(definition);
+        self.node.locate(&mut service);
         let key = fold_id(&service.id);
         let old = self.services.get(&key).cloned();
         let declared_tags = service.enable_tag_override.then(|| service.tags.clone());
@@ -444,7 +447,7 @@ impl RegistrationTable {
         let prior = result.or(old.as_ref().map(|old| old.check.as_ref()));
         let shared_tags = self.checks_of(&service_key).next().map(|other| other.service_tags.clone());
         let service_tags = shared_tags.or_else(|| Some(service.as_ref()?.tags.as_slice().into())).unwrap_or_default();
-        let check = from_definition::check(&self.node, &spec, kind, service.as_deref(), prior);
+        let check = from_definition::check(&self.node.name, &spec, kind, service.as_deref(), prior);
         let check = Arc::new(Check { service_tags, ..check });
         effect.targets.push(target_of(&check));
         if old.as_ref().is_some_and(|old| old.source == source && Arc::ptr_eq(&old.spec, &spec) && *old.check == *check)

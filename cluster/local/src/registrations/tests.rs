@@ -52,7 +52,7 @@ fn deregister(id: &str) -> RegistrationOperation {
 }
 
 fn after(operations: Vec<RegistrationOperation>) -> RegistrationTable {
-    let mut records = RegistrationTable::new("n1");
+    let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
     for operation in operations {
         records.apply(operation).unwrap();
     }
@@ -105,7 +105,7 @@ fn registrations_are_visible_by_service() {
 
 #[test]
 fn only_what_the_api_registered_is_kept_and_only_when_it_differs() {
-    let mut records = RegistrationTable::new("n1");
+    let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
     let mut files_of = |operation| files(&records.apply(operation).unwrap());
     let none: [&str; 0] = [];
     assert_eq!(files_of(config(service("c", "web", &["cx"]))), none);
@@ -121,7 +121,7 @@ fn only_what_the_api_registered_is_kept_and_only_when_it_differs() {
 
 #[test]
 fn every_change_names_what_the_catalog_must_follow() {
-    let mut records = RegistrationTable::new("n1");
+    let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
     let mut targets_of = |operation| records.apply(operation).unwrap().targets;
     assert_eq!(targets_of(api(service("A", "web", &["x"]), false)), [SyncTarget::Service("a".to_owned())]);
     assert_eq!(targets_of(alone(check("N", ""))), [SyncTarget::Check("n".to_owned())]);
@@ -236,7 +236,8 @@ fn saved_registrations_are_restored_and_orphans_dropped_at_the_reload() {
     let of_file = ["extra", "both", "_service_maintenance:filed"].map(|id| stored(check(id, "filed")));
     let mut checks = vec![stored(check("x", "a")), stored(check("n", "")), stored(check("O", "gone"))];
     checks.extend(of_file);
-    let mut records = RegistrationTable::restore("n1", services, checks, ScriptPolicy::default());
+    let mut records =
+        RegistrationTable::restore(&crate::OwnNode::named("n1"), services, checks, ScriptPolicy::default());
     assert_eq!(shown(&records), ["a:x", ":n"]);
     let effect = records.apply(reload(vec![service("filed", "web", &["own", "both"])], vec![], true)).unwrap();
     assert_eq!(files(&effect), ["-check o", "-check both"]);
@@ -256,7 +257,7 @@ fn programs_that_may_no_longer_be_run_are_not() {
         let stored = StoredCheck { spec: spec.clone(), status: HealthStatus::Passing, output: String::new() };
         let services = vec![StoredService { definition: service("a", "web", &[]) }];
         let scripts = ScriptPolicy { from_config: true, from_api };
-        RegistrationTable::restore("n1", services, vec![stored], scripts)
+        RegistrationTable::restore(&crate::OwnNode::named("n1"), services, vec![stored], scripts)
     };
     assert!(restored(true).specs().contains_key("x"));
     let records = restored(false);
@@ -299,7 +300,12 @@ fn maintenance_goes_with_its_service_and_is_restored() {
     let mut records = after(vec![api(service("a", "web", &[]), false), maintain(Some("a"), true, "")]);
     let effect = records.apply(maintain(None, true, "")).unwrap();
     let Some(FileChange::WriteCheck(_, stored)) = effect.files.first() else { panic!("{effect:?}") };
-    let restored = RegistrationTable::restore("n1", vec![], vec![(**stored).clone()], ScriptPolicy::default());
+    let restored = RegistrationTable::restore(
+        &crate::OwnNode::named("n1"),
+        vec![],
+        vec![(**stored).clone()],
+        ScriptPolicy::default(),
+    );
     for records in [&records, &restored] {
         let check = records.state().checks.get("_node_maintenance").unwrap();
         assert_eq!((check.name.as_str(), check.kind.as_str()), ("Node Maintenance Mode", "maintenance"));

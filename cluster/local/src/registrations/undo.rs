@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn undo_restores_the_previous_state() {
-        let mut records = RegistrationTable::new("n");
+        let mut records = RegistrationTable::new(&crate::OwnNode::named("n"));
         register(&mut records, 1, &["a", "B"], false);
         records
             .apply(RegistrationOperation::AdoptTags { id: "web".to_owned(), tags: vec!["theirs".to_owned()] })
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn undo_removes_new_registrations() {
-        let mut records = RegistrationTable::new("n");
+        let mut records = RegistrationTable::new(&crate::OwnNode::named("n"));
         let before = register(&mut records, 1, &["a"], false);
         records.apply(RegistrationOperation::Undo(Box::new(before))).unwrap();
         assert!(records.state().services.is_empty() && records.state().checks.is_empty());
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn newer_results_survive_an_undo() {
-        let mut records = RegistrationTable::new("n");
+        let mut records = RegistrationTable::new(&crate::OwnNode::named("n"));
         register(&mut records, 1, &["a"], false);
         let before = register(&mut records, 2, &["a"], false);
         let spec = records.specs().get("a").unwrap().clone();

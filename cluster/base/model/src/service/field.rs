@@ -206,8 +206,8 @@ const WEIGHTS: &KeyTable = &object(
 const LOCALITY: &KeyTable = &object(
     "Locality",
     &[
-        used("region", ValueType::String, "Region of the instance. It is returned to clients, but not used here."),
-        used("zone", ValueType::String, "Zone of the instance. It is returned to clients, but not used here."),
+        used("region", ValueType::String, "Region of the instance. Without region and zone it has those of its agent."),
+        used("zone", ValueType::String, "[Availability zone](zones.md) of the instance."),
     ],
 );
 
