@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, authz::AclResolver};
 use usher_gossip::membership::MemberList;
 use usher_net::transport::AgentTransport;
-use usher_platform::{conditions::Conditions, tasks::Tasks};
+use usher_platform::{conditions::ConditionRegistry, tasks::Tasks};
 
 use crate::{
     datacenter::{KnownServers, Router},
@@ -29,7 +29,7 @@ pub(crate) struct NodeContext {
     pub(crate) members: watch::Receiver<Arc<MemberList>>,
     pub(crate) servers: KnownServers,
     pub(crate) router: Router,
-    pub(crate) conditions: Conditions,
+    pub(crate) conditions: ConditionRegistry,
     /// The first fatal error outside of Raft.
     pub(crate) failure: watch::Sender<Option<String>>,
     /// Why this agent cannot get or use the secrets that it needs; empty if it can.
@@ -69,7 +69,7 @@ impl NodeContext {
             members,
             servers,
             router,
-            conditions: Conditions::default(),
+            conditions: ConditionRegistry::default(),
             failure,
             secrets_problem: Arc::default(),
             secrets_changed: watch::Sender::default(),

@@ -24,7 +24,7 @@ use usher_net::tls::{
     certificate::{CertificateFiles, ReloadableCertificate},
 };
 use usher_platform::{
-    conditions::{ConditionKind, Conditions},
+    conditions::{ConditionKind, ConditionRegistry},
     tasks,
 };
 
@@ -144,7 +144,7 @@ impl AgentCertificates {
     }
 
     /// Reloads changed files and reports expiry until `stop`.
-    pub(crate) fn watch_files(&self, conditions: Conditions, stop: CancellationToken) {
+    pub(crate) fn watch_files(&self, conditions: ConditionRegistry, stop: CancellationToken) {
         let uses = Arc::clone(&self.uses);
         tasks::spawn(async move {
             let mut ticks = tokio::time::interval(POLL_INTERVAL);

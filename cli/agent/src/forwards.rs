@@ -16,7 +16,7 @@ use usher_forward::{
     InstanceSet, InstanceStatus, ListenAddress, UnlistedState,
 };
 use usher_model::api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance, UnlistedReason};
-use usher_platform::conditions::{ConditionKind, Conditions};
+use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use usher_platform::tasks;
 
 use super::{
@@ -88,7 +88,7 @@ impl AgentForwards {
         config: &Config,
         OpenedSockets { opened, blocked }: OpenedSockets,
         dns: Option<&DnsHandle>,
-        conditions: &Conditions,
+        conditions: &ConditionRegistry,
     ) -> io::Result<()> {
         let with_listeners = |forward: &ForwardSpec| {
             let listeners = opened.get(&forward.listen).map(ForwardSockets::listeners).transpose()?;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 use usher_config::{AgentFlags, Config};
 use usher_platform::{
-    conditions::{ConditionKind, Conditions},
+    conditions::{ConditionKind, ConditionRegistry},
     net::interfaces,
 };
 
@@ -53,7 +53,7 @@ pub(crate) fn wait_for_address(flags: &AgentFlags, mut config: Config) -> Result
 pub(crate) fn watch(
     flags: AgentFlags,
     config: &Config,
-    conditions: Conditions,
+    conditions: ConditionRegistry,
 ) -> impl Future<Output = IpAddr> + use<> {
     let in_use = [config.agent.advertise, config.agent.bind];
     // Behind NAT the advertised address was never the host's.

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use usher_dns::serve::DnsHandle;
-use usher_platform::conditions::{ConditionKind, Conditions};
+use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use usher_telemetry::audit::AuditGaps;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Has every panic raise a condition. It ends its task or thread, and nothing starts that again.
-pub(crate) fn report_panics(conditions: Conditions) {
+pub(crate) fn report_panics(conditions: ConditionRegistry) {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         // The message may have data of users.
@@ -20,7 +20,7 @@ pub(crate) fn report_panics(conditions: Conditions) {
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn observe(conditions: Conditions, dns: Option<DnsHandle>, audit_gaps: Arc<AuditGaps>) {
+pub(crate) async fn observe(conditions: ConditionRegistry, dns: Option<DnsHandle>, audit_gaps: Arc<AuditGaps>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let recursors = dns.iter().flat_map(DnsHandle::unreachable_recursors).map(|address| address.to_string());

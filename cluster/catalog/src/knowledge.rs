@@ -139,7 +139,8 @@ impl CatalogState {
 
     /// Removes all that says that a name does not exist.
     fn forget_absences(&mut self) {
-        let (services, nodes) = (self.services.clone(), self.nodes.clone());
+        let services = self.services.clone();
+        let nodes = self.nodes.clone();
         let subscribed = self.subscribed_mut();
         subscribed.service_names = None;
         subscribed.services.retain(|name, _| services.contains_key(name));

@@ -104,7 +104,8 @@ impl Gossip {
                 ..MemberSnapshot::of(started, own, &self.members.borrow_and_update())
             };
             if written.as_ref() != Some(&snapshot) {
-                let (path, snapshot) = (path.clone(), snapshot.clone());
+                let path = path.clone();
+                let snapshot = snapshot.clone();
                 // Runs elsewhere, since a slow disk must not hold up gossip. It fails only if the runtime ends.
                 let _ = usher_platform::blocking::run(move || snapshot.write(&path)).await;
             }
@@ -129,7 +130,8 @@ impl Gossip {
     /// Tries to join the members known before the restart, until one is found.
     pub(super) async fn rejoin(self, mut known: Vec<SocketAddr>, has_left: bool) {
         known.shuffle(&mut rng());
-        let (pool, mut pauses) = (self.shared.pool, Backoff::new(Duration::from_secs(1), MAX_REJOIN_PAUSE));
+        let pool = self.shared.pool;
+        let mut pauses = Backoff::new(Duration::from_secs(1), MAX_REJOIN_PAUSE);
         let is_alone = || self.members.borrow().iter().filter(|it| table::is_active(it.status)).count() <= 1;
         let search = async {
             if has_left {

@@ -51,7 +51,7 @@ use usher_model::{
     permission::PermissionDenied,
 };
 use usher_platform::{
-    conditions::Conditions,
+    conditions::ConditionRegistry,
     datadir::{DataDirError, data_dir_error},
 };
 
@@ -203,7 +203,7 @@ pub struct Options {
     pub acl_resolver: Arc<AclResolver>,
     /// Fetches what the catalog of a client agent lacks.
     pub source: Option<Arc<dyn SubscriptionSource>>,
-    pub conditions: Conditions,
+    pub conditions: ConditionRegistry,
 }
 
 /// Registry of the services and checks of this agent.

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use usher_platform::{
-    conditions::{ConditionKind, Conditions},
+    conditions::{ConditionKind, ConditionRegistry},
     datadir::is_disk_full,
 };
 
@@ -75,7 +75,7 @@ pub(crate) struct RegistrationWriter {
     pub(crate) check_schedule: Arc<CheckSchedule>,
     pub(crate) declared_tags: Arc<DeclaredTags>,
     pub(crate) store: Option<RegistrationStore>,
-    pub(crate) conditions: Conditions,
+    pub(crate) conditions: ConditionRegistry,
 }
 
 impl RegistrationWriter {

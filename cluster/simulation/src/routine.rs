@@ -40,7 +40,7 @@ const BEFORE_RESTORE: Duration = Duration::from_secs(6);
 const SERVER_PORT: u16 = 8300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
+enum RoutineOperation {
     /// Some client agents restart together.
     Restart,
     /// All agents restart one by one.
@@ -56,7 +56,7 @@ enum Operation {
 
 /// The outage in which an operation takes place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outage {
+enum RoutineOutage {
     None,
     /// Client agents and servers are cut off from each other.
     Cut,
@@ -87,19 +87,30 @@ pub(super) fn run(setup: &ClusterSetup) -> SimulationReport {
 }
 
 /// Consecutive seeds have all operations. With a bug, it is one that makes the bug show.
-fn draw(seed: u64, random: &mut impl Rng) -> (Operation, Outage) {
-    use Operation::*;
-    let outage = [Outage::None, Outage::None, Outage::Cut, Outage::ClosedServerPort, Outage::DeadServers];
+fn draw(seed: u64, random: &mut impl Rng) -> (RoutineOperation, RoutineOutage) {
+    use RoutineOperation::*;
+    let outage = [
+        RoutineOutage::None,
+        RoutineOutage::None,
+        RoutineOutage::Cut,
+        RoutineOutage::ClosedServerPort,
+        RoutineOutage::DeadServers,
+    ];
     let operations = [RollingUpgrade, Restart, ScaleInAndOut, RejectingFirewall, Move, Restore];
     match Bug::reintroduced() {
-        Some(Bug::RefusalsAreBelieved) => (RejectingFirewall, Outage::None),
-        Some(_) => (ScaleInAndOut, Outage::None),
+        Some(Bug::RefusalsAreBelieved) => (RejectingFirewall, RoutineOutage::None),
+        Some(_) => (ScaleInAndOut, RoutineOutage::None),
         None => (operations[seed as usize % operations.len()], outage[random.random_range(0..outage.len())]),
     }
 }
 
 impl ClusterSimulation {
-    fn operate(&mut self, operation: Operation, outage: Outage, random: &mut impl Rng) -> Result<(), Violated> {
+    fn operate(
+        &mut self,
+        operation: RoutineOperation,
+        outage: RoutineOutage,
+        random: &mut impl Rng,
+    ) -> Result<(), Violated> {
         self.shared.set_quiet(true);
         let everybody = OutageVictims { troubled: (0..self.hosts()).collect(), ..OutageVictims::default() };
         self.until_all_answer(&mut AvailabilityCheck::new(self.setup.servers, everybody))?;
@@ -112,7 +123,7 @@ impl ClusterSimulation {
         self.plan = plan.faults.into_iter().map(shifted).collect();
         let mut availability = AvailabilityCheck::new(self.setup.servers, plan.victims);
         let mut explanations = ExplanationCheck::default();
-        let mut restore_at = (operation == Operation::Restore).then_some(start + BEFORE_RESTORE);
+        let mut restore_at = (operation == RoutineOperation::Restore).then_some(start + BEFORE_RESTORE);
         while self.sim.elapsed() <= start + plan.duration {
             if restore_at.take_if(|at| self.sim.elapsed() >= *at).is_some() {
                 self.shared.send_command(0, HostCommand::Restore);
@@ -123,7 +134,8 @@ impl ClusterSimulation {
                 violations.into_iter().for_each(|violation| self.shared.violate(violation));
             }
         }
-        if outage == Outage::None && self.leader_holds_back() && operation != Operation::RejectingFirewall {
+        if outage == RoutineOutage::None && self.leader_holds_back() && operation != RoutineOperation::RejectingFirewall
+        {
             self.shared.violate("hold-back: the leader holds back, although the network works");
         }
         self.until_all_answer(&mut availability)
@@ -136,41 +148,44 @@ impl ClusterSimulation {
 }
 
 impl OperationPlan {
-    fn draw(random: &mut impl Rng, operation: Operation, outage: Outage, setup: &ClusterSetup) -> Self {
+    fn draw(random: &mut impl Rng, operation: RoutineOperation, outage: RoutineOutage, setup: &ClusterSetup) -> Self {
         let mut plan = Self::default();
         let servers: Vec<Host> = (0..setup.servers).collect();
         let mut clients: Vec<Host> = (setup.servers..setup.servers + setup.clients).collect();
         clients.shuffle(random);
-        let first = Duration::from_millis(random.random_range(0..if outage == Outage::None { 100 } else { 8_000 }));
+        let first =
+            Duration::from_millis(random.random_range(0..if outage == RoutineOutage::None { 100 } else { 8_000 }));
         match operation {
-            Operation::Restart => {
+            RoutineOperation::Restart => {
                 for host in &clients[..random.random_range(1..=clients.len())] {
                     let pause = Duration::from_millis(random.random_range(200..12_000));
                     plan.add(Fault::Stop(*host), first, first + STOPPING + pause);
                 }
             }
-            Operation::RollingUpgrade => {
-                let running_servers = servers.iter().filter(|_| outage != Outage::DeadServers);
+            RoutineOperation::RollingUpgrade => {
+                let running_servers = servers.iter().filter(|_| outage != RoutineOutage::DeadServers);
                 for (turn, host) in (0..).zip(running_servers.chain(&clients)) {
                     let from = first + Duration::from_secs(5) * turn;
                     plan.add(Fault::Stop(*host), from, from + Duration::from_secs(3));
                 }
             }
-            Operation::ScaleInAndOut => {
+            RoutineOperation::ScaleInAndOut => {
                 for host in &clients[1..] {
                     plan.add(Fault::Stop(*host), first, first + LASTING);
                     plan.add(Fault::Wipe(*host, RestartFlags::Same), first + STOPPING, first + LASTING);
                 }
                 plan.gone.extend(&clients[1..]);
             }
-            Operation::RejectingFirewall => plan.add(Fault::Reject(servers.clone(), clients.clone()), first, LASTING),
-            Operation::Move => {
+            RoutineOperation::RejectingFirewall => {
+                plan.add(Fault::Reject(servers.clone(), clients.clone()), first, LASTING)
+            }
+            RoutineOperation::Move => {
                 plan.add(Fault::Stop(clients[0]), first, first + STOPPING * 2);
                 plan.add(Fault::Move(clients[0]), first + STOPPING, first + STOPPING * 2);
                 plan.victims.troubled.insert(clients[0]);
                 plan.duration = LASTING;
             }
-            Operation::Restore => {
+            RoutineOperation::Restore => {
                 clients[1..]
                     .iter()
                     .for_each(|host| plan.add(Fault::Leave(*host), Duration::ZERO, BEFORE_RESTORE + LASTING));
@@ -184,10 +199,10 @@ impl OperationPlan {
             plan.add(Fault::Firewall(clients.clone(), servers.clone(), port), Duration::ZERO, until);
         };
         match outage {
-            Outage::None => {}
-            Outage::Cut => cut(None),
-            Outage::ClosedServerPort => cut(Some(SERVER_PORT)),
-            Outage::DeadServers => {
+            RoutineOutage::None => {}
+            RoutineOutage::Cut => cut(None),
+            RoutineOutage::ClosedServerPort => cut(Some(SERVER_PORT)),
+            RoutineOutage::DeadServers => {
                 servers.iter().for_each(|host| plan.add(Fault::Kill(*host), Duration::ZERO, until));
                 plan.victims.troubled.extend(&servers);
             }

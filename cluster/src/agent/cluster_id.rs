@@ -21,7 +21,7 @@ use usher_gossip::{
     Gossip,
     membership::{Member, MemberList, MemberStatus},
 };
-use usher_platform::conditions::{ConditionKind, Conditions};
+use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use usher_platform::{clock, datadir::write_atomically};
 use usher_raft::{Consensus, RaftStatus};
 use uuid::{Builder, Uuid};
@@ -77,7 +77,7 @@ impl ClusterIdTracker {
         gossip: Gossip,
         consensus: Option<Consensus>,
         published: watch::Sender<Arc<MemberList>>,
-        conditions: Conditions,
+        conditions: ConditionRegistry,
         on_other_cluster: impl Fn() + Send,
     ) {
         metrics::gauge!(GAUGE).set(0.0);

@@ -17,7 +17,7 @@ use usher_gossip::{
     membership::Member,
 };
 use usher_model::Check;
-use usher_platform::conditions::Condition;
+use usher_platform::conditions::AgentCondition;
 use usher_raft::{Leadership, RaftPeer, RaftStatus};
 use uuid::Uuid;
 
@@ -209,7 +209,7 @@ impl Datacenter {
     }
 
     /// The active conditions of this agent.
-    pub fn conditions(&self) -> Vec<Condition> {
+    pub fn conditions(&self) -> Vec<AgentCondition> {
         self.inner.node.conditions.active()
     }
 

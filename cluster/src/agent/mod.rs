@@ -58,7 +58,7 @@ use usher_local::{
 };
 use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec, coordinate::Coordinate};
 use usher_platform::{
-    conditions::Conditions,
+    conditions::ConditionRegistry,
     datadir::{DataDir, DataDirError},
 };
 pub use usher_raft::RaftTuning;
@@ -253,7 +253,7 @@ impl Agent {
     }
 
     /// The lasting faults of this agent.
-    pub fn conditions(&self) -> &Conditions {
+    pub fn conditions(&self) -> &ConditionRegistry {
         &self.inner.node.conditions
     }
 

@@ -10,7 +10,7 @@ use usher_gossip::{
 };
 use usher_platform::{
     backoff::Backoff,
-    conditions::{ConditionKind, Conditions},
+    conditions::{ConditionKind, ConditionRegistry},
 };
 
 use super::auto_join::JoinTargets;
@@ -28,7 +28,7 @@ pub(super) struct RetryJoinTask {
     /// `LAN` or `WAN`, for the log.
     pub(super) pool: &'static str,
     /// For the WAN pool. In the LAN pool a failure shows as a lack of servers.
-    pub(super) conditions: Option<Conditions>,
+    pub(super) conditions: Option<ConditionRegistry>,
 }
 
 impl RetryJoinTask {

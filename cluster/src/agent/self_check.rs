@@ -17,7 +17,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::Member;
 use usher_platform::{
-    conditions::{ConditionKind, Conditions},
+    conditions::{ConditionKind, ConditionRegistry},
     datadir::DataDir,
 };
 use usher_raft::Consensus;
@@ -77,7 +77,7 @@ async fn observe_and_publish(agent: &Inner) {
     }
 }
 
-fn observe_parts(agent: &Inner, conditions: &Conditions) {
+fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     let options = &agent.node.options;
     if let Some(consensus) = agent.role.consensus() {
         conditions.set(ConditionKind::DiskFull, "raft", consensus.disk_shortage().map(|reason| reason.to_string()));

@@ -350,7 +350,8 @@ mod tests {
 
     /// The second at which the lease `0` of four expires, if the first `stopped` are not renewed from second 30 to `until`.
     fn expiry_of_first_lease(stopped: usize, until: u64) -> Option<u64> {
-        let (mut state, start) = (CatalogState::default(), Instant::now());
+        let mut state = CatalogState::default();
+        let start = Instant::now();
         let ids = ["0", "1", "2", "3"];
         for (index, id) in (1..).zip(ids) {
             let service = Some(Service { id: id.into(), name: "web".into(), ..Service::default() });

@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_session_ends_only_if_its_host_stays_failed() {
-        let (mut state, mut grace) = (with_session(), SessionGrace::default());
+        let mut state = with_session();
+        let mut grace = SessionGrace::default();
         let start = Instant::now();
         for (seconds, status, ended) in [
             (0, HealthStatus::Critical, 0),

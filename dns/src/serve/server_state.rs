@@ -33,7 +33,7 @@ use usher_dns_core::{
     zone_transfer::ZoneVersion,
 };
 use usher_model::api::{SecondaryStatus, format_time};
-use usher_platform::conditions::{ConditionKind, Conditions};
+use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use super::{
     answer_snapshot::{AclSnapshot, AnswerSnapshot, LookupProgress},
@@ -62,7 +62,7 @@ pub struct DnsSources {
     /// Without it dynamic updates are refused.
     pub updates: Option<UpdateRoute>,
     /// Gets the lasting faults of the server.
-    pub conditions: Conditions,
+    pub conditions: ConditionRegistry,
 }
 
 impl From<Arc<Catalog>> for DnsSources {
@@ -112,7 +112,7 @@ pub(crate) struct DnsServerState {
 }
 
 impl DnsServerState {
-    pub(super) fn conditions(&self) -> &Conditions {
+    pub(super) fn conditions(&self) -> &ConditionRegistry {
         &self.sources.conditions
     }
 

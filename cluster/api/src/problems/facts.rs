@@ -15,7 +15,7 @@ use usher_model::{
     api::{StatusSource, format_time},
     permission::{Permission, Resource},
 };
-use usher_platform::{clock, conditions::Condition};
+use usher_platform::{clock, conditions::AgentCondition};
 use usher_raft::RaftPeer;
 
 use crate::handler::context::{ItemPermission, RequestContext};
@@ -37,7 +37,7 @@ pub(crate) struct ClusterFacts<'a> {
     pub(super) cut_off: Vec<String>,
     pub(super) is_held_back: bool,
     /// Those of this agent, ordered by kind.
-    pub(super) conditions: Vec<Condition>,
+    pub(super) conditions: Vec<AgentCondition>,
     /// `None` on a client agent.
     pub(super) raft: Option<RaftFacts>,
     /// The reason why this client agent has no report from a server.

@@ -75,7 +75,7 @@ impl ConditionKind {
 
 /// An active fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Condition {
+pub struct AgentCondition {
     pub kind: ConditionKind,
     /// One line that says what is affected, and why.
     pub detail: String,
@@ -83,7 +83,7 @@ pub struct Condition {
 
 /// The registry of one agent. Clones share it. A subject tells apart several faults of one kind, such as two listeners.
 #[derive(Clone, Debug, Default)]
-pub struct Conditions(Arc<Mutex<RaisedConditions>>);
+pub struct ConditionRegistry(Arc<Mutex<RaisedConditions>>);
 
 /// The time of the first raise and the latest detail, by kind and subject.
 type RaisedConditions = BTreeMap<(ConditionKind, String), (Instant, String)>;
@@ -91,12 +91,12 @@ type RaisedConditions = BTreeMap<(ConditionKind, String), (Instant, String)>;
 /// Clears a condition when it is dropped.
 #[must_use]
 pub struct ConditionGuard<'c> {
-    conditions: &'c Conditions,
+    conditions: &'c ConditionRegistry,
     kind: ConditionKind,
     subject: &'c str,
 }
 
-impl Conditions {
+impl ConditionRegistry {
     /// Raises a condition, or replaces the detail of one that is raised.
     pub fn raise(&self, kind: ConditionKind, subject: &str, detail: impl Into<String>) {
         let mut raised = self.lock();
@@ -126,10 +126,10 @@ impl Conditions {
     }
 
     /// The conditions that have lasted for the delay of their kind, ordered by kind and subject.
-    pub fn active(&self) -> Vec<Condition> {
+    pub fn active(&self) -> Vec<AgentCondition> {
         let raised = self.lock();
         let lasting = raised.iter().filter(|((kind, _), (since, _))| since.elapsed() >= kind.delay());
-        lasting.map(|((kind, _), (_, detail))| Condition { kind: *kind, detail: detail.clone() }).collect()
+        lasting.map(|((kind, _), (_, detail))| AgentCondition { kind: *kind, detail: detail.clone() }).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, RaisedConditions> {
@@ -138,7 +138,7 @@ impl Conditions {
 }
 
 impl ConditionGuard<'_> {
-    /// See [`Conditions::set`].
+    /// See [`ConditionRegistry::set`].
     pub fn set(&self, detail: Option<String>) {
         self.conditions.set(self.kind, self.subject, detail);
     }
@@ -154,13 +154,13 @@ impl Drop for ConditionGuard<'_> {
 mod tests {
     use super::{ConditionKind::*, *};
 
-    fn details(conditions: &Conditions) -> Vec<String> {
+    fn details(conditions: &ConditionRegistry) -> Vec<String> {
         conditions.active().into_iter().map(|condition| condition.detail).collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_condition_is_active_after_its_delay_until_it_is_cleared() {
-        let conditions = Conditions::default();
+        let conditions = ConditionRegistry::default();
         conditions.raise(SyncRefused, "web", "first");
         conditions.raise(SyncRefused, "db", "db");
         let guard = conditions.guard(DiskFull, "");

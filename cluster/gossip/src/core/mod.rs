@@ -35,7 +35,7 @@ pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
 use self::{
     accusations::PendingAccusations, catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress,
-    pace::GossipPace, reachability::Reachability,
+    pace::GossipPace, reachability::ReachabilityState,
 };
 use super::{
     GossipPool,
@@ -133,7 +133,7 @@ pub(super) struct GossipCore {
     /// Members suspected by this one, with their incarnation at that time.
     suspects: Vec<(MemberIdentity, foca::Incarnation)>,
     accusations: PendingAccusations,
-    reachability: Reachability,
+    reachability: ReachabilityState,
     codec: DatagramCodec,
     /// Network coordinates of this member and of those it has probed.
     coordinates: CoordinateEstimator<SocketAddr>,
@@ -194,7 +194,7 @@ impl GossipCore {
             next_round: None,
             suspects: Vec::new(),
             accusations: PendingAccusations::default(),
-            reachability: Reachability::default(),
+            reachability: ReachabilityState::default(),
             codec,
             coordinates: CoordinateEstimator::default(),
             suspicion_timers: BTreeMap::new(),

@@ -17,13 +17,13 @@ const MIN_ACKS: u32 = 8;
 
 /// The evidence since the last inbound datagram or request.
 #[derive(Debug, Default)]
-pub(super) struct Reachability {
+pub(super) struct ReachabilityState {
     first_ack: Option<Instant>,
     acks: u32,
     is_unreachable: bool,
 }
 
-impl Reachability {
+impl ReachabilityState {
     /// Sets or removes the tag by which others know the result.
     pub(super) fn apply_to(&self, tags: &mut BTreeMap<String, String>) {
         match self.is_unreachable {

@@ -33,7 +33,7 @@ use usher_catalog::{
     transaction,
 };
 use usher_model::msgpack::encoded_length;
-use usher_platform::conditions::{ConditionKind, Conditions};
+use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use self::{
     comparison::{SyncComparison, SyncMode, SyncPlan},
@@ -88,7 +88,7 @@ pub(crate) struct CatalogSync {
     full_sync_requested: Notify,
     /// The error of the last change that could not be sent, until one can.
     unsent_reason: parking_lot::Mutex<Option<String>>,
-    conditions: Conditions,
+    conditions: ConditionRegistry,
 }
 
 /// Dependencies of a [`CatalogSync`].
@@ -101,7 +101,7 @@ pub(crate) struct SyncOptions {
     pub(crate) registrations: RegistrationEditor,
     pub(crate) check_schedule: Arc<CheckSchedule>,
     pub(crate) declared_tags: Arc<DeclaredTags>,
-    pub(crate) conditions: Conditions,
+    pub(crate) conditions: ConditionRegistry,
 }
 
 impl CatalogSync {
