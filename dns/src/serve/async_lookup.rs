@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Each lookup has a deadline, and holds one of a limited number of permits. Fetched parts of a catalog are kept up to date
-//! there, so the next query for them is answered on the hot path. Forwarded ports and explanations fetch their data here, too.
+//! there, so the next query for them is answered on the hot path. Forwarded ports and explanations fetch their data here,
+//! too.
 
 use std::{
     collections::HashSet,

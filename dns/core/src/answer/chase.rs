@@ -9,13 +9,12 @@ use super::{
     ede::info_code,
     external_names::ExternalRecord,
     record_query::RecordQuery,
-    resolve::resolve,
+    resolve_alias,
     response::{Answer, TruncationStyle, buffered},
     without_edns::{answers_max_without_edns, truncate_inner},
 };
 use crate::{
     answer_config::AnswerConfig,
-    query_target::parse_name,
     wire::{
         name::{RecordBytes, RecordName},
         qname::QName,
@@ -260,8 +259,7 @@ fn answer_internally<'a>(
     out: &mut Answer<'a>,
 ) -> ChaseResult<'a> {
     let mut found = Answer { unresolved_names: std::mem::take(&mut out.unresolved_names), ..Answer::default() };
-    let parsed = parse_name(name, inner.qtype, context.config);
-    let resolution = picker.nested(|picker| resolve(parsed, name, inner, context, picker, &mut found));
+    let resolution = resolve_alias(name, inner, context, picker, &mut found);
     out.unresolved_names = std::mem::take(&mut found.unresolved_names);
     out.is_for_subnet |= found.is_for_subnet;
     out.take_needs_of(&mut found);

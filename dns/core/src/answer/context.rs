@@ -7,8 +7,13 @@ use usher_catalog::{CatalogState, SubscriptionKey, authz::AclResolver, prepared_
 use super::{
     external_names::ExternalNames,
     read_scope::{DnsAuthorizer, ReadScope},
+    response::Answer,
 };
-use crate::{answer_config::AnswerConfig, dnssec::ZoneSigner, lookup::LookupFailure};
+use crate::{
+    answer_config::AnswerConfig,
+    dnssec::ZoneSigner,
+    lookup::{LookupFailure, MissingData},
+};
 
 /// Maximum TTL in seconds while the catalog may be stale.
 const STALE_CATALOG_TTL_MAX: u32 = 5;
@@ -177,5 +182,16 @@ impl<'a> AnswerContext<'a> {
     /// Limits a TTL while the catalog may be stale.
     pub(super) fn cap_ttl(&self, ttl: u32) -> u32 {
         if self.stale_seconds.is_some() { ttl.min(STALE_CATALOG_TTL_MAX) } else { ttl }
+    }
+}
+
+impl Answer<'_> {
+    /// Notes that a part of the catalog of `context` is not held here.
+    pub(super) fn need_subscription(&mut self, context: &AnswerContext<'_>, key: SubscriptionKey) {
+        if context.is_unreachable() {
+            self.failure = Some(LookupFailure::DATACENTER_UNREACHABLE);
+            return;
+        }
+        self.add_missing(MissingData { datacenter: context.remote_datacenter().map(str::to_owned), key });
     }
 }

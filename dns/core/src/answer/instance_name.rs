@@ -28,7 +28,8 @@ const DRAINING_TTL: u32 = 1;
 
 /// A name that stands for instances.
 pub(super) trait InstanceName<'a> {
-    /// Selects its instances in the datacenter of `context`. `None` if data is missing or there is an error: `out` says which.
+    /// Selects its instances in the datacenter of `context`. `None` if data is missing or there is an error: `out` says
+    /// which.
     fn find<'q>(
         &'q self,
         context: &AnswerContext<'a>,

@@ -187,6 +187,18 @@ pub fn answer<'a>(
     resolution
 }
 
+/// Enters the pipeline again, for a name of our own that an answer refers to.
+fn resolve_alias<'a>(
+    name: &QName,
+    query: &RecordQuery<'a>,
+    context: &AnswerContext<'a>,
+    picker: &mut InstancePicker,
+    out: &mut Answer<'a>,
+) -> NameResolution<'a> {
+    let parsed = parse_name(name, query.qtype, context.config);
+    picker.nested(|picker| resolve::resolve(parsed, name, query, context, picker, out))
+}
+
 /// Says so if the answer rests on data that may be old, or that the agent has overruled.
 fn mark_old_data(context: &AnswerContext<'_>, out: &mut Answer<'_>) {
     let code = if out.rcode == rcode::NXDOMAIN { info_code::STALE_NXDOMAIN_ANSWER } else { info_code::STALE_ANSWER };

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use usher_catalog::{ServiceEntry, SubscriptionKey};
 
-use super::context::AnswerContext;
 use crate::{
     lookup::{AsyncLookup, LookupFailure, MissingData},
     wire::{name::RecordBytes, record::ResourceRecord},
@@ -99,15 +98,6 @@ impl<'a> Answer<'a> {
         })
     }
 
-    /// Notes that a part of the catalog of `context` is not held here.
-    pub(super) fn need_subscription(&mut self, context: &AnswerContext<'_>, key: SubscriptionKey) {
-        if context.is_unreachable() {
-            self.failure = Some(LookupFailure::DATACENTER_UNREACHABLE);
-            return;
-        }
-        self.add_missing(MissingData { datacenter: context.remote_datacenter().map(str::to_owned), key });
-    }
-
     /// Notes that the permissions of a token are not held here. They are in the agent's own datacenter.
     pub(super) fn need_permissions(&mut self, key: &SubscriptionKey) {
         self.add_missing(MissingData { datacenter: None, key: key.clone() });
@@ -119,7 +109,7 @@ impl<'a> Answer<'a> {
         self.needs_datacenters |= other.needs_datacenters;
     }
 
-    fn add_missing(&mut self, missing: MissingData) {
+    pub(super) fn add_missing(&mut self, missing: MissingData) {
         if !self.missing_data.contains(&missing) {
             self.missing_data.push(missing);
         }

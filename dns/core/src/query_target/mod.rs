@@ -16,19 +16,26 @@
 //!
 //! | rule | here |
 //! |---|---|
-//! | all labels before the last one are a tag, which may contain dots; if no instance has it, `answer` looks for a service with dots in its name | [`QueryTarget::Service`] |
+//! | all labels before the last one are a tag, which may contain dots; if no instance has it, `answer` looks for a service
+//! with dots in its name | [`QueryTarget::Service`] |
 //! | RFC mode: `a.b._and.<service>` selects instances with all of these tags, each of one label | [`TagFilter::All`] |
 //! | `_name._tag` (RFC 2782): `_tcp` means any tag; every other second label is a tag, `_udp` too | [`TagFilter::One`] |
 //! | RFC mode: the service after `_and`, and the name in `_name._tag`, may have dots | [`QueryTarget::Service`] |
 //! | RFC mode: `_name._tcp.query` is the prepared query `name`, whatever the second label | [`QueryTarget::PreparedQuery`] |
-//! | RFC mode: `<any text>._name._tag` is one instance; `<tag>._sub._name._tcp` selects by tag (RFC 6763) | [`InstanceFilter::label`] |
-//! | RFC mode: `_dns-sd._udp` has the names for browsing, and is not a service (RFC 6763) | [`QueryTarget::ServiceTypes`], [`QueryTarget::BrowsingDomain`] |
+//! | RFC mode: `<any text>._name._tag` is one instance; `<tag>._sub._name._tcp` selects by tag (RFC 6763) |
+//! [`InstanceFilter::label`] |
+//! | RFC mode: `_dns-sd._udp` has the names for browsing, and is not a service (RFC 6763) | [`QueryTarget::ServiceTypes`],
+//! [`QueryTarget::BrowsingDomain`] |
 //! | a label that begins with `_` replaces the keyword `service`; in Consul mode for SRV only | [`QueryTarget::Service`] |
-//! | SOA and NS are answered at a zone apex, in Consul mode at every name; zone transfers at an apex only | [`QueryTarget::Soa`], [`QueryTarget::Ns`], [`QueryTarget::ZoneTransfer`], [`QueryTarget::NotAZone`] |
-//! | a keyword or the domain alone is an empty non-terminal (RFC 8020); in Consul mode it does not exist | [`QueryTarget::EmptyNonTerminal`] |
-//! | RFC mode: a datacenter alone, or a keyword in another one, is one if that datacenter exists | [`ParsedName::datacenter`] |
+//! | SOA and NS are answered at a zone apex, in Consul mode at every name; zone transfers at an apex only |
+//! [`QueryTarget::Soa`], [`QueryTarget::Ns`], [`QueryTarget::ZoneTransfer`], [`QueryTarget::NotAZone`] |
+//! | a keyword or the domain alone is an empty non-terminal (RFC 8020); in Consul mode it does not exist |
+//! [`QueryTarget::EmptyNonTerminal`] |
+//! | RFC mode: a datacenter alone, or a keyword in another one, is one if that datacenter exists |
+//! [`ParsedName::datacenter`] |
 //! | more than one label after the keyword, or no keyword | [`QueryTarget::NoMatch`], NXDOMAIN |
-//! | in Consul mode `.addr.` takes any labels after it, and hex of a wrong length gives an empty answer | [`QueryTarget::Addr`] |
+//! | in Consul mode `.addr.` takes any labels after it, and hex of a wrong length gives an empty answer |
+//! [`QueryTarget::Addr`] |
 //! | the DS record of a zone is in its parent zone; elsewhere DS is a type like others | [`QueryTarget::ParentSideDs`] |
 
 use std::{

@@ -3,7 +3,8 @@
 //! | step | leaves out | applies to |
 //! |---|---|---|
 //! | health | failing instances, unless the name fails open ([`usher_catalog::fail_open`]) | all types |
-//! | draining | draining instances while another one is healthy: clients sort addresses, so a last place means nothing | addresses |
+//! | draining | draining instances while another one is healthy: clients sort addresses, so a last place means nothing |
+//! addresses |
 //! | priority | all but the lowest priority, in RFC mode | addresses, TXT |
 //! | family | instances with an address of the other family | A, AAAA |
 //! | zones | instances outside the zones that get a share of the answers ([`ZoneShares`]) | addresses |

@@ -1,8 +1,8 @@
 //! Shares the answers among the agent's zone, the other zones of its region, and the rest.
 //!
 //! The zone gets all answers while it has at least 70 % of an even share of the healthy weight, and below that proportionally
-//! fewer. So no instance gets more than 1/0.7 times the load that it would get without zones, if each zone has the same number
-//! of clients. The region gets what is left by the same rule.
+//! fewer. So no instance gets more than 1/0.7 times the load that it would get without zones, if each zone has the same
+//! number of clients. The region gets what is left by the same rule.
 
 use super::{InstanceGroup, draw_weight};
 use crate::{
