@@ -37,8 +37,8 @@ pub(crate) async fn relay_once(
 }
 
 /// The current state of `key`, and an update whenever the data changes, becomes stale or is current again, and when the
-/// subscriber's permissions change, which the `own` catalog has. `find_copy` returns the copy for these permissions. The stream
-/// ends if no server can be reached at its start, and when the copy stops following the data.
+/// subscriber's permissions change, which the `own` catalog has. `find_copy` returns the copy for these permissions. The
+/// stream ends if no server can be reached at its start, and when the copy stops following the data.
 pub(crate) fn relay_updates(
     find_copy: impl Fn(&SubscriberAcl) -> Option<RemoteCatalog> + Send + 'static,
     key: SubscriptionKey,

@@ -279,8 +279,8 @@ fn challenge_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission
     })
 }
 
-/// The permission for a TXT record at the very name of a node or a service, such as the mark of a DHCP server. `None` for other
-/// checks.
+/// The permission for a TXT record at the very name of a node or a service, such as the mark of a DHCP server. `None` for
+/// other checks.
 fn own_text_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission<'a>> {
     match folded_id.rsplit_once('.').filter(|_| node.eq_ignore_ascii_case(VirtualNode::DNS_TXT.name()))? {
         (node, "node") => Some(Permission::write(Resource::Node, node)),
