@@ -42,6 +42,16 @@ pub(super) fn check_host(socket: &Socket) -> io::Result<()> {
     }
 }
 
+/// Whether the connection is over in both directions, such as after a reset in response to a keepalive probe.
+pub(super) fn is_closed(socket: &Socket) -> bool {
+    socket.peer_addr().is_err()
+}
+
+/// Fails if the other end has broken off before the end of its bytes. After that end, a reset is `BrokenPipe`.
+pub(super) fn check_not_reset(socket: &Socket) -> io::Result<()> {
+    socket.take_error()?.filter(|error| error.kind() != io::ErrorKind::BrokenPipe).map_or(Ok(()), Err)
+}
+
 /// Tells a relay from time to time to look after its hosts. It is a fraction of the size of a timer.
 #[derive(Debug, Default)]
 pub(crate) struct KeepaliveTrigger {

@@ -22,7 +22,7 @@ use std::{
 
 use self::{
     direction::Direction,
-    keepalive::{check_host, enable_keepalive},
+    keepalive::{check_host, check_not_reset, enable_keepalive, is_closed},
 };
 pub(crate) use self::{
     keepalive::KeepaliveTrigger, listener::ClientListener, pipe::set_max_pipes, socket::RelaySocket,
@@ -81,6 +81,13 @@ pub(crate) fn relay(
             }
             check_host(&client.as_socket())?;
             check_host(&instance.as_socket())?;
+            // Nothing reads from a client that has ended its bytes, or whose instance hangs, so only this finds it gone.
+            if to_instance.has_ended() && is_closed(&client.as_socket()) {
+                // The instance has got all bytes, and may still read them.
+                instance.close_gracefully();
+                return Poll::Ready(Ok(()));
+            }
+            check_not_reset(&client.as_socket())?;
         }
         let mut is_over = true;
         // In turns, because a busy direction can use up the task's share of the thread.

@@ -26,6 +26,21 @@ fn a_client_that_vanishes_with_full_buffers_frees_its_connection() {
 }
 
 #[test]
+fn a_client_that_gives_up_on_a_hung_instance_frees_its_connection() {
+    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
+    let fixture = Fixture::new(ForwardOptions::default(), set(vec![instance(hung.local_addr().unwrap(), 1)]));
+    let mut client = TcpStream::connect(fixture.address).unwrap();
+    client.write_all(b"?").unwrap();
+    client.shutdown(Shutdown::Write).unwrap();
+    let (mut accepted, _) = hung.accept().unwrap();
+    assert_eq!(accepted.read_to_end(&mut Vec::new()).unwrap(), 1);
+    // A host sends this reset when a keepalive probe finds the client's socket gone.
+    SockRef::from(&client).set_linger(Some(Duration::ZERO)).unwrap();
+    drop(client);
+    eventually("the connection has ended", || fixture.status().instances[0].open == 0);
+}
+
+#[test]
 fn an_address_that_is_silent_leaves_time_for_the_next_one() {
     // The system ignores attempts to connect while the queue of a listener is full.
     let (silent, address) = bound_socket();
