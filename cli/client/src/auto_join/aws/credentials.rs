@@ -53,6 +53,7 @@ impl CredentialFinder {
 /// The key of the entry or of the environment. The environment completes the entry only if it has no other key.
 fn given_key(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Option<AccessKey>, String> {
     let (id, secret, token) = (args.take("access_key_id"), args.take("secret_access_key"), args.take("session_token"));
+    let is_in_entry = id.is_some() || secret.is_some();
     let id_variable = environment("AWS_ACCESS_KEY_ID").or_else(|| environment("AWS_ACCESS_KEY"));
     let secret_variable = environment("AWS_SECRET_ACCESS_KEY").or_else(|| environment("AWS_SECRET_KEY"));
     let differ = |given: &Option<String>, other: &Option<String>| given.is_some() && other.is_some() && given != other;
@@ -64,6 +65,8 @@ fn given_key(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Opti
             Ok(Some(AccessKey { access_key_id, secret_access_key, session_token }))
         }
         (None, None) => Ok(None),
+        // Like the SDKs, it passes over half a key that is left in the environment.
+        _ if !is_in_entry => Ok(None),
         (Some(_), None) => Err("access_key_id needs secret_access_key".to_owned()),
         (None, Some(_)) => Err("secret_access_key needs access_key_id".to_owned()),
     }

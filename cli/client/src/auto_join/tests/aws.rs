@@ -120,6 +120,15 @@ async fn a_session_token_goes_only_with_its_own_key() {
 }
 
 #[tokio::test]
+async fn half_a_key_in_the_environment_is_passed_over() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = write(&folder, "credentials", "[default]\naws_access_key_id = FILE\naws_secret_access_key = s\n");
+    let variables = [("AWS_ACCESS_KEY_ID", "OLD"), ("AWS_SHARED_CREDENTIALS_FILE", file.as_str())];
+    let request = request_to_ec2("region=a", &variables).await.unwrap();
+    assert!(request.contains("credential=file/"), "{request}");
+}
+
+#[tokio::test]
 async fn roles_of_profiles_are_assumed_one_after_the_other() {
     let folder = tempfile::tempdir().unwrap();
     let token = write(&folder, "token", "A.B.C\n");
