@@ -17,6 +17,7 @@ use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
+use usher_platform::net::resolver;
 use usher_platform::{
     conditions::ConditionKind,
     process::{Signal, SignalListener},
@@ -108,6 +109,7 @@ impl RunningAgent {
         };
         let is_handover = !inherited.is_empty();
         let dns = start_dns(&config, certificates.dns_identity(), inherited, &agent, &log).await?;
+        resolver::set_own_domain(dns.as_ref().map(|dns| Arc::new(dns.handle()) as _));
         if is_handover {
             socket_handover::forget_inherited();
         }

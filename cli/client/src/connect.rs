@@ -6,7 +6,7 @@ use rustls::{CertificateError, ClientConfig, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use usher_net::error_text::handshake_error;
-use usher_platform::net::{ClientStream, ClientTcpStream, connect_tcp, local};
+use usher_platform::net::{ClientStream, ClientTcpStream, connect_host, local};
 
 use super::{address::ApiAddress, error::ClientError};
 
@@ -40,7 +40,7 @@ impl Connector {
                 Ok(Box::new(ClientStream::from(local::connect(path).await.map_err(unreachable)?)))
             }
             ApiAddress::Tcp { host, port, .. } => {
-                let stream = connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
+                let stream = connect_host(host, *port).await.map_err(unreachable)?;
                 usher_platform::optional_call::TCP_NODELAY.best_effort(stream.socket().set_nodelay(true));
                 match &self.tls {
                     Some(configuration) => self.secure(stream, host, configuration).await,

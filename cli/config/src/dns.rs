@@ -3,7 +3,7 @@
 use std::{
     fmt::Display,
     fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
     path::{Path, PathBuf},
 };
 
@@ -288,8 +288,11 @@ fn cookie_secret(text: &str) -> Result<Option<[u8; 16]>, ConfigError> {
 
 /// Parses the addresses of recursors: `1.1.1.1`, `1.1.1.1:53`, `::1` or `[::1]:53`.
 fn recursors(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
-    let invalid = |text: &str| ConfigError::Invalid(format!("Invalid recursor address: {text}"));
-    addresses.iter().map(|text| parse_name_server(text).map_err(|_| invalid(text))).collect()
+    let invalid = |text: &str, error| {
+        let reason = if let AddressError::NoInterface(_) = error { format!(": {error}") } else { String::new() };
+        ConfigError::Invalid(format!("Invalid recursor address: {text}{reason}"))
+    };
+    addresses.iter().map(|text| parse_name_server(text).map_err(|error| invalid(text, error))).collect()
 }
 
 /// Parses the addresses in `dns_config.host_resolvers`.
@@ -310,8 +313,18 @@ fn with_systemd_resolved(mut resolvers: Vec<IpAddr>) -> Vec<SocketAddr> {
     resolvers.into_iter().map(|address| SocketAddr::new(address, DNS_PORT)).collect()
 }
 
-/// Parses the address of a name server. The default port is 53.
+/// Parses the address of a name server. The default port is 53. A link-local address has its interface, by name or
+/// number: `fe80::1%eth0`, `[fe80::1%2]:53`.
 fn parse_name_server(text: &str) -> Result<SocketAddr, AddressError> {
+    if let Some((ip, rest)) = text.split_once('%') {
+        let (zone, port) = rest.find(']').map_or((rest, ""), |end| rest.split_at(end));
+        let index = zone.parse().ok().or_else(|| usher_platform::net::interface_index(zone));
+        let index = index.ok_or_else(|| AddressError::NoInterface(zone.to_owned()))?;
+        return match parse_name_server(&format!("{ip}{port}"))? {
+            SocketAddr::V6(address) => Ok(SocketAddrV6::new(*address.ip(), address.port(), 0, index).into()),
+            SocketAddr::V4(_) => Err(AddressError::Invalid(text.to_owned())),
+        };
+    }
     text.parse().or_else(|_| Ok(SocketAddr::new(address::ip(text)?, DNS_PORT)))
 }
 
@@ -402,6 +415,19 @@ mod tests {
             policy(&settings, &Map::new()).unwrap().domain_recursors,
             [("corp.example".to_owned(), addresses), ("lan".to_owned(), Vec::new())]
         );
+    }
+
+    #[test]
+    fn a_link_local_recursor_has_its_interface() {
+        let parsed =
+            |text: &str| recursors(&[text.to_owned()]).map(|it| it[0].to_string()).map_err(|it| it.to_string());
+        assert_eq!(parsed("fe80::53%7").unwrap(), "[fe80::53%7]:53");
+        assert_eq!(parsed("[fe80::53%7]:54").unwrap(), "[fe80::53%7]:54");
+        if let Some(index) = usher_platform::net::interface_index("lo") {
+            assert_eq!(parsed("[fe80::53%lo]").unwrap(), format!("[fe80::53%{index}]:53"));
+        }
+        assert!(parsed("fe80::53%nosuch").unwrap_err().ends_with("this host has no interface \"nosuch\""));
+        assert!(parsed("10.0.0.53%7").is_err());
     }
 
     #[test]

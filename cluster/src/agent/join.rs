@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::{StreamExt, future::join_all, stream};
 use usher_gossip::{Gossip, JoinError};
+use usher_platform::net::resolver::{self, ResolveError};
 
 /// Addresses in one call; a longer list is refused.
 pub(super) const MAX_ADDRESSES: usize = 1024;
@@ -77,17 +78,11 @@ async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usi
 pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
     let failed = |reason: &str| format!("Failed to resolve {address}: {reason}");
     let (host, port) = split_host_port(address, default_port).map_err(|reason| failed(&reason))?;
-    // Literal addresses need no resolver, which a simulated network lacks.
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
-    let found = tokio::time::timeout(RESOLVE_TIME, tokio::net::lookup_host((host, port))).await;
-    let found = found.map_err(|_| failed("no response in time"))?.map_err(|error| failed(&error.to_string()))?;
-    let mut found: Vec<SocketAddr> = found.collect();
-    found.sort();
-    found.dedup();
+    let found = tokio::time::timeout(RESOLVE_TIME, resolver::resolve(host, port)).await;
+    let mut found = found.unwrap_or(Err(ResolveError::Timeout)).map_err(|error| failed(&error.to_string()))?;
     found.truncate(MAX_CANDIDATES);
-    if found.is_empty() { Err(failed("no such host")) } else { Ok(found) }
+    found.sort();
+    Ok(found)
 }
 
 /// Splits `host`, `host:port`, `[v6]`, `[v6]:port` or a bare IPv6 address into host and port.

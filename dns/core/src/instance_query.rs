@@ -64,7 +64,7 @@ impl InstanceQuery {
         // The name of a service may have dots, but none of the words that DNS names are made of.
         let is_word =
             |label: &str| ["", "service", "node", "query", "addr"].iter().any(|it| it.eq_ignore_ascii_case(label));
-        let is_in_domain = ExplainQuery::new(text, "SRV").is_ok_and(|query| config.match_domain(&query.name).is_some());
+        let is_in_domain = ExplainQuery::new(text, "SRV").is_ok_and(|query| query.is_in_domain(config));
         let is_dns_name = text.contains('.') && (is_in_domain || text.split('.').any(is_word));
         let name = if is_dns_name { text.to_owned() } else { format!("{text}.service.{domain}") };
         let invalid = || InstanceQueryError { name: text.to_owned(), domain: domain.clone() };

@@ -3,18 +3,15 @@
 use std::{
     borrow::Cow,
     io,
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::Duration,
 };
 
 use socket2::SockRef;
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
-use usher_platform::net::{allow_large_datagrams, connect_tcp, explain_connect_error};
+use tokio::time::timeout;
+use usher_platform::net::{allow_large_datagrams, connect_tcp, explain_connect_error, resolver};
 
 use crate::{Instance, listen_address::destination, relay::RelaySocket};
-
-/// Maximum number of host names that are resolved at once, each in a thread. Further connections wait.
-const MAX_LOOKUPS: usize = 16;
 
 /// Connects to the first address of the instance that passes `check` and accepts. The addresses share `time` equally.
 pub(crate) async fn connect(
@@ -52,20 +49,11 @@ pub(crate) fn check_distinct_ends(own: SocketAddr, other: SocketAddr) -> io::Res
 
 /// The addresses of the instance. If it has none, the host's resolver has `time` to find them.
 pub(crate) async fn resolve(instance: &Instance, time: Duration) -> io::Result<Cow<'_, [SocketAddr]>> {
-    static LOOKUPS: Semaphore = Semaphore::const_new(MAX_LOOKUPS);
     if !instance.addresses.is_empty() {
         return Ok(Cow::Borrowed(&instance.addresses));
     }
-    let resolving = async {
-        let (permit, name) = (LOOKUPS.acquire().await, instance.name.clone());
-        // The thread keeps the permit, because a timeout does not end it.
-        let lookup = spawn_blocking(move || {
-            let _permit = permit;
-            name.to_socket_addrs()
-        });
-        Ok(lookup.await??.collect())
-    };
-    Box::pin(timeout(time, resolving)).await.map_err(|_| timed_out("no address", time))?
+    let resolving = Box::pin(timeout(time, resolver::resolve_with_port(&instance.name)));
+    Ok(resolving.await.map_err(|_| timed_out("no address", time))??.into())
 }
 
 /// A UDP socket that exchanges datagrams with `address` alone. Nothing is sent yet.

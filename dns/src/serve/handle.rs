@@ -1,6 +1,6 @@
 //! The handle to a running DNS server for the agent's API, and for signed requests that client agents pass on.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{net::IpAddr, sync::Arc, time::SystemTime};
 
 use futures_util::future::BoxFuture;
 use usher_dns_core::{
@@ -13,10 +13,11 @@ use usher_dns_core::{
 use usher_model::api::{
     DnsInspector, Explanation, InspectionError, InstanceList, QueryFeed, QueryStats, SecondaryStatus, TailFilter,
 };
+use usher_platform::net::resolver::DomainResolver;
 
 use super::{
     async_lookup::LookupRounds,
-    instance_follower::{InstanceFollower, find_instances, local_client, resolve_hosts},
+    instance_follower::{InstanceFollower, find_instances, host_addresses, local_client, resolve_hosts},
     pipeline::ClientQuery,
     server_state::DnsServerState,
     single_request::answer_request,
@@ -91,6 +92,17 @@ impl DnsInspector for DnsHandle {
             resolve_hosts(&self.state, &mut found.instances).await;
             Ok(found)
         })
+    }
+}
+
+impl DomainResolver for DnsHandle {
+    fn serves(&self, name: &str) -> bool {
+        let snapshot = self.state.snapshot();
+        ExplainQuery::new(name, "A").is_ok_and(|query| query.is_in_domain(snapshot.context().config))
+    }
+
+    fn addresses<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Vec<IpAddr>> {
+        Box::pin(host_addresses(&self.state, name))
     }
 }
 

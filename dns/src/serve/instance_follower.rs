@@ -131,12 +131,16 @@ pub(super) fn local_client(transport: DnsTransport) -> DnsClient {
 pub(super) async fn resolve_hosts(state: &DnsServerState, instances: &mut [ListedInstance]) {
     let resolving = stream::iter(instances).for_each_concurrent(RESOLVING_MAX, |instance| async move {
         if instance.addresses.is_empty() {
-            let (v4, v6) =
-                join(addresses_of(state, &instance.host, "A"), addresses_of(state, &instance.host, "AAAA")).await;
-            instance.addresses = v4.into_iter().chain(v6).flatten().collect();
+            instance.addresses = host_addresses(state, &instance.host).await;
         }
     });
     let _in_time = timeout(RESOLVE_TIME_MAX, resolving).await;
+}
+
+/// The addresses that this agent returns for a host name, IPv4 first.
+pub(super) async fn host_addresses(state: &DnsServerState, host: &str) -> Vec<IpAddr> {
+    let (v4, v6) = join(addresses_of(state, host, "A"), addresses_of(state, host, "AAAA")).await;
+    v4.into_iter().chain(v6).flatten().collect()
 }
 
 async fn addresses_of(state: &DnsServerState, host: &str, qtype: &str) -> Option<Vec<IpAddr>> {

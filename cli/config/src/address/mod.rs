@@ -33,6 +33,8 @@ pub enum AddressError {
     /// Neither an IP address nor a template.
     #[error("invalid ip address: {0}")]
     Invalid(String),
+    #[error("this host has no interface {0:?}")]
+    NoInterface(String),
     #[error("template \"{template}\": {problem}")]
     Template {
         /// The whole text of the setting.

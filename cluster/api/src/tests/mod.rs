@@ -130,7 +130,7 @@ impl TestServer {
     }
 
     async fn connect(&self) -> ClientTcpStream {
-        connect_tcp((Ipv4Addr::LOCALHOST, self.port)).await.unwrap()
+        connect_tcp((Ipv4Addr::LOCALHOST, self.port).into()).await.unwrap()
     }
 
     pub(crate) async fn ask(&self, method: &str, path: &str, body: &str) -> TestResponse {
@@ -245,7 +245,7 @@ async fn stopping_ends_blocking_queries() {
     let response = read(&mut stream).await;
     assert_eq!(response.status, 200);
     tokio::time::timeout(TIMEOUT, server.serving).await.unwrap().unwrap();
-    assert!(connect_tcp((Ipv4Addr::LOCALHOST, server.port)).await.is_err());
+    assert!(connect_tcp((Ipv4Addr::LOCALHOST, server.port).into()).await.is_err());
 }
 
 #[tokio::test]

@@ -290,7 +290,7 @@ impl AclServer {
 
     async fn head(&self, method: &str, path: &str, token: &str, body: &str) -> Head {
         let exchange = async {
-            let mut stream = usher_platform::net::connect_tcp((Ipv4Addr::LOCALHOST, self.port)).await.unwrap();
+            let mut stream = usher_platform::net::connect_tcp((Ipv4Addr::LOCALHOST, self.port).into()).await.unwrap();
             let (path, length) = (with(path, token), body.len());
             let request = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{body}");
             stream.write_all(request.as_bytes()).await.unwrap();

@@ -8,7 +8,8 @@ use super::*;
 #[cfg(unix)]
 fn a_lack_of_resources_is_inconclusive() {
     use rustix::io::Errno;
-    use usher_net::dial::{ConnectError, DialError, resolver::ResolveError};
+    use usher_net::dial::{ConnectError, DialError};
+    use usher_platform::net::resolver::ResolveError;
 
     let of = |code: Errno| io::Error::from_raw_os_error(code.raw_os_error());
     let connect = |code| DialError::Connect { network: "tcp", address: ([127, 0, 0, 1], 1).into(), source: of(code) };

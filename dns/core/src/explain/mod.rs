@@ -24,6 +24,7 @@ use crate::{
         Answer, AnswerContext, InstancePicker, NameResolution, answer, dotted_services::resolve_target,
         metadata::describe_errors, read_scope::DnsAuthorizer,
     },
+    answer_config::AnswerConfig,
     client::DnsClient,
     query_target::{InstanceFilter, ParsedName, QueryTarget, ReverseTarget, TagFilter, parse_name},
     record_types::{self, TypeName},
@@ -128,6 +129,11 @@ impl ExplainQuery {
 
     pub(crate) fn parse(&self, context: &AnswerContext<'_>) -> ParsedName<'_> {
         parse_name(&self.name, self.qtype, context.config)
+    }
+
+    /// Whether the name is in one of the agent's domains.
+    pub fn is_in_domain(&self, config: &AnswerConfig) -> bool {
+        config.match_domain(&self.name).is_some()
     }
 
     /// The service that the query is for, in lower case, if it is one of the datacenter of `context`.

@@ -18,6 +18,8 @@ pub(super) struct HostFacts {
     /// Addresses that the system's resolver returns, or its error.
     pub(super) system_answer: Result<Vec<IpAddr>, String>,
     pub(super) resolver: SystemResolver,
+    /// Name servers that do not have the name, and get a share of the queries because of `options rotate`.
+    pub(super) rotating_servers: Vec<IpAddr>,
     /// Variable that makes curl send the request to a proxy.
     pub(super) proxy_variable: Option<&'static str>,
 }

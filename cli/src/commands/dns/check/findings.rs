@@ -97,6 +97,14 @@ fn judge_agent(facts: &HostFacts) -> Result<(&AgentDns, &NameRecords), ResolverF
 }
 
 fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> ResolverFinding {
+    if !facts.rotating_servers.is_empty() {
+        let text = format!(
+            "/etc/resolv.conf has \"options rotate\", so some queries go to {}, which does not have the name.",
+            list(&facts.rotating_servers)
+        );
+        let step = "Remove \"rotate\" from the options, or list only name servers that forward to an agent.";
+        return FindingStatus::Failed.finding(text, [RemedyStep::new(step, [])]);
+    }
     let is_agents =
         |addresses: &[IpAddr]| records.alias.is_some() || addresses.iter().any(|it| records.addresses.contains(it));
     let text = match &facts.system_answer {
@@ -176,6 +184,7 @@ mod tests {
             similar_name: None,
             system_answer: Err("unknown".into()),
             resolver,
+            rotating_servers: Vec::new(),
             proxy_variable: None,
         }
     }
@@ -216,6 +225,17 @@ mod tests {
             let text = words(&facts(port, resolver));
             assert!(text.contains("\nfailed: ") && text.contains(expected) && !text.contains(absent), "{text}");
         }
+    }
+
+    #[test]
+    fn rotation_fails_even_if_the_lookup_succeeded() {
+        let facts = facts(53, plain(&[LOOPBACK, ROUTER], FirstServer::Unknown));
+        let rotating_servers = vec![ROUTER.into()];
+        let text = words(&HostFacts { system_answer: Ok(vec![LOOPBACK.into()]), rotating_servers, ..facts });
+        assert!(
+            text.contains("failed: /etc/resolv.conf has \"options rotate\", so some queries go to 192.0.2.1"),
+            "{text}"
+        );
     }
 
     #[test]

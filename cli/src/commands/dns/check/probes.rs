@@ -2,9 +2,8 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
-    thread,
     time::Duration,
 };
 
@@ -13,11 +12,11 @@ use hickory_proto::{
     rr::{Name, RData, RecordType},
 };
 use serde_json::Value;
-use tokio::{net::UdpSocket, sync::oneshot, time::timeout};
+use tokio::{net::UdpSocket, time::timeout};
 use usher_client::{ApiClient, address::ApiAddress, settings::process_environment};
 use usher_model::api::AgentSelf;
 use usher_net::error_text;
-use usher_platform::host;
+use usher_platform::{host, net::resolver};
 
 use super::{
     facts::{AgentDns, DNS_PORT, FirstServer, HostFacts, NameRecords, SystemResolver},
@@ -34,6 +33,8 @@ const QUERY_ATTEMPTS: usize = 3;
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(35);
 /// Maximum number of further queries for the addresses that the system has returned. Each reply may have only a few.
 const MAX_SAMPLES: usize = 50;
+/// Number of name servers in `resolv.conf` that the C library uses.
+const MAX_NAME_SERVERS: usize = 3;
 /// Addresses at which systemd-resolved listens.
 const SYSTEMD_RESOLVED: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
@@ -55,12 +56,15 @@ pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient)
         }),
         None => None,
     };
-    let (mut system_answer, mut similar_name) = (Ok(Vec::new()), None);
+    let mut system_answer = Ok(Vec::new());
+    let mut similar_name = None;
+    let mut rotating_servers = Vec::new();
     if let Some(AgentDns { address, answer: Ok(records), .. }) = &mut agent {
         if records.is_empty() {
             similar_name = names::suggest(name, domain, client).await;
         } else {
             system_answer = waiting_for("the system's resolver", system_lookup(name)).await;
+            rotating_servers = waiting_for("the name servers", rotating_servers_without(name)).await;
             sample_until_common(*address, name, records, system_answer.as_deref().unwrap_or_default()).await;
         }
     }
@@ -71,6 +75,7 @@ pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient)
         similar_name,
         resolver: system_resolver(domain, system_answer.is_err().then_some(name)).await,
         system_answer,
+        rotating_servers,
         proxy_variable: proxy_variable(name, &process_environment),
     }
 }
@@ -143,17 +148,29 @@ async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<
     Err(io::ErrorKind::TimedOut.into())
 }
 
-/// Resolves a name as other programs do. The call cannot be cancelled, so it has a thread that nobody waits for.
+/// Resolves a name as other programs do.
 async fn system_lookup(name: &str) -> Result<Vec<IpAddr>, String> {
-    let (name, (sender, receiver)) = (name.to_owned(), oneshot::channel());
-    thread::spawn(move || sender.send((name.as_str(), 0).to_socket_addrs().map(Vec::from_iter)));
-    match timeout(SYSTEM_TIMEOUT, receiver).await {
-        Ok(Ok(Ok(addresses))) => Ok(addresses.iter().map(SocketAddr::ip).collect()),
-        Ok(Ok(Err(error))) => {
-            Err(error_text::io_error(&error).trim_start_matches("failed to lookup address information: ").to_owned())
-        }
-        _ => Err(format!("no response within {} s", SYSTEM_TIMEOUT.as_secs())),
+    match timeout(SYSTEM_TIMEOUT, resolver::resolve(name, 0)).await {
+        Ok(Ok(addresses)) => Ok(addresses.iter().map(SocketAddr::ip).collect()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no response within {} s", SYSTEM_TIMEOUT.as_secs())),
     }
+}
+
+/// With `options rotate`, the name servers in `resolv.conf` that respond, but without the name.
+async fn rotating_servers_without(name: &str) -> Vec<IpAddr> {
+    let settings = host::resolver_settings().unwrap_or_default();
+    if !settings.rotates || settings.servers.len() < 2 {
+        return Vec::new();
+    }
+    let mut lacking = Vec::new();
+    for server in settings.servers.iter().take(MAX_NAME_SERVERS) {
+        if records_at((*server, DNS_PORT).into(), name).await.is_ok_and(|records| records.is_empty()) {
+            lacking.push(*server);
+        }
+    }
+    // If none has the name, the option is not the cause.
+    if lacking.len() < settings.servers.len().min(MAX_NAME_SERVERS) { lacking } else { Vec::new() }
 }
 
 /// The kind of resolver. A name server on this host is asked for the name that programs miss.

@@ -1,9 +1,7 @@
 //! Connects to `host:port` within a deadline.
 //!
-//! As in Go every address of a name is tried: first those of the first one's family in turn, and 300 ms later, or when
-//! they failed, those of the other family at the same time (RFC 8305). If all fail, the first error is reported.
+//! Every address of a name is tried. If all fail, the first error is reported.
 
-pub mod resolver;
 pub mod tls_client;
 
 use std::{
@@ -16,22 +14,16 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{self, Either};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either as EitherStream;
-use usher_platform::net::{ClientTcpStream, connect_tcp};
-
-use self::{
-    resolver::ResolveError,
-    tls_client::{TlsClient, TlsClientError},
+use usher_platform::net::{
+    ClientTcpStream, ConnectFailure, connect_first,
+    resolver::{ResolveError, resolve},
 };
-use crate::error_text;
 
-/// Head start of the first address family.
-const HEAD_START: Duration = Duration::from_millis(300);
-/// Minimum time for one address while others are still to be tried, if the timeout allows.
-const MIN_ADDRESS_TIME: Duration = Duration::from_secs(2);
+use self::tls_client::{TlsClient, TlsClientError};
+use crate::error_text;
 
 /// The end of an exchange, and its whole time for messages.
 #[derive(Clone, Copy, Debug)]
@@ -119,30 +111,32 @@ impl HostPort {
     /// Connects to the first address that accepts.
     pub async fn connect(&self, limit: TimeLimit) -> Result<ClientTcpStream, DialError> {
         let addresses = self.addresses("tcp", limit).await?;
-        let no_address =
-            || DialError::Lookup { network: "tcp", host: self.host.to_string(), source: ResolveError::Unknown };
-        connect_any(&addresses, limit.deadline).await.map_err(|error| error.unwrap_or_else(no_address))
+        let network = "tcp";
+        let time = limit.deadline.saturating_duration_since(Instant::now());
+        match (timeout_at(limit.deadline, connect_first(&addresses, time)).await, addresses.first()) {
+            (Ok(Ok(stream)), _) => Ok(stream),
+            (Ok(Err(ConnectFailure::Failed { address, source })), _) => {
+                Err(DialError::Connect { network, address, source })
+            }
+            (Err(_), Some(&address)) => Err(DialError::Timeout { network, address }),
+            _ => Err(DialError::Lookup { network, host: self.host.to_string(), source: ResolveError::Unknown }),
+        }
     }
 
     /// All its addresses; at least one.
     pub async fn addresses(&self, network: &'static str, limit: TimeLimit) -> Result<Vec<SocketAddr>, DialError> {
         let ip = self.host.parse::<IpAddr>().ok();
-        if let Some(ip) = ip.filter(|ip| !ip.is_unspecified()) {
-            return Ok(vec![SocketAddr::new(ip, self.port)]);
-        }
-        // A program that listens on all addresses may name that one. `localhost` needs no lookup (RFC 6761 section 6.3).
-        if ip.is_some() || self.host.is_empty() || self.host.eq_ignore_ascii_case("localhost") {
+        // A program that listens on all addresses may name that one.
+        if ip.is_some_and(|ip| ip.is_unspecified()) || self.host.is_empty() {
             let mut loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
             if ip.is_some_and(|ip| ip.is_ipv6()) {
                 loopback.reverse();
             }
             return Ok(loopback.map(|ip| SocketAddr::new(ip, self.port)).to_vec());
         }
-        let found = timeout_at(limit.deadline, resolver::SYSTEM_RESOLVER.lookup(&self.host)).await;
-        match found.unwrap_or(Err(ResolveError::Timeout)) {
-            Ok(found) => Ok(found.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect()),
-            Err(source) => Err(DialError::Lookup { network, host: self.host.to_string(), source }),
-        }
+        let found =
+            timeout_at(limit.deadline, resolve(&self.host, self.port)).await.unwrap_or(Err(ResolveError::Timeout));
+        found.map_err(|source| DialError::Lookup { network, host: self.host.to_string(), source })
     }
 }
 
@@ -153,45 +147,6 @@ impl fmt::Display for HostPort {
         }
         write!(formatter, "{}:{}", self.host, self.port)
     }
-}
-
-/// The first connection that succeeds, or the first error; `None` without addresses.
-async fn connect_any(addresses: &[SocketAddr], deadline: Instant) -> Result<ClientTcpStream, Option<DialError>> {
-    let Some(first) = addresses.first() else { return Err(None) };
-    let (family, other): (Vec<_>, Vec<_>) = addresses.iter().partition(|it| it.is_ipv4() == first.is_ipv4());
-    if other.is_empty() {
-        return connect_in_turn(&family, deadline).await;
-    }
-    let mut ahead = pin!(connect_in_turn(&family, deadline));
-    match timeout(HEAD_START, &mut ahead).await {
-        Ok(Ok(stream)) => return Ok(stream),
-        Ok(Err(error)) => return connect_in_turn(&other, deadline).await.map_err(|_| error),
-        Err(_) => {}
-    }
-    match future::select(ahead, pin!(connect_in_turn(&other, deadline))).await {
-        Either::Left((Ok(stream), _)) | Either::Right((Ok(stream), _)) => Ok(stream),
-        Either::Left((Err(error), behind)) => behind.await.map_err(|_| error),
-        Either::Right((Err(_), ahead)) => ahead.await,
-    }
-}
-
-/// Tries one address after the other, each with its share of the remaining time.
-async fn connect_in_turn(addresses: &[SocketAddr], deadline: Instant) -> Result<ClientTcpStream, Option<DialError>> {
-    let mut first_error = None;
-    for (tried, address) in addresses.iter().enumerate() {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let share = left / u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
-        let error = match timeout(share.max(MIN_ADDRESS_TIME).min(left), connect_tcp(*address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => {
-                let source = usher_platform::net::explain_connect_error(error, *address);
-                DialError::Connect { network: "tcp", address: *address, source }
-            }
-            Err(_) => DialError::Timeout { network: "tcp", address: *address },
-        };
-        first_error.get_or_insert(error);
-    }
-    Err(first_error)
 }
 
 /// Bytes to and from a server.

@@ -18,12 +18,12 @@ pub use self::fallback::{group_id, process_usage, user_id};
 #[cfg(linux)]
 pub use self::linux::{group_id, process_usage, user_id};
 #[cfg(unix)]
-pub use self::unix::{hosts_file, kernel_version, name, resolver_settings, use_builtin_name_sources};
+pub use self::unix::{kernel_version, name, resolver_settings, use_builtin_name_sources};
 #[cfg(windows)]
 pub(crate) use self::windows::version as windows_version;
 #[cfg(windows)]
 pub use self::windows::{
-    group_id, hosts_file, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
+    group_id, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
 };
 pub use self::{resolvers::ResolverSettings, usage::ProcessUsage};
 use crate::system::{IS_LINUX, unavailable};

@@ -1,6 +1,6 @@
 //! The host on Unix.
 
-use std::{io, path::PathBuf};
+use std::{fs, io};
 
 use rustix::system::uname;
 
@@ -14,13 +14,9 @@ pub fn kernel_version() -> String {
     uname().release().to_string_lossy().into_owned()
 }
 
-pub fn hosts_file() -> PathBuf {
-    "/etc/hosts".into()
-}
-
 /// macOS keeps the resolvers of its primary network in the file, too.
 pub fn resolver_settings() -> io::Result<ResolverSettings> {
-    ResolverSettings::read("/etc/resolv.conf".as_ref())
+    fs::read("/etc/resolv.conf").map(|text| ResolverSettings::parse(&text))
 }
 
 /// Limits lookups, for a statically linked program, to `/etc/hosts` and DNS, whose code is part of glibc. Must be called

@@ -1,6 +1,6 @@
 //! The host on Windows.
 
-use std::{env, io, net::IpAddr, path::PathBuf};
+use std::{io, net::IpAddr};
 
 use windows_sys::{
     Wdk::System::SystemServices::RtlGetVersion,
@@ -40,10 +40,6 @@ pub fn kernel_version() -> String {
     format!("{}.{}.{}", version.dwMajorVersion, version.dwMinorVersion, version.dwBuildNumber)
 }
 
-pub fn hosts_file() -> PathBuf {
-    PathBuf::from(env::var_os("SystemRoot").unwrap_or_else(|| r"C:\Windows".into())).join(r"System32\drivers\etc\hosts")
-}
-
 /// The resolvers of all adapters that are up.
 pub fn resolver_settings() -> io::Result<ResolverSettings> {
     // Adapters without resolvers for IPv6 list three addresses in fec0::/10, at which nothing answers.
@@ -58,12 +54,7 @@ pub fn resolver_settings() -> io::Result<ResolverSettings> {
             }
         }
     }
-    Ok(ResolverSettings {
-        servers,
-        domain: ipconfig::computer::get_domain().ok().flatten(),
-        search: ipconfig::computer::get_search_list().unwrap_or_default(),
-        ..ResolverSettings::parse(b"")
-    })
+    Ok(ResolverSettings { servers, rotates: false })
 }
 
 /// Lookups load no modules here.

@@ -1,5 +1,5 @@
-//! Sockets: those between agents and for clients, unix sockets, the destinations of datagrams, pipes in the kernel, and the
-//! host's interfaces.
+//! Sockets: those between agents and for clients, unix sockets, the destinations of datagrams, pipes in the kernel, the
+//! host's interfaces, and host names.
 
 mod between_agents;
 mod client_stream;
@@ -15,6 +15,8 @@ mod linger;
 mod linux;
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 mod one_destination;
+mod resolve_error;
+pub mod resolver;
 mod shared_ports;
 #[cfg(unix)]
 mod unix;
@@ -44,12 +46,12 @@ use self::windows as system;
 pub use self::{
     between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp},
     client_stream::{ClientStream, ClientTcpStream},
-    connect::connect_tcp,
+    connect::{ConnectFailure, connect_first, connect_host, connect_tcp},
     datagrams::{allow_large_datagrams, receive_datagram},
     interface::{HostInterface, InterfaceFlags},
     linger::reset_on_close,
     shared_ports::{check_tcp_port, check_udp_port},
-    system::local,
+    system::{interface_index, local},
 };
 
 /// A listener for clients. Like all their sockets it is for one address family, so that IPv4 clients have IPv4 addresses.

@@ -11,6 +11,7 @@ use nix::{
 use socket2::Socket;
 
 use super::interface::{HostInterface, InterfaceFlags};
+use super::resolve_error::ResolveError;
 use crate::optional_call::{SO_REUSEADDR, SO_SNDBUF};
 
 /// Unix sockets.
@@ -104,4 +105,20 @@ fn interface(listed: InterfaceAddress) -> Option<HostInterface> {
 fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
     let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
     v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
+}
+
+/// The number of the interface with this name, which is the zone of a link-local IPv6 address.
+pub fn interface_index(name: &str) -> Option<u32> {
+    nix::net::if_::if_nametoindex(name).ok()
+}
+
+/// Classifies an error of `getaddrinfo`, of which the standard library keeps only the text.
+pub(super) fn resolve_error(error: io::Error) -> ResolveError {
+    if error.raw_os_error().is_some() {
+        return ResolveError::Io(error.into());
+    }
+    // SAFETY: the result is a string with static lifetime.
+    let temporary = unsafe { std::ffi::CStr::from_ptr(libc::gai_strerror(libc::EAI_AGAIN)) };
+    let is_temporary = error.to_string().ends_with(&*temporary.to_string_lossy());
+    if is_temporary { ResolveError::Unavailable } else { ResolveError::Unknown }
 }

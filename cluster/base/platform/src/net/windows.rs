@@ -10,6 +10,7 @@ use windows_sys::Win32::Networking::WinSock::{
 };
 
 use super::interface::{HostInterface, InterfaceFlags};
+use super::resolve_error::ResolveError;
 
 /// Unix sockets, which tokio does not have here. The types stand in for theirs, and no function returns one.
 pub mod local {
@@ -117,4 +118,19 @@ fn interface(listed: Interface) -> HostInterface {
         (InterfaceFlags::MULTICAST, is_shared),
     ];
     HostInterface::new(listed.name, network, flags)
+}
+
+/// The number of the interface with this name, which is the zone of a link-local IPv6 address.
+pub fn interface_index(name: &str) -> Option<u32> {
+    if_addrs::get_if_addrs().ok()?.into_iter().find(|interface| interface.name == name)?.index
+}
+
+/// Classifies an error of `getaddrinfo`.
+pub(super) fn resolve_error(error: io::Error) -> ResolveError {
+    use windows_sys::Win32::Networking::WinSock::{WSAHOST_NOT_FOUND, WSANO_DATA, WSATRY_AGAIN};
+    match error.raw_os_error() {
+        None | Some(WSAHOST_NOT_FOUND | WSANO_DATA) => ResolveError::Unknown,
+        Some(WSATRY_AGAIN) => ResolveError::Unavailable,
+        Some(_) => ResolveError::Io(error.into()),
+    }
 }

@@ -2,12 +2,17 @@
 //!
 //! A timer is a single line: its mean, with the number of values expressed as the sampling rate.
 
-use std::{collections::BTreeMap, io, net::Ipv6Addr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
+};
 
-use tokio::{
-    io::AsyncWriteExt,
-    net::{TcpStream, UdpSocket, lookup_host},
-    time::timeout,
+use tokio::{io::AsyncWriteExt, net::UdpSocket, time::timeout};
+use usher_platform::net::{
+    connect_first, receive_datagram,
+    resolver::{ResolveError, resolve_with_port},
 };
 
 use super::MetricsSummary;
@@ -17,6 +22,8 @@ pub const SEND_INTERVAL: Duration = Duration::from_secs(super::series::INTERVAL_
 /// Size of a datagram in bytes that passes through any network.
 const MAX_DATAGRAM_SIZE: usize = 1400;
 
+/// Time to wait for the ICMP error of a closed port, before the next address of a name is ruled out.
+const REFUSAL_TIME: Duration = Duration::from_millis(100);
 /// Timeout for sending over TCP.
 const TCP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -115,20 +122,43 @@ fn datagrams(lines: Vec<String>) -> Vec<String> {
     datagrams
 }
 
+/// Sends to the first address of the name that does not refuse. The last one's refusal is not awaited.
 async fn send_datagrams(address: &str, datagrams: &[String]) -> io::Result<()> {
-    let target = lookup_host(address).await?.next().ok_or_else(|| io::Error::other("no such host"))?;
-    let any = if target.is_ipv4() { "0.0.0.0:0".to_owned() } else { format!("[{}]:0", Ipv6Addr::UNSPECIFIED) };
-    let socket = UdpSocket::bind(any).await?;
+    let targets = timeout(SEND_INTERVAL, resolve_with_port(address)).await??;
+    let (last, others) = targets.split_last().ok_or(ResolveError::Unknown)?;
+    for target in others {
+        let attempt = async {
+            let socket = socket_for(*target).await?;
+            socket.connect(target).await?;
+            for datagram in datagrams {
+                socket.send(datagram.as_bytes()).await?;
+            }
+            timeout(REFUSAL_TIME, receive_datagram(&socket, &mut [0])).await.unwrap_or(Ok(0))
+        };
+        match attempt.await {
+            Ok(_) => return Ok(()),
+            Err(error) => {
+                tracing::debug!(target: "agent", %target, %error, "cannot send metrics, trying the next address")
+            }
+        }
+    }
+    let socket = socket_for(*last).await?;
     for datagram in datagrams {
-        socket.send_to(datagram.as_bytes(), target).await?;
+        socket.send_to(datagram.as_bytes(), last).await?;
     }
     Ok(())
 }
 
+async fn socket_for(target: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr = if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    UdpSocket::bind((any, 0)).await
+}
+
 async fn send_over_tcp(address: &str, mut lines: Vec<String>) -> io::Result<()> {
     lines.push(String::new());
+    let targets = timeout(SEND_INTERVAL, resolve_with_port(address)).await??;
     let sent = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = connect_first(&targets, TCP_TIMEOUT).await?;
         stream.write_all(lines.join("\n").as_bytes()).await?;
         stream.shutdown().await
     };
