@@ -9,6 +9,7 @@ mod healthy_services;
 mod http;
 #[cfg(unix)]
 mod leases;
+mod like_curl;
 mod maintenance;
 #[cfg(target_os = "linux")]
 mod open_file_limit;

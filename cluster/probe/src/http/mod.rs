@@ -67,6 +67,7 @@ impl ProbeRunner for HttpProbe {
         let mut body = Vec::new();
         // The head has decided the result, so a body that is late or broken is reported as far as it came.
         let _ = timeout_at(limit.deadline, response.body_mut().read(&mut body, self.output_max)).await;
+        response.body_mut().drain(limit.deadline).await;
         let text =
             format!("HTTP {}: {} Output: {}", self.displayed, status_line(&response), String::from_utf8_lossy(&body));
         match response.status() {

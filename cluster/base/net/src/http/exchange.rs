@@ -4,6 +4,7 @@ use std::{
     error::Error,
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -17,13 +18,20 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::{Instant, timeout_at},
+};
 
+use super::write_first::WriteFirst;
 use crate::dial::drive_connection;
 
 /// Buffer size in bytes, which limits the response's head.
 const MAX_BUFFER_BYTES: usize = 64 * 1024;
 const MAX_HEADERS: usize = 1000;
+/// Limits for reading the part of a body that is not needed.
+const MAX_DRAIN_BYTES: usize = 4 * 1024 * 1024;
+const MAX_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// Sends a request and waits for the head of the response. No task is started: the connection lives in this future, then
 /// in the body, and closes when they are dropped.
@@ -38,7 +46,7 @@ where
         .allow_obsolete_multiline_headers_in_responses(true)
         .allow_spaces_after_header_name_in_responses(true)
         .max_buf_size(MAX_BUFFER_BYTES)
-        .handshake(TokioIo::new(stream))
+        .handshake(TokioIo::new(WriteFirst::new(stream)))
         .await?;
     // Its errors appear in the response. Fused, so that it can be polled after its end.
     let mut connection = connection.map(drop).fuse().boxed();
@@ -82,6 +90,23 @@ impl ResponseBody {
             into.extend_from_slice(data.get(..limit - into.len()).unwrap_or(&data));
         }
         Ok(())
+    }
+
+    /// Discards the rest, because a server logs an error for a connection that is closed earlier. Stops after
+    /// 4 MiB, after 1 s or at `deadline`: the body may be endless.
+    pub async fn drain(&mut self, deadline: Instant) {
+        if self.is_end_stream() {
+            return;
+        }
+        let discarding = async {
+            let mut bytes = 0;
+            while bytes < MAX_DRAIN_BYTES
+                && let Ok(Some(data)) = self.next().await
+            {
+                bytes += data.len();
+            }
+        };
+        let _complete = timeout_at(deadline.min(Instant::now() + MAX_DRAIN_TIME), discarding).await;
     }
 }
 

@@ -12,11 +12,12 @@
 mod exchange;
 mod proxy;
 mod request;
+mod write_first;
 
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, Request, Response,
-    header::{LOCATION, PROXY_AUTHORIZATION},
+    header::{CONTENT_LENGTH, LOCATION, PROXY_AUTHORIZATION},
 };
 use http_body_util::Full;
 use tokio::time::timeout_at;
@@ -118,6 +119,7 @@ impl HttpClient {
             if request.is_secure() && !next.is_secure() && !self.may_leave_tls {
                 return Err(failed(request, HttpError::LeavesTls));
             }
+            response.body_mut().drain(limit.deadline).await;
             redirected = Some(next);
         }
         Err(failed(redirected.as_ref().unwrap_or(first), HttpError::Redirects))
@@ -144,6 +146,10 @@ impl HttpClient {
         *message.method_mut() = request.method.clone();
         *message.uri_mut() = request.uri.clone();
         *message.headers_mut() = request.headers.clone();
+        // hyper omits the length of an empty body, which some servers answer with 411 (RFC 9110 section 8.6).
+        if request.body.is_empty() && matches!(request.method, Method::POST | Method::PUT | Method::PATCH) {
+            message.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
         let proxy = if self.uses_proxies { proxy::proxy_for(request)? } else { None };
         let stream = match proxy {
             None => connect(&request.target, request.is_secure().then_some(&self.tls), limit).await?,
