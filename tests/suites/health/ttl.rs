@@ -87,6 +87,14 @@ fn output_alone_reaches_the_catalog_now_and_then() {
     assert_eq!(moved_by(&agent, "web"), before);
     report(&agent, "web", "warn", "now");
     assert_eq!(becomes(&agent, "web", "warning")["Output"], "now", "with the status it goes at once");
+    report(&agent, "web", "warn", "another-reason");
+    eventually("the second reason of a failure", || match becomes(&agent, "web", "warning")["Output"].as_str() {
+        Some("another-reason") => Ok(()),
+        other => Err(other.map(str::to_owned)),
+    });
+    let before = moved_by(&agent, "web");
+    report(&agent, "web", "warn", "third");
+    assert_eq!(moved_by(&agent, "web"), before);
 
     let agent = AgentBuilder::dev().config(json!({"check_update_interval": "1s"})).start();
     register(&agent, "web", long_ttl());

@@ -2,8 +2,8 @@
 //! the caller.
 //!
 //! The first [`CHANGES_AT_ONCE`] status changes of a check are sent at once, further ones once per [`CHANGE_INTERVAL`],
-//! so that a flapping check does not flood the catalog. Changes of output alone wait for about the update interval. A
-//! check is always sent with its latest result.
+//! so that a flapping check does not flood the catalog. Changes of output alone wait for about the update interval,
+//! except the first one of a failing check. A check is always sent with its latest result.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -1,7 +1,8 @@
 //! Table of this agent's registrations, with the effects of each change on files and catalog. Pure.
 //!
 //! ```text
-//!   RegistrationOperation ─► RegistrationTable::apply ─► OperationEffect { files to write or remove, targets to synchronise }
+//!   RegistrationOperation ─► RegistrationTable::apply ─► OperationEffect { files to write or remove, targets to synchronise
+//!   }
 //! ```
 //!
 //! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published. Ids are
@@ -143,6 +144,8 @@ struct LocalCheck {
     check: Arc<Check>,
     /// Whether its status and output are the result of `spec`, and not what it began with.
     has_result: bool,
+    /// Whether its output has changed since its status did.
+    has_new_output: bool,
 }
 
 /// All registrations of an agent.
@@ -465,7 +468,7 @@ impl RegistrationTable {
         if !self.specs.get(&key).is_some_and(|known| Arc::ptr_eq(known, &spec)) {
             self.specs.insert(key.clone(), spec.clone());
         }
-        self.checks.insert(key, LocalCheck { source, spec, check, has_result });
+        self.checks.insert(key, LocalCheck { source, spec, check, has_result, has_new_output: false });
         true
     }
 

@@ -22,7 +22,7 @@ pub(crate) struct ResultChange {
     /// Folded id of the check.
     pub(crate) key: String,
     /// Whether the status changed, or this is the first result of the definition, whose output says why a new check
-    /// fails. Any other output can wait.
+    /// fails. So is the first new output of a failing check, such as a refusal after a timeout. Any other output can wait.
     pub(crate) is_urgent: bool,
 }
 
@@ -38,9 +38,11 @@ impl RegistrationTable {
             if !same(&entry.spec, &spec) || (entry.check.status == status && entry.check.output == output) {
                 continue;
             }
-            let is_urgent = entry.check.status != status || !entry.has_result;
+            let has_new_output = entry.check.status == status && entry.has_result;
+            let is_second_reason = status != HealthStatus::Passing && !entry.has_new_output;
+            let is_urgent = !has_new_output || is_second_reason;
             let check = Arc::new(Check { status, output, ..(*entry.check).clone() });
-            let entry = super::LocalCheck { check: check.clone(), has_result: true, ..entry.clone() };
+            let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
             Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check);
             self.checks.insert(key.clone(), entry);
             changes.push(ResultChange { key, is_urgent });
