@@ -268,3 +268,14 @@ fn a_lease_outlives_its_agent() {
     answered(&agent, "web");
     is_gone(&agent, "short");
 }
+
+#[test]
+fn the_children_of_the_program_end_with_the_command() {
+    let agent = AgentBuilder::dev().start();
+    for signal in [Signal::TERM, Signal::KILL] {
+        let mut exec = Exec::start(&agent, "1h", r#"sleep 600 & echo $! > "$1/pid"; wait"#);
+        let child = exec.program();
+        exec.process.signal(signal);
+        eventually("the child ends", || if is_running(child) { Err(exec.process.output()) } else { Ok(()) });
+    }
+}

@@ -54,8 +54,8 @@ pub async fn run_command(
     let output = || if destination == HandlerOutput::Capture { Stdio::piped() } else { Stdio::inherit() };
     process.stdin(Stdio::piped()).stdout(output()).stderr(output());
     process.env("CONSUL_INDEX", change.index.to_string()).env("USHER_INDEX", change.index.to_string());
-    let mut child =
-        ChildProcess::start_group(&mut process).map_err(|source| HandlerError::Start { command: name, source })?;
+    let mut child = ChildProcess::start_tied(&mut process, false)
+        .map_err(|source| HandlerError::Start { command: name, source })?;
     let (stdin, stdout, stderr) = child.take_pipes();
     let mut captured = OutputTail::new(OUTPUT_SIZE);
     let write_input = async {

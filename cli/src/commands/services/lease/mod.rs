@@ -12,7 +12,13 @@
 mod port;
 mod renewal;
 
-use std::{convert::Infallible, io, pin::pin, process::ExitCode, time::Duration};
+use std::{
+    convert::Infallible,
+    io::{self, IsTerminal as _},
+    pin::pin,
+    process::ExitCode,
+    time::Duration,
+};
 
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -284,6 +290,9 @@ fn own_id(service: &ServiceDefinition) -> String {
 const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
 
+/// Time that processes have after SIGTERM if the program has ended without them.
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A program cannot be started.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot run {program}: {source}")]
@@ -307,18 +316,22 @@ impl LeaseChild {
     fn start(words: &[String], variables: Vec<(&str, String)>) -> Result<Self, SpawnError> {
         let (program, mut command) = ChildCommand::from_words(words, false).to_process();
         command.envs(variables);
-        ChildProcess::start(&mut command).map(Self).map_err(|source| SpawnError { program, source })
+        ChildProcess::start_tied(&mut command, io::stdin().is_terminal())
+            .map(Self)
+            .map_err(|source| SpawnError { program, source })
     }
 
-    /// Waits for the program's end and returns its exit code. The future may be dropped, and this called again.
+    /// Waits for the program's end, ends the processes that it left, and returns its exit code. The future may be dropped,
+    /// and this called again.
     async fn wait(&mut self) -> io::Result<ExitCode> {
-        self.0.wait().await.map(exit_code)
+        self.0.wait_and_end_group(LEFTOVER_TIMEOUT).await.map(exit_code)
     }
 
-    /// Forwards a signal. A terminal sends its own signals to the whole foreground group, so the program has got those
-    /// already.
+    /// Forwards a signal. A terminal sends its own signals to the whole foreground group, so a program in that
+    /// group has got those already.
     fn signal(&self, signal: Signal) {
-        if !(matches!(signal, Signal::Interrupt | Signal::Quit) && is_in_foreground()) {
+        let is_from_terminal = matches!(signal, Signal::Interrupt | Signal::Quit) && is_in_foreground();
+        if !is_from_terminal || self.0.has_own_group() {
             self.0.signal(signal);
         }
     }

@@ -53,19 +53,20 @@ pub struct ChildProcess {
 
 impl ChildProcess {
     /// Starts a program in the group of this process.
-    pub fn start(command: &mut Command) -> io::Result<Self> {
+    fn start(command: &mut Command) -> io::Result<Self> {
         Ok(Self { child: command.spawn()?, group: None, _tie: None })
     }
 
     /// Starts a program as the leader of its own group. The whole group is killed on drop, unless the program has ended by
     /// itself.
-    pub fn start_group(command: &mut Command) -> io::Result<Self> {
+    fn start_group(command: &mut Command) -> io::Result<Self> {
         let (child, group) = ProcessGroup::spawn(command.kill_on_drop(true))?;
         Ok(Self { child, group: Some(group), _tie: None })
     }
 
-    /// Like [`Self::start_group`], and the program is terminated even if this process is killed. On Unix only the
-    /// foreground group may read from a terminal, so a program that `reads_terminal` gets no group of its own there.
+    /// Starts a program as the leader of its own group, which is killed on drop unless the program has ended by itself, and
+    /// terminated if this process is killed. On Unix only the foreground group may read from a terminal, so a program that
+    /// `reads_terminal` gets no group of its own there.
     pub fn start_tied(command: &mut Command, reads_terminal: bool) -> io::Result<Self> {
         let has_group = !reads_terminal || cfg!(windows);
         let tie = ParentTie::prepare(command.kill_on_drop(true), has_group)?;
@@ -89,6 +90,21 @@ impl ChildProcess {
         let status = self.child.wait().await;
         self.release_group();
         status
+    }
+
+    /// Like [`Self::wait`], but processes that the program left running are terminated, and killed after `limit`.
+    pub async fn wait_and_end_group(&mut self, limit: Duration) -> io::Result<ExitStatus> {
+        let status = self.child.wait().await;
+        if self.group.as_ref().is_some_and(ProcessGroup::is_alive) && self.terminate(limit).await.is_none() {
+            self.signal(Signal::Kill);
+        }
+        self.release_group();
+        status
+    }
+
+    /// Whether the program is in a group of its own, which a terminal's signals do not reach.
+    pub fn has_own_group(&self) -> bool {
+        cfg!(unix) && self.group.is_some()
     }
 
     /// Sends a signal to the program, and to its group if it leads one.
