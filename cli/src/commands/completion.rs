@@ -36,11 +36,16 @@ fn with_one_dash(shell: Shell, script: &str) -> String {
     let script = usage::single_dash_flags(script);
     match shell {
         // Fish distinguishes flags by the number of dashes.
-        Shell::Fish => script.lines().map(|line| line.replacen(" -l ", " -o ", 1) + "\n").collect(),
+        Shell::Fish => script.lines().map(fish_line).collect(),
         // With `-s`, letters after one dash would be separate flags.
         Shell::Zsh => script.replace("_arguments_options=(-s ", "_arguments_options=("),
         _ => script,
     }
+}
+
+/// `-l` is a long flag only for `complete`. In the script's functions it declares a local variable.
+fn fish_line(line: &str) -> String {
+    if line.starts_with("complete ") { line.replacen(" -l ", " -o ", 1) + "\n" } else { format!("{line}\n") }
 }
 
 #[cfg(test)]

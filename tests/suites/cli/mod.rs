@@ -1,5 +1,7 @@
 //! Commands, run against real agents.
 
+#[cfg(unix)]
+mod completion;
 #[cfg(target_os = "linux")]
 mod dns_check;
 mod first_steps;
