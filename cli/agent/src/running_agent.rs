@@ -369,7 +369,7 @@ impl RunningAgent {
             node_meta: next.agent.node_meta.clone(),
             discard_check_output: next.agent.health.discard_output,
         };
-        self.agent.reload(declared).await?;
+        let removed_services = self.agent.reload(declared).await?;
         self.agent
             .acl_resolver()
             .reload_agent_tokens(&self.config.agent.acl.agent_tokens, &next.agent.acl.agent_tokens);
@@ -391,7 +391,7 @@ impl RunningAgent {
         self.config = next;
         let names =
             |in_force| changes.iter().filter(|it| it.in_force == in_force).map(|it| it.setting.clone()).collect();
-        Ok(ReloadedSettings { in_force: names(true), after_restart: names(false) })
+        Ok(ReloadedSettings { in_force: names(true), after_restart: names(false), removed_services })
     }
 }
 

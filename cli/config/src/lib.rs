@@ -68,7 +68,7 @@ pub use self::{
     flags::AgentFlags,
     forward::ForwardSettings,
     secure::{SecureSettings, secure_settings},
-    sources::{MergedConfig, SourceContent, load_services, merge},
+    sources::{MergedConfig, ServiceFiles, SourceContent, load_services, merge},
     variables::AgentVariables,
 };
 

@@ -89,10 +89,7 @@ pub(crate) fn parse_settings(values: &Map<String, Value>) -> Result<Settings, Co
 
 /// Services that files and folders declare, in order. Everything else in them is validated and ignored. With
 /// `to_register` it is an error if an agent would refuse one of the definitions.
-pub fn load_services(
-    paths: &[PathBuf],
-    to_register: bool,
-) -> Result<(Vec<ServiceDefinition>, Vec<Warning>), ConfigError> {
+pub fn load_services(paths: &[PathBuf], to_register: bool) -> Result<ServiceFiles, ConfigError> {
     let mut files = ConfigFiles::default();
     for path in paths {
         files.read(path, None)?;
@@ -102,7 +99,15 @@ pub fn load_services(
     if to_register && !merged.refused_definitions.is_empty() {
         return Err(ConfigError::Refused(merged.refused_definitions));
     }
-    Ok((merged.services, merged.warnings))
+    Ok(ServiceFiles { services: merged.services, contents: merged.contents, warnings: merged.warnings })
+}
+
+/// The result of [`load_services`].
+pub struct ServiceFiles {
+    pub services: Vec<ServiceDefinition>,
+    /// What each file defines.
+    pub contents: Vec<SourceContent>,
+    pub warnings: Vec<Warning>,
 }
 
 /// Default values of the settings in `table`.

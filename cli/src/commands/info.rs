@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use usher_client::{ApiClient, flags::HttpFlags};
 
-use super::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags};
+use super::{CommandError, error::ErrorContext, format::FormatFlags};
 use crate::output::Output;
 
 /// Show statistics of a running agent, for operators
@@ -19,8 +19,6 @@ use crate::output::Output;
 pub struct Args {
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

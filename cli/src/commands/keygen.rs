@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use super::{CommandError, IgnoredArgs};
+use super::CommandError;
 use crate::output::Output;
 
 /// Generate a random key for encrypting gossip
@@ -14,10 +14,7 @@ use crate::output::Output;
 ///     usher keygen
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
-    #[command(flatten)]
-    ignored: IgnoredArgs,
-}
+pub struct Args {}
 
 /// Runs the command.
 pub fn run(_args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {

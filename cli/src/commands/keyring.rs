@@ -7,7 +7,7 @@ use serde_json::json;
 use usher_client::{ApiClient, flags::HttpFlags, request_target::RequestTarget};
 use usher_model::api::KeyringResponse;
 
-use super::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags};
+use super::{CommandError, error::ErrorContext, format::FormatFlags};
 use crate::output::Output;
 
 const PATH: &str = "/v1/operator/keyring";
@@ -49,8 +49,6 @@ pub struct Args {
     relay_factor: i64,
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

@@ -15,7 +15,7 @@ use usher_net::error_text;
 use usher_platform::fs::{IfExists, PRIVATE, create, sync_all};
 
 use super::{
-    CommandError, IgnoredArgs,
+    CommandError,
     acl::{AclClient, AclFlags},
     catalog::KeyValue,
     data_arg,
@@ -49,8 +49,6 @@ pub struct Args {
     /// (not needed: the auth method has a type)
     #[arg(long, value_name = "type", hide = true)]
     r#type: Option<String>,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) acl: AclFlags,
 }

@@ -7,7 +7,7 @@ use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api;
 use usher_syntax::one_line;
 
-use super::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags};
+use super::{CommandError, error::ErrorContext, format::FormatFlags};
 use crate::output::Output;
 
 /// ID of the check of a node in maintenance.
@@ -44,8 +44,6 @@ pub struct Args {
     service: String,
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

@@ -12,7 +12,7 @@ use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api::AgentMember;
 
 use super::{
-    CommandError, IgnoredArgs, access_hint,
+    CommandError, access_hint,
     error::ErrorContext,
     format::{FormatFlags, TableColumns},
 };
@@ -59,8 +59,6 @@ pub struct Args {
     filter: String,
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

@@ -47,6 +47,7 @@ pub mod secure;
 pub mod services;
 pub mod snapshot;
 pub mod status;
+mod surplus;
 pub mod tls;
 pub mod typo;
 pub mod usage;
@@ -56,7 +57,7 @@ pub mod watch;
 
 use std::{ffi::OsString, io, process::ExitCode};
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use futures_util::future::LocalBoxFuture;
 use usher_client::{
     ApiClient, ClientError,
@@ -66,7 +67,7 @@ use usher_client::{
 };
 
 pub use self::error::CommandError;
-use self::{acl::AclClient, usage::UsageMessage};
+use self::{acl::AclClient, surplus::SurplusVerdict, usage::UsageMessage};
 use crate::output::{Output, progress};
 
 /// The complete command line.
@@ -137,18 +138,11 @@ enum Command {
     Watch(watch::Args),
 }
 
-/// Surplus arguments. They are ignored by the commands for which Consul ignores them.
-#[derive(Args, Clone, Debug, Default)]
-pub struct IgnoredArgs {
-    #[arg(hide = true)]
-    ignored: Vec<String>,
-}
-
 /// Runs the command in `argv`, which begins with the program's name.
 pub fn run(argv: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut out = Output::stdio();
     let argv: Vec<OsString> = argv.into_iter().collect();
-    match parse(argv) {
+    match parse(argv, &mut out) {
         Ok(command) => report_result(command.run(&mut out), &mut out),
         Err(message) => message.print(&mut out),
     }
@@ -159,9 +153,9 @@ pub fn clap_command() -> clap::Command {
     help::for_people(Cli::command())
 }
 
-/// Parses arguments into a command, or into the message to print instead.
-fn parse(argv: Vec<OsString>) -> Result<Command, UsageMessage> {
-    let mut description = Cli::command();
+/// Parses arguments into a command, or into the message to print instead. Warnings go to `out`.
+fn parse(argv: Vec<OsString>, out: &mut Output) -> Result<Command, UsageMessage> {
+    let mut description = surplus::tolerate(Cli::command());
     description.build();
     let argv = usage::help_to_flag(argv);
     if let Some(message) = UsageMessage::for_missing_command(&argv) {
@@ -171,6 +165,11 @@ fn parse(argv: Vec<OsString>) -> Result<Command, UsageMessage> {
         .map_err(|error| UsageMessage::from_flag_error(&error))?;
     let message = |error: clap::Error| UsageMessage::from_clap_error(&error, &clap_command(), &argv);
     let matches = description.try_get_matches_from_mut(&argv).map_err(message)?;
+    match surplus::judge(&matches, &argv) {
+        Some(SurplusVerdict::Refuse(word)) => return Err(UsageMessage::unused_word(&word, &clap_command(), &argv)),
+        Some(SurplusVerdict::Warn(warning)) => out.problem(warning),
+        None => {}
+    }
     let line = Cli::from_arg_matches(&matches).map_err(message)?;
     match line.command {
         _ if line.version => Ok(Command::Version(version::Args::default())),
@@ -292,7 +291,7 @@ mod tests {
     use super::*;
 
     fn parsed(line: &str) -> Result<Command, UsageMessage> {
-        parse(line.split_whitespace().map(OsString::from).collect())
+        parse(line.split_whitespace().map(OsString::from).collect(), &mut Output::new(io::sink(), io::sink()))
     }
 
     #[test]
@@ -331,9 +330,10 @@ mod tests {
             paths.extend(below.map(|command| format!("{path} {}", command.get_name()).trim().to_owned()));
             let text = help::render(&root, &path);
             let (_, examples) = text.split_once("\nExample").unwrap_or_else(|| panic!("no example:\n{text}"));
+            let examples = examples.replace("\\\n", " ");
             let examples = examples.lines().skip(1).take_while(|line| !line.is_empty());
             for example in examples.filter(|line| line.starts_with("    usher ")) {
-                let result = parse(words_of(example));
+                let result = parse(words_of(example), &mut Output::new(io::sink(), io::sink()));
                 assert!(result.is_ok(), "{example}: {result:?}");
             }
             assert!(!text.contains("true|false"), "{text}");
@@ -376,6 +376,13 @@ mod tests {
             ("usher catalog services extra", 1, "Too many arguments: 'extra'"),
             ("usher catalog nodes -node-meta=x", 1, "for flag -node-meta: Missing \"=\" value in argument: x"),
             ("usher leave extra", 1, "Too many arguments: 'extra'"),
+            ("usher secure rotate status", 1, "'status' was not expected (did you mean -status?)"),
+            ("usher maint -enable web", 1, "(did you mean -service=web?)"),
+            ("usher keyring -install=a b", 1, "Too many arguments: 'b'"),
+            ("usher acl policy delete web", 1, "(did you mean -name=web?)"),
+            ("usher acl policy delete 4be56c77", 1, "(did you mean -id=4be56c77?)"),
+            ("usher acl token create description=x", 1, "(did you mean -description=x?)"),
+            ("usher acl token create -local false", 1, "(did you mean -local=false?)"),
             ("usher debug extra", 1, "Too many arguments: 'extra'"),
             ("usher operator usage instances extra", 1, "Too many arguments: 'extra'"),
             ("usher members -nosuch", 1, "flag provided but not defined: -nosuch (see 'usher members -help')"),

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use usher_client::{ApiClient, flags::HttpFlags};
 
-use super::{CommandError, IgnoredArgs, error::ErrorContext};
+use super::{CommandError, error::ErrorContext};
 use crate::output::{Output, escape_controls_in};
 
 /// Stream the log of a running agent until Ctrl-C
@@ -23,8 +23,6 @@ pub struct Args {
     /// Format each line as a JSON object.
     #[arg(long)]
     log_json: bool,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

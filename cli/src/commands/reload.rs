@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde::Deserialize;
 use usher_client::{ApiClient, flags::HttpFlags};
 
-use super::{CommandError, IgnoredArgs, error::ErrorContext};
+use super::{CommandError, error::ErrorContext};
 use crate::output::Output;
 
 /// Tell the agent to reload its configuration
@@ -19,8 +19,6 @@ use crate::output::Output;
 #[command(verbatim_doc_comment)]
 pub struct Args {
     #[command(flatten)]
-    ignored: IgnoredArgs,
-    #[command(flatten)]
     pub(super) http: HttpFlags,
 }
 
@@ -30,6 +28,8 @@ pub struct Args {
 struct ChangedSettings {
     in_force: Vec<String>,
     after_restart: Vec<String>,
+    #[serde(default)]
+    removed_services: Vec<String>,
 }
 
 /// Runs the command.
@@ -44,7 +44,11 @@ pub async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> Result<E
 }
 
 fn describe(changed: &ChangedSettings) -> Vec<String> {
-    let lists = [("Changed and in force", &changed.in_force), ("Changed, but needs a restart", &changed.after_restart)];
+    let lists = [
+        ("Changed and in force", &changed.in_force),
+        ("Changed, but needs a restart", &changed.after_restart),
+        ("Deregistered services", &changed.removed_services),
+    ];
     let lines = lists.into_iter().filter(|(_, names)| !names.is_empty());
     let lines: Vec<String> = lines.map(|(state, names)| format!("{state}: {}", names.join(", "))).collect();
     if lines.is_empty() {

@@ -11,7 +11,7 @@ use clap::{
 use usher_syntax::values::did_you_mean;
 
 pub use super::help::single_dash_flags;
-use super::{argv::FlagError, help};
+use super::{argv::FlagError, help, surplus};
 use crate::output::Output;
 
 /// Commands that users expect, with the ones that do this.
@@ -103,8 +103,17 @@ impl UsageMessage {
             ErrorKind::UnknownArgument if path.is_empty() => {
                 Self::unknown_command(&context(error, ContextKind::InvalidArg), &path, root)
             }
+            ErrorKind::UnknownArgument => Self::unused_word(&context(error, ContextKind::InvalidArg), root, argv),
             _ => Self::problem(with_help_hint(&explain(error), &path), FAILURE),
         }
+    }
+
+    /// The command in `argv` does not use `word`.
+    pub fn unused_word(word: &str, root: &Command, argv: &[String]) -> Self {
+        let path = command_path(root, argv);
+        let meant = surplus::suggestion(help::find_command(root, &path), argv, word);
+        let meant = meant.map(|meant| format!(" (did you mean {meant}?)")).unwrap_or_default();
+        Self::problem(with_help_hint(&format!("Too many arguments: '{word}' was not expected{meant}"), &path), FAILURE)
     }
 
     fn unknown_command(name: &str, path: &str, root: &Command) -> Self {
@@ -174,7 +183,6 @@ fn explain(error: &clap::Error) -> String {
     let argument = context(error, ContextKind::InvalidArg);
     let flag = argument.split_whitespace().next().unwrap_or_default().trim_start_matches('-');
     match error.kind() {
-        ErrorKind::UnknownArgument => format!("Too many arguments: '{argument}' was not expected"),
         ErrorKind::ValueValidation if !flag.is_empty() => {
             let problem = error.source().map(ToString::to_string).unwrap_or_else(|| "parse error".into());
             let value = context(error, ContextKind::InvalidValue);

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use usher_gossip::membership::API_VERSION;
 
-use super::{CommandError, IgnoredArgs};
+use super::CommandError;
 use crate::output::Output;
 
 /// Version of this program.
@@ -25,8 +25,6 @@ pub struct Args {
     /// Output format: pretty or json.
     #[arg(long, value_name = "format", default_value = "pretty")]
     format: String,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
 }
 
 #[derive(Serialize)]

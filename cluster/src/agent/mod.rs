@@ -551,21 +551,28 @@ impl Agent {
     /// Replaces the registrations of the configuration files, except unchanged ones, and the node's metadata. Without a
     /// data directory registrations by the API are dropped, as nothing stores them (as in Consul). An error changes
     /// nothing.
-    pub fn reload(&self, declared: ReloadableConfig) -> BoxFuture<'_, Result<(), LocalError>> {
+    ///
+    /// Returns the IDs of the services that it has deregistered.
+    pub fn reload(&self, declared: ReloadableConfig) -> BoxFuture<'_, Result<Vec<String>, LocalError>> {
         async move {
             let local = &self.inner.local;
+            let before = local.state();
             let targets = local.reload(declared.services, declared.checks).await?;
+            let removed: Vec<String> = before.services.keys().filter(|id| !local.has_service(id)).cloned().collect();
+            if !removed.is_empty() {
+                tracing::info!(target: "agent", services = removed.join(", "), "The reload has deregistered services");
+            }
             self.inner.health.reload(declared.discard_check_output);
             local.set_node_meta(|node| node.set_meta(declared.node_meta));
             let pushed = tokio::time::timeout(RELOAD_TIME, local.push_targets(targets, SyncMode::Registration)).await;
             let reason = match pushed {
-                Ok(Ok(())) => return Ok(()),
+                Ok(Ok(())) => return Ok(removed),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => format!("the catalog does not have it after {RELOAD_TIME:?}"),
             };
             tracing::warn!(target: "agent", error = reason, "The reloaded registrations will be synchronised later");
             local.request_full_sync();
-            Ok(())
+            Ok(removed)
         }
         .boxed()
     }

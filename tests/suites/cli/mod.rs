@@ -10,4 +10,5 @@ mod input;
 mod kv_and_locks;
 mod registrar;
 mod status;
+mod surplus_words;
 mod watches;

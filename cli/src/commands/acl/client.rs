@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 
 use super::render::AclOutputFlags;
-use crate::commands::{CommandError, IgnoredArgs, cluster_client, error::ErrorContext};
+use crate::commands::{CommandError, cluster_client, error::ErrorContext};
 
 /// Length of a complete ID.
 const ID_LENGTH: usize = 36;
@@ -26,8 +26,6 @@ pub struct AclFlags {
 pub(super) struct AclCommonFlags {
     #[command(flatten)]
     pub(super) output: AclOutputFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) acl: AclFlags,
 }

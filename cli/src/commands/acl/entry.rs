@@ -10,7 +10,7 @@ use super::{
     client::{AclCommonFlags, AclResource},
 };
 use crate::{
-    commands::{CommandError, IgnoredArgs, block_on, error::ErrorContext},
+    commands::{CommandError, block_on, error::ErrorContext},
     output::Output,
 };
 
@@ -51,8 +51,6 @@ pub struct ListEntries {
 pub struct DeleteEntry<T: EntrySelector> {
     #[command(flatten)]
     selector: T,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     acl: AclFlags,
 }

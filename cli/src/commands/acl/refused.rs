@@ -7,7 +7,7 @@ use usher_model::api::DenialView;
 
 use super::{AclClient, AclFlags, render::AclOutputFlags};
 use crate::{
-    commands::{CommandError, IgnoredArgs, error::ErrorContext},
+    commands::{CommandError, error::ErrorContext},
     output::{Output, columns::columns},
 };
 
@@ -24,8 +24,6 @@ use crate::{
 pub struct Args {
     #[command(flatten)]
     output: AclOutputFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) acl: AclFlags,
 }

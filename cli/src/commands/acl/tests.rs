@@ -54,7 +54,7 @@ impl FakeAgent {
         let words = ["usher"].into_iter().chain(words.iter().copied()).chain([address.as_str()]);
         let (out, err) = (Buffer::default(), Buffer::default());
         let mut output = Output::new(out.clone(), err.clone());
-        let code = match parse(words.map(Into::into).collect()) {
+        let code = match parse(words.map(Into::into).collect(), &mut output) {
             Ok(command) => report_result(command.run(&mut output), &mut output),
             Err(message) => message.print(&mut output),
         };

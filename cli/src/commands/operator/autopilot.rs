@@ -8,7 +8,7 @@ use usher_model::api::{AutopilotConfiguration, AutopilotState};
 use usher_syntax::duration;
 
 use crate::{
-    commands::{CommandError, IgnoredArgs, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
+    commands::{CommandError, block_on, cluster_client, error::ErrorContext, format::FormatFlags},
     output::Output,
 };
 
@@ -36,8 +36,6 @@ pub struct GetConfig {
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
-    ignored: IgnoredArgs,
-    #[command(flatten)]
     cluster: ClusterFlags,
 }
 
@@ -53,8 +51,6 @@ pub struct GetConfig {
 pub struct State {
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
@@ -90,8 +86,6 @@ pub struct SetConfig {
     /// (Consul Enterprise; no effect)
     #[arg(long, value_name = "name")]
     upgrade_version_tag: Option<String>,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     cluster: ClusterFlags,
 }

@@ -8,7 +8,7 @@ use usher_model::api::{RaftConfiguration, RaftServer};
 
 use crate::{
     commands::{
-        CommandError, IgnoredArgs, block_on, cluster_client,
+        CommandError, block_on, cluster_client,
         error::ErrorContext,
         format::{FormatFlags, TableColumns},
     },
@@ -39,8 +39,6 @@ pub struct ListPeers {
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
-    ignored: IgnoredArgs,
-    #[command(flatten)]
     cluster: ClusterFlags,
 }
 
@@ -62,8 +60,6 @@ pub struct RemovePeer {
     #[arg(long, value_name = "id")]
     id: Option<String>,
     #[command(flatten)]
-    ignored: IgnoredArgs,
-    #[command(flatten)]
     cluster: ClusterFlags,
 }
 
@@ -80,8 +76,6 @@ pub struct TransferLeader {
     /// ID of the server, as shown by 'list-peers'.
     #[arg(long, value_name = "id", default_value = "", hide_default_value = true)]
     id: String,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     cluster: ClusterFlags,
 }

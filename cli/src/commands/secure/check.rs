@@ -6,7 +6,7 @@ use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api::{AgentSecurity, SecurityDifference};
 
 use crate::{
-    commands::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags},
+    commands::{CommandError, error::ErrorContext, format::FormatFlags},
     output::{Output, columns::columns},
 };
 
@@ -27,8 +27,6 @@ const DIFFERENT: u8 = 2;
 pub struct Args {
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

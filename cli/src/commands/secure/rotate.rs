@@ -10,7 +10,7 @@ use usher_platform::backoff::Backoff;
 use usher_syntax::{duration, values::go_duration_or_zero};
 
 use crate::{
-    commands::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags},
+    commands::{CommandError, error::ErrorContext, format::FormatFlags},
     output::Output,
 };
 
@@ -56,8 +56,6 @@ pub struct Args {
     status: bool,
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

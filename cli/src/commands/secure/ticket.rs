@@ -8,7 +8,7 @@ use usher_model::api::{TicketEntry, TicketView};
 use usher_syntax::{duration, values::go_duration};
 
 use crate::{
-    commands::{CommandError, IgnoredArgs, error::ErrorContext, format::FormatFlags},
+    commands::{CommandError, error::ErrorContext, format::FormatFlags},
     output::{Output, columns::columns},
 };
 
@@ -46,8 +46,6 @@ pub struct Args {
     delete: Option<String>,
     #[command(flatten)]
     format: FormatFlags,
-    #[command(flatten)]
-    ignored: IgnoredArgs,
     #[command(flatten)]
     pub(super) http: HttpFlags,
 }

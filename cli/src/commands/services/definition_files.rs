@@ -5,7 +5,7 @@ use std::{
     slice,
 };
 
-use usher_config::{self as config, ConfigError};
+use usher_config::{self as config, ConfigError, ServiceFiles, SourceContent};
 use usher_model::ServiceDefinition;
 
 use crate::{commands::error::CommandError, output::Output};
@@ -24,14 +24,39 @@ pub fn load_ids(paths: &[PathBuf], out: &mut Output) -> Result<Vec<String>, Comm
 fn read(paths: &[PathBuf], to_register: bool, out: &mut Output) -> Result<Vec<ServiceDefinition>, CommandError> {
     let mut all = Vec::new();
     for path in paths {
-        let (services, warnings) = config::load_services(slice::from_ref(path), to_register)
+        let ServiceFiles { services, contents, warnings } = config::load_services(slice::from_ref(path), to_register)
             .map_err(|error| with_advice(error, path, to_register))?;
         for warning in warnings {
             out.problem(warning.to_string());
         }
+        if services.is_empty() {
+            return Err(CommandError::Other(format!("Error: {} has no service definition", path.display())));
+        }
+        for content in &contents {
+            report_unused_content(content, to_register, out)?;
+        }
         all.extend(services);
     }
     Ok(all)
+}
+
+/// Reports the parts of a file that these commands do not use. A service is not registered without the check that was
+/// meant for it.
+fn report_unused_content(content: &SourceContent, to_register: bool, out: &mut Output) -> Result<(), CommandError> {
+    let source = &content.source;
+    if to_register && !content.checks.is_empty() {
+        return Err(CommandError::Other(format!(
+            "Error: {source} has checks outside of a service, which this command cannot register: {}. Move them into the \
+             service, or put the file into the agent's configuration directory.",
+            content.checks.join(", ")
+        )));
+    }
+    if !content.settings.is_empty() {
+        out.problem(format!("Warning: ignoring the agent settings in {source}: {}", content.settings.join(", ")));
+    } else if content.services.is_empty() {
+        out.problem(format!("Warning: {source} has no service definition"));
+    }
+    Ok(())
 }
 
 /// Adds advice for an argument that looks like the name of a service. These commands have no `-config-format`.
@@ -115,6 +140,13 @@ mod tests {
                 "service \"a\": Invalid check: Interval",
             ),
             ("bad.json", "{", "EOF"),
+            ("empty.json", "", "has no service definition"),
+            ("empty.hcl", "# nothing\n", "has no service definition"),
+            (
+                "loose.json",
+                r#"{"service": {"name": "b"}, "check": {"name": "c", "ttl": "1s"}}"#,
+                "outside of a service",
+            ),
         ];
         for (name, text, key) in table {
             let error = read(&[("good.json", r#"{"service": {"name": "a"}}"#), (name, text)]).unwrap_err();

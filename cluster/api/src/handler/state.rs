@@ -49,4 +49,7 @@ pub enum Control {
 pub struct ReloadedSettings {
     pub in_force: Vec<String>,
     pub after_restart: Vec<String>,
+    /// IDs of the services that the reload has deregistered.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_services: Vec<String>,
 }
