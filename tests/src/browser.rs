@@ -32,7 +32,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser that resolves `*.example` to 127.0.0.1.
+    /// Starts a browser that resolves `*.example` and `*.test` to 127.0.0.1, and accepts any certificate.
     pub fn start() -> Self {
         let profile = tempfile::Builder::new().prefix("usher-browser-").tempdir().expect("a folder can be made");
         let port = free_port();
@@ -49,7 +49,8 @@ impl Browser {
             "--no-sandbox".to_owned(),
             "--disable-dev-shm-usage".to_owned(),
             "--disable-gpu".to_owned(),
-            "--host-resolver-rules=MAP *.example 127.0.0.1".to_owned(),
+            "--host-resolver-rules=MAP *.example 127.0.0.1, MAP *.test 127.0.0.1".to_owned(),
+            "--ignore-certificate-errors".to_owned(),
             format!("--user-data-dir={}", profile.path().join("profile").display()),
         ];
         let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": flags}}}});

@@ -31,6 +31,7 @@ pub mod http;
 #[cfg(unix)]
 mod inherited_state;
 pub mod linearizability;
+pub mod nginx;
 pub mod open_files;
 #[cfg(target_os = "linux")]
 pub mod podman;

@@ -9,8 +9,9 @@ use usher_tests::{
     poll::eventually,
 };
 
+/// A name that is not `localhost`: browsers trust loopback like HTTPS, and send headers there that other hosts do not get.
 fn url(agent: &TestAgent, path: &str) -> String {
-    format!("http://{}{path}", agent.http())
+    format!("http://usher.test:{}{path}", agent.ports.http)
 }
 
 fn register(agent: &TestAgent, id: &str, status: &str) {
@@ -187,6 +188,65 @@ fn in_a_closed_cluster_a_person_logs_in() {
     browser.press("Log out");
     browser.wait_for_text("Log in");
     browser.wait_until_gone("web");
+}
+
+#[test]
+#[cfg(unix)]
+#[ignore = "needs chromium, chromedriver and nginx"]
+fn behind_nginx_with_its_defaults_a_person_logs_in_and_sees_changes() {
+    use usher_tests::{nginx::start_nginx, ports::free_port, programs::find_program};
+
+    let secret = "11111111-2222-4333-8444-555555555555";
+    let tokens = json!({"initial_management": secret, "agent": secret});
+    let acl = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
+    let agent = AgentBuilder::dev().config(acl).spawn();
+    let web = json!({"Name": "web", "Check": {"TTL": "1h"}});
+    eventually("the first token", || {
+        match agent.http().put(&format!("/v1/agent/service/register?token={secret}"), &web) {
+            Ok(done) if done.status == 200 => Ok(()),
+            other => Err(other),
+        }
+    });
+    let folder = tempfile::tempdir().unwrap();
+    let identity = rcgen::generate_simple_self_signed(["ui.example".to_owned()]).unwrap();
+    std::fs::write(folder.path().join("identity.pem"), identity.cert.pem() + &identity.signing_key.serialize_pem())
+        .unwrap();
+    let ports = [("http", free_port()), ("https", free_port())];
+    let server = format!(
+        "listen 127.0.0.1:{}; listen 127.0.0.1:{} ssl; ssl_certificate identity.pem; ssl_certificate_key identity.pem;
+         location / {{ proxy_pass http://{}; }}",
+        ports[0].1,
+        ports[1].1,
+        agent.http()
+    );
+    let nginx = start_nginx(&find_program("nginx"), folder.path(), &server);
+    eventually("nginx listens", || std::net::TcpStream::connect(("127.0.0.1", ports[1].1)).map_err(|_| nginx.output()));
+
+    let browser = Browser::start();
+    for (scheme, port) in ports {
+        let root = format!("{scheme}://ui.example:{port}/ui");
+        browser.open(&format!("{root}/login"));
+        browser.fill("token", secret);
+        browser.press("Log in");
+        browser.click("//th/a[.='web']");
+        browser.wait_for_text("1 instance");
+        for (number, status) in ["warn", "fail", "warn"].into_iter().enumerate() {
+            let note = format!("{scheme}-{number}");
+            agent.put_ok(&format!("/v1/agent/check/{status}/service:web?note={note}&token={secret}"), &json!(null));
+            browser.wait_for_text(&note);
+        }
+        browser.open(&format!("{root}/dc1/kv/"));
+        browser.fill("key", scheme);
+        browser.fill("value", "1");
+        browser.press("Save");
+        browser.wait_for_text("last changed at index");
+        browser.open(&format!("{root}/login"));
+        browser.press("Log out");
+        eventually("the first page", || {
+            Some(browser.address()).filter(|it| !it.ends_with("login")).ok_or("no redirect")
+        });
+        assert!(!browser.text().contains("web"), "{}", browser.text());
+    }
 }
 
 #[test]

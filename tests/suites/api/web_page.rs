@@ -185,6 +185,15 @@ fn bookmarks_of_consul_lead_to_the_same_things() {
 }
 
 #[test]
+fn a_key_with_the_name_of_a_folder_does_not_hide_it() {
+    let agent = AgentBuilder::dev().start();
+    agent.put("/v1/kv/config/", &json!("of the folder"));
+    agent.put("/v1/kv/config/currency", &json!("euro"));
+    has(&page(&agent, "/ui/dc1/kv/config%2F"), &["currency", "/ui/dc1/kv/config%2F/edit"]);
+    has(&page(&agent, "/ui/dc1/kv/config%2F/edit"), &["of the folder"]);
+}
+
+#[test]
 fn what_users_registered_stays_text_on_every_page() {
     let agent = AgentBuilder::dev().config(json!({"node_meta": {"a": SCRIPT}, "node_name": "one"})).start();
     let service = json!({"Name": SCRIPT, "ID": SCRIPT, "Tags": [SCRIPT], "Meta": {"a": SCRIPT}, "Port": 80,

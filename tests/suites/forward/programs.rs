@@ -22,6 +22,7 @@ use usher_tests::{
     command::{RunOptions, run},
     environment::clean_command,
     http::HttpClient,
+    nginx::start_nginx,
     poll::{MAX_WAIT, SetOnDrop, eventually},
     ports::free_port,
     process::ChildProcess,
@@ -145,21 +146,6 @@ fn redis() {
 struct Nginx(PathBuf);
 
 const PAGE_SIZE: usize = 300_000;
-
-/// Starts nginx with the directives of one HTTP server.
-pub(super) fn start_nginx(program: &Path, folder: &Path, server: &str) -> ChildProcess {
-    let config = format!(
-        "daemon off; pid {0}/pid; error_log stderr; events {{}}
-         http {{ access_log off; client_body_temp_path {0}; proxy_temp_path {0}; fastcgi_temp_path {0};
-           uwsgi_temp_path {0}; scgi_temp_path {0}; server {{ root {0}; {server} }} }}",
-        folder.display()
-    );
-    fs::write(folder.join("nginx.conf"), config).unwrap();
-    let mut command = clean_command(program);
-    // Without privileges its workers run as the same user, who may read the folder.
-    command.args(["-g", "user root;", "-c"]).arg(folder.join("nginx.conf")).arg("-p").arg(folder);
-    ChildProcess::spawn(&mut command, &folder.join("log")).unwrap()
-}
 
 impl ServerProgram for Nginx {
     fn start(&self, port: u16, folder: &Path) -> ChildProcess {

@@ -12,12 +12,13 @@ use serde_json::json;
 use usher_tests::{
     agent::AgentBuilder,
     backends::tls::TestCa,
+    nginx::start_nginx,
     poll::{MAX_WAIT, eventually},
     ports::free_port,
     programs::find_program,
 };
 
-use super::{programs::start_nginx, register, wait_for_instances};
+use super::{register, wait_for_instances};
 
 fn connect(address: &str) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();

@@ -98,9 +98,13 @@ pub(crate) async fn build(
         }
         ReplyBody::Stream(content_type, content) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
+            disable_proxy_buffering(&mut headers);
             streamed(content)
         }
-        ReplyBody::Endless(content) => endless(content, shutdown),
+        ReplyBody::Endless(content) => {
+            disable_proxy_buffering(&mut headers);
+            endless(content, shutdown)
+        }
     };
     for (name, value) in &options.response_headers {
         insert(&mut headers, name, value);
@@ -109,6 +113,11 @@ pub(crate) async fn build(
     *response.status_mut() = reply.status;
     *response.headers_mut() = headers;
     response
+}
+
+/// By default nginx holds a response back until its buffer is full.
+fn disable_proxy_buffering(headers: &mut HeaderMap) {
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
 }
 
 /// Sets a header, unless its name or value is invalid.

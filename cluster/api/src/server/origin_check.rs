@@ -66,6 +66,8 @@ pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
     let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     match headers.get(FETCH_SITE) {
         Some(site) => site == "same-origin" || site == "none",
+        // Over plain HTTP behind a proxy that replaces `Host`, nothing else identifies the page.
+        None if headers.contains_key(UI_HEADER) => true,
         None => text(&ORIGIN).is_none_or(|origin| is_same(origin, text(&HOST).unwrap_or_default())),
     }
 }
@@ -174,6 +176,8 @@ mod tests {
                 && same_origin(&[host, (FETCH_SITE, "same-origin")])
         );
         assert!(same_origin(&[host, ("origin", "http://localhost:8500")]));
+        assert!(same_origin(&[host, ("origin", "http://proxy.example"), ("x-usher", "page")]));
+        assert!(!same_origin(&[host, (FETCH_SITE, "cross-site"), ("x-usher", "page")]));
         assert!(
             !same_origin(&[host, ("origin", "http://localhost:3000")])
                 && !same_origin(&[host, (FETCH_SITE, "same-site")])

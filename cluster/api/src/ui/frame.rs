@@ -193,7 +193,8 @@ impl<'a> Site<'a> {
         Reply::text("text/html; charset=utf-8", page.into_string())
             .with_header("content-security-policy", POLICY)
             .with_header("x-content-type-options", "nosniff")
-            .with_header("referrer-policy", "no-referrer")
+            // With `no-referrer`, a browser sends `Origin: null` for the page's own forms.
+            .with_header("referrer-policy", "same-origin")
     }
 
     fn header(&self, section: UiSection) -> Markup {

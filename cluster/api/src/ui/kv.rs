@@ -26,7 +26,9 @@ const MAX_BYTES: usize = 256;
 /// `?filter=` has words to find in the keys in and below a folder.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, path: &str) -> Reply {
     let may = |key: &str| cx.may_see(&Permission::read(Resource::Key, key));
-    let key = [path, path.trim_end_matches("/edit")].into_iter().find_map(|key| state.key(key).value);
+    // A key may have the name of a folder. Its value is at `FOLDER//edit`.
+    let names = [Some(path).filter(|path| !path.ends_with('/')), path.strip_suffix("/edit")];
+    let key = names.into_iter().flatten().find_map(|key| state.key(key).value);
     if let Some(pair) = key.filter(|pair| may(&pair.key)) {
         let content = html! {
             (breadcrumbs(site, &pair.key))
@@ -65,8 +67,12 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
                 Ok(()) if names.is_empty() => (widgets::empty("No key matches.")),
                 Ok(()) => ul.keys {
                     @for name in query.page_of(&names) {
-                        li.folder[name.ends_with('/')] data-key=(name) {
-                            a href=(site.link(&["kv", name])) { (name.strip_prefix(path).unwrap_or(name)) }
+                        li.folder[name.ends_with('/') && name != path] data-key=(name) {
+                            @if name == path {
+                                a href=(site.link(&["kv", name, "edit"])) { "Value of " (name) }
+                            } @else {
+                                a href=(site.link(&["kv", name])) { (name.strip_prefix(path).unwrap_or(name)) }
+                            }
                             @if let Some(pair) = state.key(name).value {
                                 @if pair.session.is_some() { span.tag { "locked" } }
                                 span.quiet { (widgets::counted(pair.value.len(), "byte")) }

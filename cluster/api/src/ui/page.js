@@ -126,6 +126,24 @@ function confirmChange(question, effect, verb) {
 // Other sites cannot set this header.
 const ask = (url, method, body) => fetch(url, { method, body, headers: { "X-Usher": "page" } });
 
+// --- Login: behind a proxy that replaces `Host`, the agent cannot tell a plain form of this page from another site's.
+
+document.addEventListener("submit", async (event) => {
+  const form = event.target;
+  if (form.method !== "post") return;
+  event.preventDefault();
+  try {
+    const answer = await ask(form.action, "POST", new URLSearchParams(new FormData(form)));
+    if (answer.redirected) return location.assign(answer.url);
+    const text = await answer.text();
+    const problem = new DOMParser().parseFromString(text, "text/html").querySelector("[role=alert]");
+    report(problem?.textContent ?? text);
+  } catch {
+    report("Not done: the agent does not respond.");
+  }
+  done.hidden = false;
+});
+
 // --- Keys: a change is saved only if the key has not changed since the page was loaded.
 
 async function newest(url) {
