@@ -8,7 +8,6 @@ info:
 
     `x-permission` is what a token needs if access control is on. A list has only what the token may read.
     Switches such as `stale` count by their presence: leave them out instead of sending `false`.
-    The routes in common use have schemas; for the others a description names the main fields.
     Not described are the web page, Eureka's API, `/debug/pprof/` and `/v1/internal/`.
   license: {name: MIT OR Apache-2.0, identifier: MIT OR Apache-2.0}
 servers:
@@ -677,7 +676,8 @@ paths:
       responses:
         '200':
           description: A list with `Server`, `Zone`, `Serial`, `NewestSerial`, `Notified`, `Failed` and `Error`.
-          content: {application/json: {}}
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Secondary'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/forwards:
@@ -689,7 +689,8 @@ paths:
       responses:
         '200':
           description: A list with `Listen`, `Target`, `Refused`, `Reason`, `Instances` and `Clients`.
-          content: {application/json: {}}
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Forward'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/status/ready:
@@ -824,9 +825,9 @@ paths:
         - {name: failed, in: query, schema: {type: boolean}, description: Only queries that failed.}
       responses:
         '200':
-          description: 'One JSON object on each line: `Time`, `Client`, `Transport`, `Name`, `Type`, `Code`,
-            `Answers`, `Reason`, `Truncated` and `Hidden`, or `Dropped`.'
-          content: {application/x-ndjson: {}}
+          description: One JSON object on each line.
+          content:
+            application/x-ndjson: {schema: {$ref: '#/components/schemas/AnsweredQuery'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/kv/{key}:
@@ -866,7 +867,9 @@ paths:
         - {name: acquire, in: query, schema: {type: string}, description: Lock the key for this session.}
         - {name: release, in: query, schema: {type: string}, description: Unlock it.}
         - {$ref: '#/components/parameters/dc'}
-      requestBody: {description: The value., content: {application/octet-stream: {}}}
+      requestBody:
+        description: The value.
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
         '200':
           description: '`false` if a condition does not hold.'
@@ -900,12 +903,17 @@ paths:
       requestBody:
         description: 'A list such as `[{"KV": {"Verb": "set", "Key": "a", "Value": "BASE64"}}]`; also `Node`,
           `Service` and `Check`.'
-        content: {application/json: {}}
+        content:
+          application/json: {schema: {type: array, items: {$ref: '#/components/schemas/TxnOperation'}}}
       responses:
-        '200': {description: '`Results`, in the order of the operations.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/TxnResponse'}}
         '409':
           description: '`Errors`, each with `OpIndex` and `What`. Nothing was changed.'
-          content: {application/json: {}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/TxnResponse'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/session/create:
@@ -1041,7 +1049,9 @@ paths:
           description: A regular expression for the services of the receivers.
         - {name: tag, in: query, schema: {type: string}, description: A regular expression for the tags of the receivers.}
         - {$ref: '#/components/parameters/dc'}
-      requestBody: {description: The payload., content: {application/octet-stream: {}}}
+      requestBody:
+        description: The payload.
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
         '200':
           description: OK.
@@ -1079,7 +1089,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list of queries., content: {application/json: {}}}
+        '200':
+          description: A list of queries.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/PreparedQuery'}}}
         default: {$ref: '#/components/responses/Error'}
     post:
       tags: [queries]
@@ -1090,7 +1103,8 @@ paths:
         - {$ref: '#/components/parameters/dc'}
       requestBody:
         description: '`Name`, `Service`, and optionally `Template`, `DNS`, `Session` and `Token`.'
-        content: {application/json: {}}
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/PreparedQuery'}}
       responses:
         '200':
           description: OK.
@@ -1113,7 +1127,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list of one query., content: {application/json: {}}}
+        '200':
+          description: A list of one query.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/PreparedQuery'}}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [queries]
@@ -1124,7 +1141,8 @@ paths:
         - {$ref: '#/components/parameters/dc'}
       requestBody:
         description: '`Name`, `Service`, and optionally `Template`, `DNS`, `Session` and `Token`.'
-        content: {application/json: {}}
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/PreparedQuery'}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1154,7 +1172,8 @@ paths:
       responses:
         '200':
           description: '`Nodes` has the instances, `Datacenter` and `Failovers` say where they were found.'
-          content: {application/json: {}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/QueryResult'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/query/{id}/explain:
@@ -1168,7 +1187,10 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/dc'}
       responses:
-        '200': {description: '`Query`.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/QueryExplanation'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/self:
@@ -1180,7 +1202,8 @@ paths:
       responses:
         '200':
           description: '`Config`, `DebugConfig`, `Coord`, `Member`, `Stats` and `Meta`.'
-          content: {application/json: {}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Agent'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/version:
@@ -1203,7 +1226,10 @@ paths:
       summary: Memory, processors and disk of its host
       x-permission: operator:read
       responses:
-        '200': {description: The figures of the host., content: {application/json: {}}}
+        '200':
+          description: The figures of the host.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Host'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/members:
@@ -1230,7 +1256,10 @@ paths:
       parameters:
         - {name: format, in: query, schema: {type: string, enum: [prometheus]}}
       responses:
-        '200': {description: '`Gauges`, `Counters` and `Samples`, or Prometheus'' text.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Metrics'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/metrics/stream:
@@ -1240,7 +1269,10 @@ paths:
       summary: Its metrics, again and again
       x-permission: agent:read
       responses:
-        '200': {description: One object after the other., content: {application/json: {}}}
+        '200':
+          description: One object after the other.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Metrics'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/monitor:
@@ -1301,8 +1333,13 @@ paths:
       operationId: reload
       summary: Reload its configuration
       x-permission: agent:write
+      parameters:
+        - {name: changes, in: query, schema: {type: boolean}, description: Respond with what has changed.}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done. The body is empty without `changes`.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ReloadResult'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/token/{kind}:
@@ -1313,7 +1350,10 @@ paths:
       operationId: setAgentToken
       summary: Set one of its tokens, such as default or agent
       x-permission: agent:write
-      requestBody: {description: '`Token`; an empty one removes the current one.', content: {application/json: {}}}
+      requestBody:
+        description: '`Token`; an empty one removes the current one.'
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/AgentToken'}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1331,7 +1371,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list with `Node` and `Coord`., content: {application/json: {}}}
+        '200':
+          description: A list with `Node` and `Coord`.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/NodeCoordinate'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/coordinate/node/{node}:
@@ -1349,7 +1392,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list with `Node` and `Coord`., content: {application/json: {}}}
+        '200':
+          description: A list with `Node` and `Coord`.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/NodeCoordinate'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/coordinate/datacenters:
@@ -1359,7 +1405,10 @@ paths:
       summary: The network coordinates of the servers of all datacenters
       x-permission: none
       responses:
-        '200': {description: A list with `Datacenter` and `Coordinates`., content: {application/json: {}}}
+        '200':
+          description: A list with `Datacenter` and `Coordinates`.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/DatacenterCoordinates'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/coordinate/update:
@@ -1370,7 +1419,9 @@ paths:
       x-permission: node:write
       parameters:
         - {$ref: '#/components/parameters/dc'}
-      requestBody: {description: '`Node` and `Coord`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/NodeCoordinate'}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1394,7 +1445,9 @@ paths:
       x-permission: acl:write
       parameters:
         - {$ref: '#/components/parameters/dc'}
-      requestBody: {description: The archive., content: {application/octet-stream: {}}}
+      requestBody:
+        description: The archive.
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1439,7 +1492,10 @@ paths:
         - {name: id, in: query, schema: {type: string}, description: The ID of that server.}
         - {$ref: '#/components/parameters/dc'}
       responses:
-        '200': {description: '`Success`.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/TransferResult'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/autopilot/configuration:
@@ -1451,7 +1507,10 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/dc'}
       responses:
-        '200': {description: The settings., content: {application/json: {}}}
+        '200':
+          description: The settings.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AutopilotConfiguration'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [operator]
@@ -1461,9 +1520,15 @@ paths:
       parameters:
         - {name: cas, in: query, schema: {type: integer}, description: Only if `ModifyIndex` is this.}
         - {$ref: '#/components/parameters/dc'}
-      requestBody: {description: The settings., content: {application/json: {}}}
+      requestBody:
+        description: The settings.
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/AutopilotConfiguration'}}
       responses:
-        '200': {description: Whether they were written., content: {application/json: {}}}
+        '200':
+          description: Whether they were written.
+          content:
+            application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/autopilot/health:
@@ -1475,8 +1540,14 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/dc'}
       responses:
-        '200': {description: '`Healthy`, `FailureTolerance` and `Servers`.', content: {application/json: {}}}
-        '429': {description: 'The same, if a server is not healthy.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AutopilotHealth'}}
+        '429':
+          description: 'The same, if a server is not healthy.'
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AutopilotHealth'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/autopilot/state:
@@ -1490,7 +1561,8 @@ paths:
       responses:
         '200':
           description: '`Healthy`, `FailureTolerance`, `Leader`, `Voters` and `Servers`.'
-          content: {application/json: {}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AutopilotState'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/usage:
@@ -1503,7 +1575,10 @@ paths:
         - {name: global, in: query, schema: {type: boolean}, description: For all datacenters.}
         - {$ref: '#/components/parameters/dc'}
       responses:
-        '200': {description: '`Usage`, by datacenter.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Usage'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/keyring:
@@ -1515,14 +1590,19 @@ paths:
       parameters:
         - {name: local-only, in: query, schema: {type: boolean}, description: Only this datacenter.}
       responses:
-        '200': {description: A list with an entry for each pool., content: {application/json: {}}}
+        '200':
+          description: A list with an entry for each pool.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Keyring'}}}
         default: {$ref: '#/components/responses/Error'}
     post:
       tags: [operator]
       operationId: installGossipKey
       summary: Install a gossip key on all members
       x-permission: keyring:write
-      requestBody: {description: '`Key`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GossipKey'}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1531,7 +1611,9 @@ paths:
       operationId: useGossipKey
       summary: Have all members encrypt with an installed key
       x-permission: keyring:write
-      requestBody: {description: '`Key`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GossipKey'}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1540,7 +1622,9 @@ paths:
       operationId: removeGossipKey
       summary: Remove a gossip key from all members
       x-permission: keyring:write
-      requestBody: {description: '`Key`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GossipKey'}}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1552,7 +1636,10 @@ paths:
       summary: How each agent is secured, and in what it differs
       x-permission: operator:read
       responses:
-        '200': {description: An entry for each agent., content: {application/json: {}}}
+        '200':
+          description: An entry for each agent.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/AgentSecurity'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/rotation:
@@ -1562,16 +1649,24 @@ paths:
       summary: The state of the replacement of secrets
       x-permission: operator:read or acl:write
       responses:
-        '200': {description: '`Phase` and more.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RotationStatus'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [operator]
       operationId: beginRotation
       summary: Begin to replace all secrets
       x-permission: acl:write
-      requestBody: {description: '`Grace` or `DryRun`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/RotationRequest'}}
       responses:
-        '200': {description: The plan., content: {application/json: {}}}
+        '200':
+          description: The plan.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RotationPlan'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/rotation/gossip:
@@ -1591,7 +1686,10 @@ paths:
       summary: End the former secrets, once the phase is ready
       x-permission: acl:write
       responses:
-        '200': {description: The state afterwards., content: {application/json: {}}}
+        '200':
+          description: The state afterwards.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RotationStatus'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/secrets:
@@ -1603,7 +1701,10 @@ paths:
       parameters:
         - {name: finish, in: query, schema: {type: boolean}, description: End the former secrets.}
       responses:
-        '200': {description: The agents that it waits for., content: {application/json: {}}}
+        '200':
+          description: The agents that it waits for.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/WaitingAgents'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/revoke/{node}:
@@ -1615,7 +1716,10 @@ paths:
       summary: End the membership and the token of a lost host
       x-permission: acl:write
       responses:
-        '200': {description: What was revoked., content: {application/json: {}}}
+        '200':
+          description: What was revoked.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RevokedHost'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/bootstrap:
@@ -1637,9 +1741,14 @@ paths:
       operationId: login
       summary: Exchange a JSON web token for a token
       x-permission: none
-      requestBody: {description: '`AuthMethod`, `BearerToken`, and optionally `Meta`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/LoginRequest'}}
       responses:
-        '200': {description: The token., content: {application/json: {}}}
+        '200':
+          description: The token.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Token'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/logout:
@@ -1649,7 +1758,10 @@ paths:
       summary: Delete the caller's token, if a login created it
       x-permission: any token
       responses:
-        '200': {description: '`true`.', content: {application/json: {}}}
+        '200':
+          description: '`true`.'
+          content:
+            application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/tokens:
@@ -1669,7 +1781,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list of tokens., content: {application/json: {}}}
+        '200':
+          description: A list of tokens.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Token'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/token:
@@ -1712,7 +1827,10 @@ paths:
       parameters:
         - {name: expanded, in: query, schema: {type: boolean}, description: With its policies and roles.}
       responses:
-        '200': {description: The token., content: {application/json: {}}}
+        '200':
+          description: The token.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Token'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [acl]
@@ -1748,7 +1866,9 @@ paths:
       operationId: cloneToken
       summary: Create a token with the same permissions
       x-permission: acl:write
-      requestBody: {description: Optionally `Description`., content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/CloneRequest'}}
       responses:
         '200':
           description: OK.
@@ -1769,7 +1889,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list., content: {application/json: {}}}
+        '200':
+          description: A list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Policy'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/policy:
@@ -1780,9 +1903,13 @@ paths:
       x-permission: acl:write
       requestBody:
         description: '`Name`, `Rules`, and optionally `Description` and `Datacenters`.'
-        content: {application/json: {}}
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/PolicyRequest'}}
       responses:
-        '200': {description: The policy., content: {application/json: {}}}
+        '200':
+          description: The policy.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Policy'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/policy/{id}:
@@ -1794,7 +1921,10 @@ paths:
       summary: One policy
       x-permission: acl:read
       responses:
-        '200': {description: The policy., content: {application/json: {}}}
+        '200':
+          description: The policy.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Policy'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [acl]
@@ -1803,9 +1933,13 @@ paths:
       x-permission: acl:write
       requestBody:
         description: '`Name`, `Rules`, and optionally `Description` and `Datacenters`.'
-        content: {application/json: {}}
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/PolicyRequest'}}
       responses:
-        '200': {description: The policy., content: {application/json: {}}}
+        '200':
+          description: The policy.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Policy'}}
         default: {$ref: '#/components/responses/Error'}
     delete:
       tags: [acl]
@@ -1813,7 +1947,10 @@ paths:
       summary: Delete a policy
       x-permission: acl:write
       responses:
-        '200': {description: '`true`.', content: {application/json: {}}}
+        '200':
+          description: '`true`.'
+          content:
+            application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/policy/name/{name}:
@@ -1825,7 +1962,10 @@ paths:
       summary: One policy, by its name
       x-permission: acl:read
       responses:
-        '200': {description: The policy., content: {application/json: {}}}
+        '200':
+          description: The policy.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Policy'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/roles:
@@ -1841,7 +1981,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list., content: {application/json: {}}}
+        '200':
+          description: A list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Role'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/role:
@@ -1850,9 +1993,14 @@ paths:
       operationId: createRole
       summary: Create a role
       x-permission: acl:write
-      requestBody: {description: '`Name`, with `Policies` or identities.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/RoleRequest'}}
       responses:
-        '200': {description: The role., content: {application/json: {}}}
+        '200':
+          description: The role.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Role'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/role/{id}:
@@ -1864,16 +2012,24 @@ paths:
       summary: One role
       x-permission: acl:read
       responses:
-        '200': {description: The role., content: {application/json: {}}}
+        '200':
+          description: The role.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Role'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [acl]
       operationId: updateRole
       summary: Replace a role
       x-permission: acl:write
-      requestBody: {description: '`Name`, with `Policies` or identities.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/RoleRequest'}}
       responses:
-        '200': {description: The role., content: {application/json: {}}}
+        '200':
+          description: The role.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Role'}}
         default: {$ref: '#/components/responses/Error'}
     delete:
       tags: [acl]
@@ -1881,7 +2037,10 @@ paths:
       summary: Delete a role
       x-permission: acl:write
       responses:
-        '200': {description: '`true`.', content: {application/json: {}}}
+        '200':
+          description: '`true`.'
+          content:
+            application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/role/name/{name}:
@@ -1893,7 +2052,10 @@ paths:
       summary: One role, by its name
       x-permission: acl:read
       responses:
-        '200': {description: The role., content: {application/json: {}}}
+        '200':
+          description: The role.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Role'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/auth-methods:
@@ -1909,7 +2071,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list., content: {application/json: {}}}
+        '200':
+          description: A list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/AuthMethod'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/auth-method:
@@ -1918,9 +2083,14 @@ paths:
       operationId: createAuthMethod
       summary: Create an auth method
       x-permission: acl:write
-      requestBody: {description: '`Name`, `Type`, `Config`, and optionally `MaxTokenTTL`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/AuthMethod'}}
       responses:
-        '200': {description: The auth method., content: {application/json: {}}}
+        '200':
+          description: The auth method.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AuthMethod'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/auth-method/{name}:
@@ -1932,16 +2102,24 @@ paths:
       summary: One auth method
       x-permission: acl:read
       responses:
-        '200': {description: The auth method., content: {application/json: {}}}
+        '200':
+          description: The auth method.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AuthMethod'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [acl]
       operationId: updateAuthMethod
       summary: Replace an auth method
       x-permission: acl:write
-      requestBody: {description: '`Name`, `Type`, `Config`, and optionally `MaxTokenTTL`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/AuthMethod'}}
       responses:
-        '200': {description: The auth method., content: {application/json: {}}}
+        '200':
+          description: The auth method.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/AuthMethod'}}
         default: {$ref: '#/components/responses/Error'}
     delete:
       tags: [acl]
@@ -1949,7 +2127,10 @@ paths:
       summary: Delete an auth method
       x-permission: acl:write
       responses:
-        '200': {description: '`true`.', content: {application/json: {}}}
+        '200':
+          description: '`true`.'
+          content:
+            application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/binding-rules:
@@ -1965,7 +2146,10 @@ paths:
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
       responses:
-        '200': {description: A list., content: {application/json: {}}}
+        '200':
+          description: A list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/BindingRule'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/binding-rule:
@@ -1974,9 +2158,14 @@ paths:
       operationId: createBindingRule
       summary: Create a binding rule
       x-permission: acl:write
-      requestBody: {description: '`AuthMethod`, `Selector`, `BindType` and `BindName`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/BindingRule'}}
       responses:
-        '200': {description: The binding rule., content: {application/json: {}}}
+        '200':
+          description: The binding rule.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/BindingRule'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/binding-rule/{id}:
@@ -1988,16 +2177,24 @@ paths:
       summary: One binding rule
       x-permission: acl:read
       responses:
-        '200': {description: The binding rule., content: {application/json: {}}}
+        '200':
+          description: The binding rule.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/BindingRule'}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [acl]
       operationId: updateBindingRule
       summary: Replace a binding rule
       x-permission: acl:write
-      requestBody: {description: '`AuthMethod`, `Selector`, `BindType` and `BindName`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/BindingRule'}}
       responses:
-        '200': {description: The binding rule., content: {application/json: {}}}
+        '200':
+          description: The binding rule.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/BindingRule'}}
         default: {$ref: '#/components/responses/Error'}
     delete:
       tags: [acl]
@@ -2005,7 +2202,10 @@ paths:
       summary: Delete a binding rule
       x-permission: acl:write
       responses:
-        '200': {description: '`true`.', content: {application/json: {}}}
+        '200':
+          description: '`true`.'
+          content:
+            application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/templated-policies:
@@ -2015,7 +2215,10 @@ paths:
       summary: The built-in templates of policies
       x-permission: acl:read
       responses:
-        '200': {description: The templates by name., content: {application/json: {}}}
+        '200':
+          description: The templates by name.
+          content:
+            application/json: {schema: {type: object, additionalProperties: {$ref: '#/components/schemas/PolicyTemplate'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/templated-policy/name/{name}:
@@ -2027,7 +2230,10 @@ paths:
       summary: One template
       x-permission: acl:read
       responses:
-        '200': {description: '`TemplateName`, `Description`, `Schema` and `Template`.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/PolicyTemplate'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/templated-policy/preview/{name}:
@@ -2038,9 +2244,14 @@ paths:
       operationId: previewPolicyTemplate
       summary: The policy that a template makes
       x-permission: acl:read
-      requestBody: {description: '`Name`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/TemplateVariables'}}
       responses:
-        '200': {description: The policy., content: {application/json: {}}}
+        '200':
+          description: The policy.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/PolicyPreview'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/explain/{id}:
@@ -2055,7 +2266,10 @@ paths:
         - {name: permission, in: query, required: true, schema: {type: string}, description: 'Such as `service:write`.'}
         - {name: name, in: query, schema: {type: string}, description: 'The name of the service, node or key.'}
       responses:
-        '200': {description: '`Allowed`, `Rule`, `Sources` and `Words`.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/PermissionExplanation'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/refused:
@@ -2065,7 +2279,10 @@ paths:
       summary: What a trial of access control would have refused
       x-permission: acl:read
       responses:
-        '200': {description: 'The refusals, by token, permission and name.', content: {application/json: {}}}
+        '200':
+          description: 'The refusals, by token, permission and name.'
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Refusal'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/ticket:
@@ -2074,9 +2291,14 @@ paths:
       operationId: createTicket
       summary: Make a ticket, with which a host joins a secured cluster
       x-permission: acl:write
-      requestBody: {description: '`Node`, `Services`, `ExpirationTTL` or `Reusable`.', content: {application/json: {}}}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/TicketRequest'}}
       responses:
-        '200': {description: The ticket., content: {application/json: {}}}
+        '200':
+          description: The ticket.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Ticket'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/tickets:
@@ -2086,7 +2308,10 @@ paths:
       summary: All tickets
       x-permission: acl:read
       responses:
-        '200': {description: A list., content: {application/json: {}}}
+        '200':
+          description: A list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/TicketEntry'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/acl/replication:
@@ -2098,7 +2323,10 @@ paths:
       parameters:
         - {$ref: '#/components/parameters/dc'}
       responses:
-        '200': {description: '`Enabled`, `Running` and more.', content: {application/json: {}}}
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Replication'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/health/connect/{service}:
@@ -2110,7 +2338,10 @@ paths:
       summary: Always empty
       x-permission: any token
       responses:
-        '200': {description: An empty list., content: {application/json: {}}}
+        '200':
+          description: An empty list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ServiceInstance'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/health/ingress/{service}:
@@ -2122,7 +2353,10 @@ paths:
       summary: Always empty
       x-permission: any token
       responses:
-        '200': {description: An empty list., content: {application/json: {}}}
+        '200':
+          description: An empty list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ServiceInstance'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/catalog/connect/{service}:
@@ -2134,7 +2368,10 @@ paths:
       summary: Always empty
       x-permission: any token
       responses:
-        '200': {description: An empty list., content: {application/json: {}}}
+        '200':
+          description: An empty list.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/CatalogInstance'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/exported-services:
@@ -2144,7 +2381,10 @@ paths:
       summary: Always empty
       x-permission: any token
       responses:
-        '200': {description: An empty list., content: {application/json: {}}}
+        '200':
+          description: An empty list.
+          content:
+            application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/imported-services:
@@ -2154,7 +2394,10 @@ paths:
       summary: Always empty
       x-permission: any token
       responses:
-        '200': {description: An empty list., content: {application/json: {}}}
+        '200':
+          description: An empty list.
+          content:
+            application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}
         default: {$ref: '#/components/responses/Error'}
 
 components:
@@ -2288,11 +2531,11 @@ components:
         TaggedAddresses: {type: object, additionalProperties: {type: string}}
         NodeMeta: {type: object, additionalProperties: {type: string}}
         SkipNodeUpdate: {type: boolean, description: Leave a node that exists as it is.}
-        Service: {type: object, additionalProperties: true, description: 'As in replies: its name is `Service`.'}
-        Check: {type: object, additionalProperties: true, description: As in replies. No agent runs it.}
+        Service: {$ref: '#/components/schemas/ServiceInput'}
+        Check: {$ref: '#/components/schemas/CheckInput'}
         Checks:
           type: array
-          items: {type: object, additionalProperties: true}
+          items: {$ref: '#/components/schemas/CheckInput'}
           description: As in replies. No agent runs it.
 
     CatalogDeregistration:
@@ -2389,6 +2632,7 @@ components:
         Timeout: {type: string}
         ExposedPort: {type: integer}
         Definition:
+          title: CheckSettings
           type: object
           additionalProperties: true
           description: Some of the settings that it was registered with.
@@ -2837,9 +3081,9 @@ components:
         Description: {type: string}
         Policies: {type: array, items: {$ref: '#/components/schemas/Link'}}
         Roles: {type: array, items: {$ref: '#/components/schemas/Link'}}
-        ServiceIdentities: {type: array, items: {type: object, additionalProperties: true}}
-        NodeIdentities: {type: array, items: {type: object, additionalProperties: true}}
-        TemplatedPolicies: {type: array, items: {type: object, additionalProperties: true}}
+        ServiceIdentities: {type: array, items: {$ref: '#/components/schemas/ServiceIdentity'}}
+        NodeIdentities: {type: array, items: {$ref: '#/components/schemas/NodeIdentity'}}
+        TemplatedPolicies: {type: array, items: {$ref: '#/components/schemas/TemplatedPolicy'}}
         Local: {type: boolean}
         ExpirationTTL: {type: string}
         ExpirationTime: {type: string}
@@ -2856,11 +3100,16 @@ components:
         Description: {type: string}
         Policies: {type: array, items: {$ref: '#/components/schemas/Link'}}
         Roles: {type: array, items: {$ref: '#/components/schemas/Link'}}
-        ServiceIdentities: {type: array, items: {type: object, additionalProperties: true}}
-        NodeIdentities: {type: array, items: {type: object, additionalProperties: true}}
-        TemplatedPolicies: {type: array, items: {type: object, additionalProperties: true}}
+        ServiceIdentities: {type: array, items: {$ref: '#/components/schemas/ServiceIdentity'}}
+        NodeIdentities: {type: array, items: {$ref: '#/components/schemas/NodeIdentity'}}
+        TemplatedPolicies: {type: array, items: {$ref: '#/components/schemas/TemplatedPolicy'}}
         Local: {type: boolean}
         AuthMethod: {type: string, description: Only after a login.}
+        ExpandedPolicies: {type: array, items: {$ref: '#/components/schemas/Policy'}, description: 'Only with `?expanded`.'}
+        ExpandedRoles: {type: array, items: {$ref: '#/components/schemas/Role'}, description: 'Only with `?expanded`.'}
+        AgentACLDefaultPolicy: {type: string, description: 'Only with `?expanded`.'}
+        AgentACLDownPolicy: {type: string, description: 'Only with `?expanded`.'}
+        ResolvedByAgent: {type: string, description: 'Only with `?expanded`.'}
         ExpirationTime: {type: string}
         CreateTime: {type: string}
         Hash: {type: string}
@@ -2873,3 +3122,773 @@ components:
       properties:
         ID: {type: string}
         Name: {type: string}
+
+    CatalogVerb:
+      type: string
+      enum: [get, set, cas, delete, delete-cas]
+
+    Secondary:
+      type: object
+      required: [Server, Zone, Serial, NewestSerial, Notified, Failed, Error]
+      properties:
+        Server: {type: string}
+        Zone: {type: string}
+        Serial: {type: [integer, 'null'], description: The serial that it answers with.}
+        NewestSerial: {type: [integer, 'null']}
+        Notified: {type: string, description: When it last accepted a NOTIFY.}
+        Failed: {type: string, description: Time of the last error.}
+        Error: {type: string}
+
+    Forward:
+      type: object
+      required: [Listen, Target, Refused, LastRefusal, Reason, Instances, Clients]
+      properties:
+        Listen: {type: string}
+        Target: {type: string}
+        Refused: {type: integer}
+        LastRefusal: {type: string}
+        Reason: {type: string, description: Why there are no instances.}
+        Instances: {type: array, items: {$ref: '#/components/schemas/ForwardedInstance'}}
+        Clients: {type: array, items: {$ref: '#/components/schemas/ForwardClient'}}
+
+    ForwardedInstance:
+      type: object
+      required: [Address, State, Open, Connections, Errors, BytesToInstance, BytesToClients]
+      properties:
+        Address: {type: string}
+        State: {type: string, enum: [ready, draining, refusing, gone]}
+        Open: {type: integer}
+        Connections: {type: integer}
+        Errors: {type: integer}
+        BytesToInstance: {type: integer}
+        BytesToClients: {type: integer}
+
+    ForwardClient:
+      type: object
+      required: [Address, Open, Connections]
+      properties:
+        Address: {type: string, description: '`local` for all clients of a Unix socket.'}
+        Open: {type: integer}
+        Connections: {type: integer}
+
+    TxnOperation:
+      type: object
+      description: Exactly one of the fields.
+      properties:
+        KV: {$ref: '#/components/schemas/KvOperation'}
+        Node: {$ref: '#/components/schemas/NodeOperation'}
+        Service: {$ref: '#/components/schemas/ServiceOperation'}
+        Check: {$ref: '#/components/schemas/CheckOperation'}
+
+    KvOperation:
+      type: object
+      required: [Verb, Key]
+      properties:
+        Verb:
+          type: string
+          enum: [set, cas, lock, unlock, get, get-or-empty, get-tree,
+            check-index, check-session, check-not-exists, delete, delete-tree, delete-cas]
+        Key: {type: string}
+        Value: {type: [string, 'null'], description: In base64.}
+        Flags: {type: integer}
+        Index: {type: integer}
+        Session: {type: string}
+
+    NodeOperation:
+      type: object
+      required: [Verb, Node]
+      properties:
+        Verb: {$ref: '#/components/schemas/CatalogVerb'}
+        Node: {$ref: '#/components/schemas/NodeInput'}
+
+    ServiceOperation:
+      type: object
+      required: [Verb, Node, Service]
+      properties:
+        Verb: {$ref: '#/components/schemas/CatalogVerb'}
+        Node: {type: string}
+        Service: {$ref: '#/components/schemas/ServiceInput'}
+
+    CheckOperation:
+      type: object
+      required: [Verb, Check]
+      properties:
+        Verb: {$ref: '#/components/schemas/CatalogVerb'}
+        Check: {$ref: '#/components/schemas/CheckInput'}
+
+    NodeInput:
+      type: object
+      properties:
+        ID: {type: string}
+        Node: {type: string}
+        Address: {type: string}
+        Datacenter: {type: string}
+        TaggedAddresses: {type: [object, 'null'], additionalProperties: {type: string}}
+        Meta: {type: [object, 'null'], additionalProperties: {type: string}}
+        ModifyIndex: {type: integer, description: For `cas`.}
+
+    ServiceInput:
+      type: object
+      properties:
+        ID: {type: string}
+        Service: {type: string, description: Its name.}
+        Address: {type: string}
+        Port: {type: integer}
+        Tags: {type: [array, 'null'], items: {type: string}}
+        Meta: {type: [object, 'null'], additionalProperties: {type: string}}
+        TaggedAddresses: {type: object, additionalProperties: {$ref: '#/components/schemas/TaggedAddress'}}
+        Weights: {$ref: '#/components/schemas/Weights'}
+        EnableTagOverride: {type: boolean}
+        Ports: {type: array, items: {$ref: '#/components/schemas/NamedPort'}}
+        Priority: {type: integer}
+        Draining: {type: boolean}
+        Locality: {$ref: '#/components/schemas/Locality'}
+        SocketPath: {type: string}
+        ModifyIndex: {type: integer, description: For `cas`.}
+
+    CheckInput:
+      type: object
+      description: A check in the catalog. No agent runs it.
+      properties:
+        Node: {type: string}
+        CheckID: {type: string}
+        Name: {type: string}
+        Status: {type: string}
+        Notes: {type: string}
+        Output: {type: string}
+        ServiceID: {type: string}
+        Definition: {type: object, additionalProperties: true}
+        ModifyIndex: {type: integer, description: For `cas`.}
+
+    TxnResponse:
+      type: object
+      required: [Results, Errors]
+      properties:
+        Results: {type: [array, 'null'], items: {$ref: '#/components/schemas/TxnResult'}}
+        Errors: {type: [array, 'null'], items: {$ref: '#/components/schemas/TxnError'}}
+        Index: {type: integer}
+        LastContact: {type: integer}
+        KnownLeader: {type: boolean}
+        ConsistencyLevel: {type: string}
+
+    TxnResult:
+      type: object
+      properties:
+        KV: {$ref: '#/components/schemas/KeyValue'}
+        Node: {$ref: '#/components/schemas/Node'}
+        Service: {$ref: '#/components/schemas/Service'}
+        Check: {$ref: '#/components/schemas/Check'}
+
+    TxnError:
+      type: object
+      required: [OpIndex, What]
+      properties:
+        OpIndex: {type: integer}
+        What: {type: string}
+
+    PreparedQuery:
+      type: object
+      required: [Service]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Session: {type: string, description: The query is deleted with it.}
+        Token: {type: string}
+        Template: {$ref: '#/components/schemas/QueryTemplate'}
+        Service: {$ref: '#/components/schemas/ServiceQuery'}
+        DNS: {$ref: '#/components/schemas/QueryDns'}
+        CreateIndex: {type: integer}
+        ModifyIndex: {type: integer}
+
+    QueryTemplate:
+      type: object
+      properties:
+        Type: {type: string, description: '`name_prefix_match` for a template.'}
+        Regexp: {type: string}
+        RemoveEmptyTags: {type: boolean}
+
+    ServiceQuery:
+      type: object
+      required: [Service]
+      properties:
+        Service: {type: string}
+        Tags: {type: [array, 'null'], items: {type: string}}
+        NodeMeta: {type: [object, 'null'], additionalProperties: {type: string}}
+        ServiceMeta: {type: [object, 'null'], additionalProperties: {type: string}}
+        OnlyPassing: {type: boolean}
+        IgnoreCheckIDs: {type: [array, 'null'], items: {type: string}}
+        Near: {type: string}
+        Limit: {type: integer}
+        Connect: {type: boolean}
+        Failover: {$ref: '#/components/schemas/QueryFailover'}
+
+    QueryFailover:
+      type: object
+      properties:
+        NearestN: {type: integer}
+        Datacenters: {type: [array, 'null'], items: {type: string}}
+        Targets:
+          type: array
+          items: {$ref: '#/components/schemas/FailoverTarget'}
+          description: Responses have them in `Datacenters`.
+
+    FailoverTarget:
+      type: object
+      required: [Datacenter]
+      properties:
+        Datacenter: {type: string}
+
+    QueryDns:
+      type: object
+      properties:
+        TTL: {type: string}
+
+    QueryResult:
+      type: object
+      required: [Service, Nodes, DNS, Datacenter, Failovers, Index, LastContact, KnownLeader, ConsistencyLevel]
+      properties:
+        Service: {type: string}
+        Nodes: {type: array, items: {$ref: '#/components/schemas/ServiceInstance'}}
+        DNS: {$ref: '#/components/schemas/QueryDns'}
+        Datacenter: {type: string}
+        Failovers: {type: integer}
+        Index: {type: integer}
+        LastContact: {type: integer}
+        KnownLeader: {type: boolean}
+        ConsistencyLevel: {type: string}
+
+    QueryExplanation:
+      type: object
+      required: [Query, Index, LastContact, KnownLeader, ConsistencyLevel]
+      properties:
+        Query: {$ref: '#/components/schemas/PreparedQuery'}
+        Index: {type: integer}
+        LastContact: {type: integer}
+        KnownLeader: {type: boolean}
+        ConsistencyLevel: {type: string}
+
+    Agent:
+      type: object
+      required: [Config, DebugConfig, Coord, Member, Stats, Meta]
+      properties:
+        Config: {$ref: '#/components/schemas/AgentConfig'}
+        DebugConfig:
+          type: object
+          additionalProperties: true
+          description: The settings. Its fields may change between versions.
+        Coord: {anyOf: [{$ref: '#/components/schemas/Coordinate'}, {type: 'null'}]}
+        Member: {$ref: '#/components/schemas/Member'}
+        Stats: {type: object, additionalProperties: {type: object, additionalProperties: {type: string}}}
+        Meta: {type: object, additionalProperties: {type: string}}
+
+    AgentConfig:
+      type: object
+      required: [Datacenter, NodeName, NodeID, Revision, BuildDate, Server, Version]
+      properties:
+        Datacenter: {type: string}
+        NodeName: {type: string}
+        NodeID: {type: string}
+        Revision: {type: string}
+        BuildDate: {type: string}
+        Server: {type: boolean}
+        Version: {type: string}
+
+    Host:
+      type: object
+      description: The fields within these objects depend on the operating system.
+      required: [Memory, CPU, Host, Disk, CollectionTime, Errors]
+      properties:
+        Memory: {type: [object, 'null'], additionalProperties: {type: number}}
+        CPU: {type: [array, 'null'], items: {type: object, additionalProperties: true}}
+        Host: {type: [object, 'null'], additionalProperties: true}
+        Disk: {type: [object, 'null'], additionalProperties: true}
+        CollectionTime: {type: integer}
+        Errors: {type: [array, 'null'], items: {type: string}}
+
+    Metrics:
+      type: object
+      required: [Timestamp, Gauges, Points, Counters, Samples]
+      properties:
+        Timestamp: {type: string}
+        Gauges: {type: array, items: {$ref: '#/components/schemas/Gauge'}}
+        Points: {type: array, items: {type: object, additionalProperties: true}, description: Always empty.}
+        Counters: {type: array, items: {$ref: '#/components/schemas/Sample'}}
+        Samples: {type: array, items: {$ref: '#/components/schemas/Sample'}}
+
+    Gauge:
+      type: object
+      required: [Name, Value, Labels]
+      properties:
+        Name: {type: string}
+        Value: {type: [number, 'null']}
+        Labels: {type: object, additionalProperties: {type: string}}
+
+    Sample:
+      type: object
+      required: [Name, Count, Rate, Sum, Min, Max, Mean, Stddev, Labels]
+      properties:
+        Name: {type: string}
+        Count: {type: integer}
+        Rate: {type: number}
+        Sum: {type: number}
+        Min: {type: number}
+        Max: {type: number}
+        Mean: {type: number}
+        Stddev: {type: number}
+        Labels: {type: object, additionalProperties: {type: string}}
+
+    ReloadResult:
+      type: object
+      required: [InForce, AfterRestart]
+      properties:
+        InForce: {type: array, items: {type: string}, description: Changed settings that apply.}
+        AfterRestart: {type: array, items: {type: string}, description: Changed settings that need a restart.}
+        RemovedServices: {type: array, items: {type: string}}
+
+    AgentToken:
+      type: object
+      required: [Token]
+      properties:
+        Token: {type: string}
+
+    NodeCoordinate:
+      type: object
+      required: [Node, Coord]
+      properties:
+        Node: {type: string}
+        Segment: {type: string}
+        Coord: {$ref: '#/components/schemas/Coordinate'}
+
+    Coordinate:
+      type: object
+      required: [Vec, Error, Adjustment, Height]
+      properties:
+        Vec: {type: array, items: {type: number}}
+        Error: {type: number}
+        Adjustment: {type: number}
+        Height: {type: number}
+
+    DatacenterCoordinates:
+      type: object
+      required: [Datacenter, AreaID, Coordinates]
+      properties:
+        Datacenter: {type: string}
+        AreaID: {type: string}
+        Coordinates: {type: array, items: {$ref: '#/components/schemas/NodeCoordinate'}}
+
+    TransferResult:
+      type: object
+      required: [Success]
+      properties:
+        Success: {type: boolean}
+
+    AutopilotConfiguration:
+      type: object
+      properties:
+        CleanupDeadServers: {type: boolean}
+        LastContactThreshold: {type: string}
+        MaxTrailingLogs: {type: integer}
+        MinQuorum: {type: integer}
+        ServerStabilizationTime: {type: string}
+        RedundancyZoneTag: {type: string}
+        DisableUpgradeMigration: {type: boolean}
+        UpgradeVersionTag: {type: string}
+        CreateIndex: {type: integer}
+        ModifyIndex: {type: integer}
+
+    AutopilotHealth:
+      type: object
+      required: [Healthy, FailureTolerance, Servers]
+      properties:
+        Healthy: {type: boolean}
+        FailureTolerance: {type: integer}
+        Servers: {type: array, items: {$ref: '#/components/schemas/ServerHealth'}}
+
+    ServerHealth:
+      type: object
+      required: [ID, Name, Address, SerfStatus, Version, Leader, LastContact, LastTerm, LastIndex, Healthy, Voter,
+        StableSince]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Address: {type: string}
+        SerfStatus: {type: string}
+        Version: {type: string}
+        Leader: {type: boolean}
+        LastContact: {type: string}
+        LastTerm: {type: integer}
+        LastIndex: {type: integer}
+        Healthy: {type: boolean}
+        Voter: {type: boolean}
+        StableSince: {type: string}
+
+    AutopilotState:
+      type: object
+      required: [Healthy, FailureTolerance, OptimisticFailureTolerance, Servers, Leader, Voters]
+      properties:
+        Healthy: {type: boolean}
+        FailureTolerance: {type: integer}
+        OptimisticFailureTolerance: {type: integer}
+        Servers: {type: object, additionalProperties: {$ref: '#/components/schemas/AutopilotServer'}, description: By ID.}
+        Leader: {type: string}
+        Voters: {type: array, items: {type: string}}
+
+    AutopilotServer:
+      type: object
+      required: [ID, Name, Address, NodeStatus, Version, LastContact, LastTerm, LastIndex, Healthy, StableSince,
+        ReadReplica, Status, Meta, NodeType]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Address: {type: string}
+        NodeStatus: {type: string}
+        Version: {type: string}
+        LastContact: {type: string}
+        LastTerm: {type: integer}
+        LastIndex: {type: integer}
+        Healthy: {type: boolean}
+        StableSince: {type: string}
+        ReadReplica: {type: boolean}
+        Status: {type: string, enum: [leader, voter, non-voter]}
+        Meta: {type: object, additionalProperties: {type: string}}
+        NodeType: {type: string}
+
+    Usage:
+      type: object
+      required: [Usage]
+      properties:
+        Usage:
+          type: object
+          additionalProperties: {$ref: '#/components/schemas/DatacenterUsage'}
+          description: By datacenter.
+
+    DatacenterUsage:
+      type: object
+      required: [Nodes, Services, ServiceInstances, ConnectServiceInstances, BillableServiceInstances]
+      properties:
+        Nodes: {type: integer}
+        Services: {type: integer}
+        ServiceInstances: {type: integer}
+        ConnectServiceInstances: {type: object, additionalProperties: {type: integer}}
+        BillableServiceInstances: {type: integer}
+
+    Keyring:
+      type: object
+      required: [WAN, Datacenter, Segment, Keys, PrimaryKeys, NumNodes]
+      properties:
+        WAN: {type: boolean}
+        Datacenter: {type: string}
+        Segment: {type: string}
+        Messages: {type: object, additionalProperties: {type: string}, description: Errors by member.}
+        Keys: {type: object, additionalProperties: {type: integer}, description: Number of members that have each key.}
+        PrimaryKeys: {type: object, additionalProperties: {type: integer}}
+        NumNodes: {type: integer}
+
+    GossipKey:
+      type: object
+      required: [Key]
+      properties:
+        Key: {type: string, description: In base64.}
+
+    AgentSecurity:
+      type: object
+      required: [Node, Server, Settings, ClockAheadMs, Differences]
+      properties:
+        Node: {type: string}
+        Server: {type: boolean}
+        Settings: {anyOf: [{$ref: '#/components/schemas/SecuritySettings'}, {type: 'null'}]}
+        ClockAheadMs: {type: integer}
+        Differences: {type: array, items: {$ref: '#/components/schemas/SecurityDifference'}}
+
+    SecuritySettings:
+      type: object
+      required: [AccessControl, TLS, Authorities, Signer, CertificateEnds, GossipKey, GossipKeys, Clock]
+      properties:
+        AccessControl: {type: string}
+        TLS: {type: array, items: {type: string}}
+        Authorities: {type: string, description: Hash of the trusted CAs.}
+        Signer: {type: string}
+        CertificateEnds: {type: [integer, 'null'], description: In seconds since 1970.}
+        SignedUntil: {type: integer}
+        Problem: {type: string}
+        GossipKey: {type: string, description: Its hash.}
+        GossipKeys: {type: integer}
+        Clock: {type: integer, description: In milliseconds since 1970.}
+
+    SecurityDifference:
+      type: object
+      required: [Subject, Problem, Advice]
+      properties:
+        Subject: {type: string}
+        Problem: {type: string}
+        Advice: {type: string}
+
+    RotationRequest:
+      type: object
+      properties:
+        Grace: {type: string, description: Time for which hosts that are down may return.}
+        DryRun: {type: boolean}
+
+    RotationStatus:
+      type: object
+      required: [Phase, GossipOnly, Started, Waiting, LastEnded, Away, Revoked]
+      properties:
+        Phase: {type: string, description: Empty if no rotation is running.}
+        GossipOnly: {type: boolean}
+        Started: {type: string}
+        Waiting:
+          type: object
+          additionalProperties: {type: string}
+          description: 'Agents that the phase waits for, with the reason.'
+        LastEnded: {type: string}
+        Away: {type: object, additionalProperties: {type: string}}
+        Revoked: {type: array, items: {type: string}}
+
+    RotationPlan:
+      type: object
+      required: [Returning, LockedOut, FormerServers, Tickets, OtherTokens]
+      properties:
+        Returning: {type: array, items: {type: string}, description: Hosts that are down and may return.}
+        LockedOut: {type: array, items: {type: string}, description: Hosts that need a ticket afterwards.}
+        FormerServers: {type: array, items: {type: string}}
+        Tickets: {type: integer}
+        OtherTokens: {type: object, additionalProperties: {type: string}}
+
+    WaitingAgents:
+      type: object
+      required: [Waiting, Down]
+      properties:
+        Waiting: {type: array, items: {type: string}}
+        Down: {type: array, items: {type: string}}
+
+    RevokedHost:
+      type: object
+      required: [HadToken, Tickets, GossipError]
+      properties:
+        HadToken: {type: boolean}
+        Tickets: {type: array, items: {type: string}}
+        GossipError: {type: string}
+
+    LoginRequest:
+      type: object
+      required: [AuthMethod, BearerToken]
+      properties:
+        AuthMethod: {type: string}
+        BearerToken: {type: string}
+        Meta: {type: object, additionalProperties: {type: string}}
+
+    CloneRequest:
+      type: object
+      properties:
+        Description: {type: string}
+
+    ServiceIdentity:
+      type: object
+      required: [ServiceName]
+      properties:
+        ServiceName: {type: string}
+        Datacenters: {type: array, items: {type: string}}
+
+    NodeIdentity:
+      type: object
+      required: [NodeName, Datacenter]
+      properties:
+        NodeName: {type: string}
+        Datacenter: {type: string}
+
+    TemplatedPolicy:
+      type: object
+      required: [TemplateName]
+      properties:
+        TemplateName: {type: string}
+        TemplateVariables: {$ref: '#/components/schemas/TemplateVariables'}
+        Datacenters: {type: array, items: {type: string}}
+
+    TemplateVariables:
+      type: object
+      properties:
+        Name: {type: string}
+
+    PolicyRequest:
+      type: object
+      required: [Name]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Rules: {type: string, description: In HCL or JSON.}
+        Description: {type: string}
+        Datacenters: {type: array, items: {type: string}}
+
+    Policy:
+      type: object
+      required: [ID, Name, Description, Hash, CreateIndex, ModifyIndex]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Description: {type: string}
+        Rules: {type: string, description: Not in lists.}
+        Datacenters: {type: [array, 'null'], items: {type: string}}
+        Hash: {type: string}
+        CreateIndex: {type: integer}
+        ModifyIndex: {type: integer}
+
+    RoleRequest:
+      type: object
+      required: [Name]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Description: {type: string}
+        Policies: {type: array, items: {$ref: '#/components/schemas/Link'}}
+        ServiceIdentities: {type: array, items: {$ref: '#/components/schemas/ServiceIdentity'}}
+        NodeIdentities: {type: array, items: {$ref: '#/components/schemas/NodeIdentity'}}
+        TemplatedPolicies: {type: array, items: {$ref: '#/components/schemas/TemplatedPolicy'}}
+
+    Role:
+      type: object
+      required: [ID, Name, Description, Hash, CreateIndex, ModifyIndex]
+      properties:
+        ID: {type: string}
+        Name: {type: string}
+        Description: {type: string}
+        Policies: {type: array, items: {$ref: '#/components/schemas/Link'}}
+        ServiceIdentities: {type: array, items: {$ref: '#/components/schemas/ServiceIdentity'}}
+        NodeIdentities: {type: array, items: {$ref: '#/components/schemas/NodeIdentity'}}
+        TemplatedPolicies: {type: array, items: {$ref: '#/components/schemas/TemplatedPolicy'}}
+        Hash: {type: string}
+        CreateIndex: {type: integer}
+        ModifyIndex: {type: integer}
+
+    AuthMethod:
+      type: object
+      required: [Name, Type]
+      properties:
+        Name: {type: string}
+        Type: {type: string, description: '`jwt`.'}
+        DisplayName: {type: string}
+        Description: {type: string}
+        MaxTokenTTL: {type: string}
+        TokenLocality: {type: string}
+        Config: {type: object, additionalProperties: true, description: Not in lists. access-control.md has its fields.}
+        CreateIndex: {type: integer}
+        ModifyIndex: {type: integer}
+
+    BindingRule:
+      type: object
+      required: [AuthMethod, BindType, BindName]
+      properties:
+        ID: {type: string}
+        Description: {type: string}
+        AuthMethod: {type: string}
+        Selector: {type: string}
+        BindType: {type: string}
+        BindName: {type: string}
+        BindVars: {$ref: '#/components/schemas/TemplateVariables'}
+        CreateIndex: {type: integer}
+        ModifyIndex: {type: integer}
+
+    PolicyPreview:
+      type: object
+      required: [Name, Description, Rules]
+      properties:
+        Name: {type: string}
+        Description: {type: string}
+        Rules: {type: string}
+
+    PolicyTemplate:
+      type: object
+      required: [TemplateName, Description, Schema, Template]
+      properties:
+        TemplateName: {type: string}
+        Description: {type: string}
+        Schema: {type: string, description: A JSON schema of its variables.}
+        Template: {type: string}
+
+    PermissionExplanation:
+      type: object
+      required: [Allowed, Permission, Name, Token, Rule, Sources, Words]
+      properties:
+        Allowed: {type: boolean}
+        Permission: {type: string}
+        Name: {type: string}
+        Token: {$ref: '#/components/schemas/TokenSummary'}
+        Rule: {type: string}
+        Sources: {type: array, items: {type: string}}
+        Words: {type: string}
+
+    TokenSummary:
+      type: object
+      required: [AccessorID, Description]
+      properties:
+        AccessorID: {type: string}
+        Description: {type: string}
+
+    Refusal:
+      type: object
+      required: [AccessorID, Description, Permission, Name, Times, Last, Way]
+      properties:
+        AccessorID: {type: string}
+        Description: {type: string}
+        Permission: {type: string}
+        Name: {type: string}
+        Times: {type: integer}
+        Last: {type: string}
+        Way: {type: string}
+
+    TicketRequest:
+      type: object
+      properties:
+        Node: {type: string}
+        Services: {type: array, items: {type: string}}
+        ExpirationTTL: {type: string}
+        Reusable: {type: boolean}
+
+    Ticket:
+      type: object
+      required: [Ticket, AccessorID, ExpirationTime]
+      properties:
+        Ticket: {type: string, description: The string that the host joins with.}
+        AccessorID: {type: string}
+        ExpirationTime: {type: string}
+
+    TicketEntry:
+      type: object
+      required: [AccessorID, Kind, Node, Services, ExpirationTime]
+      properties:
+        AccessorID: {type: string}
+        Kind: {type: string, enum: [once, reusable, return]}
+        Node: {type: string, description: Empty for any new host.}
+        Services: {type: array, items: {type: string}}
+        ExpirationTime: {type: string}
+
+    Replication:
+      type: object
+      required: [Enabled, Running, SourceDatacenter, ReplicationType, ReplicatedIndex, ReplicatedRoleIndex,
+        ReplicatedTokenIndex, LastSuccess, LastError, LastErrorMessage]
+      properties:
+        Enabled: {type: boolean}
+        Running: {type: boolean}
+        SourceDatacenter: {type: string}
+        ReplicationType: {type: string}
+        ReplicatedIndex: {type: integer}
+        ReplicatedRoleIndex: {type: integer}
+        ReplicatedTokenIndex: {type: integer}
+        LastSuccess: {type: string}
+        LastError: {type: string}
+        LastErrorMessage: {type: string}
+
+    AnsweredQuery:
+      type: object
+      description: A query with its answer, or only `Dropped`.
+      properties:
+        Time: {type: string}
+        Client: {type: string}
+        Transport: {type: string, enum: [udp, tcp, tls, https, quic]}
+        Name: {type: string}
+        Type: {type: string}
+        Code: {type: string}
+        Answers: {type: array, items: {type: string}}
+        Reason: {type: string, description: The text of the Extended DNS Error.}
+        Truncated: {type: boolean}
+        Hidden: {type: boolean, description: The token may not read `Answers` and `Reason`.}
+        Dropped: {type: integer, description: Queries that were skipped because the client reads too slowly.}

@@ -29,7 +29,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// The schema of a request's or a response's JSON, if it has one.
 pub(super) fn json_schema(message: &Value) -> Option<&Value> {
-    message.pointer("/content/application~1json/schema")
+    entries(&message["content"]).find(|(kind, _)| kind.ends_with("json"))?.1.get("schema")
 }
 
 impl OpenApiDocument {

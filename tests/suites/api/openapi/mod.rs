@@ -1,6 +1,8 @@
 //! `docs/openapi.yaml`, held against the tables of routes and fields, and against the replies of an agent.
 
+mod client;
 mod document;
+mod generated_client;
 mod replies;
 
 use std::{collections::BTreeSet, fs};
@@ -9,7 +11,7 @@ use regex::Regex;
 use usher_model::{check::CHECK_SETTINGS, service::SERVICE_FIELDS};
 use usher_tests::workspace;
 
-use self::document::{OpenApiDocument, entries};
+use self::document::{OpenApiDocument, entries, json_schema};
 
 /// Methods and patterns of the public routes. The table is private to its crate, so its source is read.
 fn public_routes() -> BTreeSet<(String, String)> {
@@ -47,4 +49,16 @@ fn it_has_every_field_of_services_and_checks() {
         SERVICE_FIELDS.iter().map(|field| if field.api_name == "Service" { "Name" } else { field.api_name });
     let others = ["Check", "Checks", "Lease", "LeaseDeregisterAfter"];
     assert_eq!(fields("ServiceDefinition"), of_services.chain(others).collect());
+}
+
+#[test]
+fn every_json_body_has_a_schema() {
+    let document = OpenApiDocument::read();
+    for operation in document.operations() {
+        let responses = entries(&operation.description["responses"]).map(|(_, response)| response);
+        for message in responses.chain([&operation.description["requestBody"]]) {
+            let is_json = entries(&message["content"]).any(|(kind, _)| kind.ends_with("json"));
+            assert!(!is_json || json_schema(message).is_some(), "{} {}", operation.method, operation.path);
+        }
+    }
 }
