@@ -47,7 +47,9 @@ impl NodeContext {
         acl_resolver: Arc<AclResolver>,
         members: watch::Receiver<Arc<MemberList>>,
     ) -> Arc<Self> {
-        let (datacenter, tasks, stop) = (&options.datacenter, Tasks::default(), CancellationToken::new());
+        let datacenter = &options.datacenter;
+        let tasks = Tasks::default();
+        let stop = CancellationToken::new();
         let transport = AgentTransport::new(options.tls.clone(), datacenter);
         let connections = ServerConnections::for_node(&node_id, transport.clone());
         let servers = KnownServers::new(members.clone(), datacenter);
@@ -58,7 +60,8 @@ impl NodeContext {
                 Router::of_client(datacenter, members.clone(), connections.clone(), &acl_resolver, &tasks, &stop);
             (Catalog::partial(), router)
         };
-        let (catalog, failure) = (Arc::new(catalog), watch::Sender::new(None));
+        let catalog = Arc::new(catalog);
+        let failure = watch::Sender::new(None);
         Arc::new(Self {
             options,
             node_id,

@@ -99,7 +99,8 @@ impl AgentCertificates {
             Some(files) => Some(Arc::new(ReloadableCertificate::read(files)?)),
             None => None,
         };
-        let (https, between_agents) = (TlsConfigurator::default(), TlsConfigurator::default());
+        let https = TlsConfigurator::default();
+        let between_agents = TlsConfigurator::default();
         let certificates =
             Self { dns, dns_clients: Arc::default(), https, internal_rpc: between_agents, uses: Arc::default() };
         let uses = certificates.uses_of(config);

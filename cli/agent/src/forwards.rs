@@ -45,7 +45,8 @@ pub(crate) struct OpenedSockets {
 impl AgentForwards {
     /// For the agent's API.
     pub(crate) fn reporter(&self) -> Box<dyn Fn() -> Vec<ForwardReport> + Send + Sync> {
-        let (forwarder, blocked) = (self.forwarder.clone(), self.blocked.clone());
+        let forwarder = self.forwarder.clone();
+        let blocked = self.blocked.clone();
         Box::new(move || forwarder.status().into_iter().map(report).chain(blocked.load().values().cloned()).collect())
     }
 
@@ -187,8 +188,8 @@ fn report(
         bytes_to_instance: it.traffic.to_instance,
         bytes_to_clients: it.traffic.to_client,
     };
-    let (instances, clients) =
-        (instances.into_iter().map(instance).collect(), clients.into_iter().map(client).collect());
+    let instances = instances.into_iter().map(instance).collect();
+    let clients = clients.into_iter().map(client).collect();
     ForwardReport { listen, target, refused, last_refusal, reason, instances, clients }
 }
 

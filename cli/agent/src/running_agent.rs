@@ -170,7 +170,8 @@ impl RunningAgent {
 
     /// Starts the task that warns while there is no leader or server.
     fn watch_servers(&self) {
-        let (agent, stop) = (self.agent.clone(), self.stop_http.clone());
+        let agent = self.agent.clone();
+        let stop = self.stop_http.clone();
         if !self.config.agent.server {
             tasks::spawn(startup_hints::warn_while_serverless(agent, stop));
         } else if agent.options().bootstrap_expect == 0 {
@@ -352,7 +353,8 @@ impl RunningAgent {
     /// Applies the settings that can change at run time.
     async fn apply_changed_config(&mut self) -> Result<ReloadedSettings, ReloadError> {
         info!(target: "agent", "Reloading configuration...");
-        let (flags, before) = (self.flags.clone(), self.config.clone());
+        let flags = self.flags.clone();
+        let before = self.config.clone();
         let (next, changes) = tokio::task::spawn_blocking(move || before.reload(&flags)).await??;
         // Checks keep using the files that were named at the start.
         let tls = self.agent.options().health.probe.tls.clone();

@@ -12,7 +12,8 @@ pub type WaitObserver = fn(&str, Duration);
 
 /// Runs `work`, and calls `observer` every second until it is done.
 pub async fn observe<T>(subject: &str, observer: WaitObserver, work: impl Future<Output = T>) -> T {
-    let (mut work, begun) = (pin!(work), Instant::now());
+    let mut work = pin!(work);
+    let begun = Instant::now();
     loop {
         match timeout(TICK, &mut work).await {
             Ok(result) => return result,

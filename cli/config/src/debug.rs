@@ -66,7 +66,8 @@ impl Config {
     }
 
     fn debug_agent(&self, node_id: &str) -> Value {
-        let (agent, process) = (&self.agent, &self.process);
+        let agent = &self.agent;
+        let process = &self.process;
         let tls = &self.tls;
         let identity = tls.identity.as_ref();
         // As in Consul, the agent's own datacenter if none is configured.

@@ -216,7 +216,8 @@ fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
     let bytes = fs::read(path).map_err(|error| wrong(&error))?;
     let text = usher_syntax::decode_text(&bytes).map_err(|error| wrong(&error))?;
     // Files from Windows have CRLF line endings.
-    let (text, name) = (text.replace("\r\n", "\n"), name.trim_matches('.').to_lowercase());
+    let text = text.replace("\r\n", "\n");
+    let name = name.trim_matches('.').to_lowercase();
     ZoneFile::read(name, path.into(), &text, &mut IncludedFiles { bytes_left: ZONE_FILE_MAX })
         .map_err(|error| ConfigError::Invalid(error.to_string()))
 }
@@ -351,7 +352,8 @@ pub(crate) fn encrypted(
 /// Authorities that sign client certificates. `tls.defaults` is already merged into `ca_file` and `ca_path`.
 fn authorities(settings: &Settings) -> Result<CertificateAuthorities, ConfigError> {
     let named = |path: &String| (!path.is_empty()).then(|| PathBuf::from(path));
-    let (file, folder) = (named(&settings.ca_file), named(&settings.ca_path));
+    let file = named(&settings.ca_file);
+    let folder = named(&settings.ca_path);
     let authorities = CertificateAuthorities { file, folder, settings: ["ca_file", "ca_path"] };
     if authorities.is_configured() {
         return Ok(authorities);

@@ -43,7 +43,8 @@ fn rates(limits: &RequestLimits) -> Result<RateLimits, ConfigError> {
         Some(rate) if rate > 0.0 => Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX),
         _ => Duration::ZERO,
     };
-    let (read, write) = (interval(limits.read_rate), interval(limits.write_rate));
+    let read = interval(limits.read_rate);
+    let write = interval(limits.write_rate);
     match limits.mode.as_str() {
         "disabled" | "" => Ok(RateLimits::default()),
         mode @ ("permissive" | "enforcing") => Ok(RateLimits { enforced: mode == "enforcing", read, write }),

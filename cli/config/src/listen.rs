@@ -191,7 +191,8 @@ pub(crate) fn tagged_addresses(
 
 /// Checks that no two listeners share an address. DNS and gossip use both UDP and TCP.
 pub(crate) fn check_distinct(config: &Config) -> Result<(), ConfigError> {
-    let (mut tcp, mut udp) = (AddressClaims::default(), AddressClaims::default());
+    let mut tcp = AddressClaims::default();
+    let mut udp = AddressClaims::default();
     for address in &config.dns.addrs {
         tcp.claim("DNS", *address)?;
         udp.claim("DNS", *address)?;

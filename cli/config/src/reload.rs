@@ -43,7 +43,8 @@ impl Config {
     pub fn reload(&self, flags: &AgentFlags) -> Result<(Self, Vec<SettingChange>), ConfigError> {
         let wanted = load_strict(flags)?;
         let value = merge_reloadable(AGENT_TABLE, &self.values, &wanted.values);
-        let (services, checks) = (wanted.agent.services.to_vec(), wanted.agent.checks);
+        let services = wanted.agent.services.to_vec();
+        let checks = wanted.agent.checks;
         let merged = MergedConfig { value, services, checks, ..MergedConfig::default() };
         let next = Self { warnings: wanted.warnings, ..build::build(merged, self.dev, &self.interfaces)? };
         dns::check_emptied_zones(&self.dns.policy.zones, &next.dns.policy.zones)?;

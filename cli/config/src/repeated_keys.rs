@@ -10,7 +10,8 @@ use usher_syntax::key_path;
 
 /// The value of a text, and the paths of the keys of which only the last value counts, such as `service.port`.
 pub(crate) fn parse_json(text: &str) -> Result<(Value, Vec<String>), serde_json::Error> {
-    let (mut repeated, mut input) = (Vec::new(), serde_json::Deserializer::from_str(text));
+    let mut repeated = Vec::new();
+    let mut input = serde_json::Deserializer::from_str(text);
     let value = ValueReader { path: "", repeated: &mut repeated }.deserialize(&mut input)?;
     input.end()?;
     let mut seen = HashSet::new();
@@ -93,7 +94,8 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let (mut object, mut definitions) = (Map::new(), Vec::new());
+        let mut object = Map::new();
+        let mut definitions = Vec::new();
         while let Some(key) = entries.next_key::<String>()? {
             let path = key_path::of_key(self.path, &key);
             let value = entries.next_value_seed(ValueReader { path: &path, repeated: &mut *self.repeated })?;

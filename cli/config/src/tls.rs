@@ -47,7 +47,8 @@ fn enabling_setting<const N: usize, const M: usize>(
 
 /// TLS options of the HTTP API. They are the defaults if its port is disabled.
 pub(crate) fn https_options(settings: &Settings, warnings: &mut Vec<Warning>) -> Result<Options, ConfigError> {
-    let (own, defaults) = (&settings.tls.https, &settings.tls.defaults);
+    let own = &settings.tls.https;
+    let defaults = &settings.tls.defaults;
     let verify = enabling_setting(
         [
             ("tls.https.verify_incoming", own.verify_incoming),
@@ -81,7 +82,8 @@ pub(crate) fn https_options(settings: &Settings, warnings: &mut Vec<Warning>) ->
 
 /// TLS options of RPC between agents.
 pub(crate) fn internal_rpc_options(settings: &Settings, warnings: &mut Vec<Warning>) -> Result<Options, ConfigError> {
-    let (own, defaults) = (&settings.tls.internal_rpc, &settings.tls.defaults);
+    let own = &settings.tls.internal_rpc;
+    let defaults = &settings.tls.defaults;
     let incoming = enabling_setting(
         [
             ("tls.internal_rpc.verify_incoming", own.verify_incoming),

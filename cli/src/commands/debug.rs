@@ -231,7 +231,8 @@ impl Recording<'_> {
     /// Records metrics, an object for each interval, and profiles, a folder for each. After an error they are not tried
     /// again.
     async fn samples(&self, until: Instant) -> Vec<CommandError> {
-        let (mut metrics, mut profiles) = (self.wants(CaptureTarget::Metrics), self.wants(CaptureTarget::Pprof));
+        let mut metrics = self.wants(CaptureTarget::Metrics);
+        let mut profiles = self.wants(CaptureTarget::Pprof);
         let mut problems = Vec::new();
         let mut next = Instant::now();
         for number in 1.. {

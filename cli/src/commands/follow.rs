@@ -123,7 +123,9 @@ async fn wait_until_in_sync(sync_status: &SyncStatus) {
 
 /// Reports the status by a check, and prints a line when it changes.
 async fn report(sync_status: &SyncStatus, usher: &ApiClient, out: &mut Output) {
-    let (mut last, mut next, mut is_registered) = ("", Instant::now(), false);
+    let mut last = "";
+    let mut next = Instant::now();
+    let mut is_registered = false;
     loop {
         let (status, text) = sync_status.render();
         let has_changed = last != status && (sync_status.is_in_sync() || status != "passing");

@@ -116,7 +116,8 @@ async fn forward_until_signal(
 async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> Result<Infallible, CommandError> {
     open_files::raise_limit();
     let forwarder = Forwarder::default();
-    let (mut opened, mut all_sockets) = (Vec::new(), Vec::new());
+    let mut opened = Vec::new();
+    let mut all_sockets = Vec::new();
     for text in forwards {
         let spec = parse_forward(text).map_err(CommandError::Usage)?;
         // Errors in the name end the command before anything listens.

@@ -193,8 +193,10 @@ fn standard_row(row: &MemberRow) -> [String; 9] {
         "" => "< 0.3".into(),
         build => build.to_owned(),
     };
-    let (name, address) = (member.name.clone(), address_of(member));
-    let (status, segment) = (row.status.into(), row.segment.clone());
+    let name = member.name.clone();
+    let address = address_of(member);
+    let status = row.status.into();
+    let segment = row.segment.clone();
     [name, address, status, kind.into(), build, tag("vsn"), tag("dc"), "default".into(), segment]
 }
 

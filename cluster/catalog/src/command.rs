@@ -36,7 +36,8 @@ pub const MAX_BATCH_BYTES: usize = 1024 * 1024;
 
 /// Splits a list into batches for one command each: at most `count` items and about [`MAX_BATCH_BYTES`] bytes.
 pub fn split_into_batches<T: Serialize>(items: Vec<T>, count: usize) -> Vec<Vec<T>> {
-    let (mut batches, mut bytes) = (Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut bytes = 0;
     for item in items {
         let length = usher_model::msgpack::encoded_length(&item);
         match batches.last_mut().filter(|batch: &&mut Vec<T>| batch.len() < count && bytes + length <= MAX_BATCH_BYTES)

@@ -159,7 +159,9 @@ impl ConditionBuilder<'_> {
             self.add(node, "", &check.id, || check_removal(check));
         }
         if let Some(service) = entry.service(service_id).filter(|_| !service_id.is_empty()) {
-            let (id, name, modify_index) = (service.id.clone(), service.name.clone(), service.modify_index);
+            let id = service.id.clone();
+            let name = service.name.clone();
+            let modify_index = service.modify_index;
             let known = Service { id, name, modify_index, ..Service::default() };
             self.add(node, service_id, "", || TxnOp::Service(CatalogVerb::DeleteCas, node.clone(), Box::new(known)));
         }
@@ -169,6 +171,9 @@ impl ConditionBuilder<'_> {
 /// Removes a check if it is still as it was read.
 pub(super) fn check_removal(check: &Check) -> TxnOp {
     let Check { node, id, service_id, modify_index, .. } = check;
-    let (node, id, service_id, modify_index) = (node.clone(), id.clone(), service_id.clone(), *modify_index);
+    let node = node.clone();
+    let id = id.clone();
+    let service_id = service_id.clone();
+    let modify_index = *modify_index;
     TxnOp::Check(CatalogVerb::DeleteCas, Box::new(Check { node, id, service_id, modify_index, ..Check::default() }))
 }

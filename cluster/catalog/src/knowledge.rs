@@ -100,7 +100,8 @@ impl Catalog {
         if doubt.is_outdated {
             return KnownCatalog { state: Guard::from_inner(Arc::new(CatalogState::new_subscribed())), age: doubt.age };
         }
-        let (copy, is_too_old) = (self.state(), doubt.age.is_some_and(|age| age > max_age));
+        let copy = self.state();
+        let is_too_old = doubt.age.is_some_and(|age| age > max_age);
         let is_usable = |(base, corrected): &&(Arc<CatalogState>, Arc<CatalogState>)| {
             let fits =
                 |it: &Arc<CopyCorrections>| Arc::ptr_eq(&it.knowledge, &doubt.knowledge) && it.is_too_old == is_too_old;

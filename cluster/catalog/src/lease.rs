@@ -46,7 +46,8 @@ pub fn instance_key(node: &str, service_id: &str) -> FoldedName {
 /// ([`CommandRefusal::is_stale`](super::command::CommandRefusal::is_stale)) if the lease has changed since `lease` was read:
 /// its client registered again, which may be in the log already.
 pub fn expire(lease: &Check) -> Command {
-    let (node, service_id) = (lease.node.clone(), lease.service_id.clone());
+    let node = lease.node.clone();
+    let service_id = lease.service_id.clone();
     let removal = Deregistration { node, service_id, check_id: String::new() };
     Command::Transaction(vec![check_removal(lease), TxnOp::Deregister(removal)])
 }

@@ -79,8 +79,11 @@ impl OperationResult {
     /// A key without its value.
     pub(super) fn key_without_value(pair: &KvPair) -> Self {
         let KvPair { key, value: _, flags, lock_index, session, create_index, modify_index } = pair;
-        let (flags, lock_index, session) = (*flags, *lock_index, *session);
-        let (create_index, modify_index) = (*create_index, *modify_index);
+        let flags = *flags;
+        let lock_index = *lock_index;
+        let session = *session;
+        let create_index = *create_index;
+        let modify_index = *modify_index;
         let key = key.clone();
         Self::Key(Arc::new(KvPair {
             key,

@@ -167,7 +167,8 @@ impl CompiledRules {
             let all = rules.deciding_prefix_rule("").map_or(default, |rule| rule.access);
             all >= AccessLevel::Read && rules.access_levels().all(|access| access >= AccessLevel::Read)
         };
-        let (may_read_all_nodes, may_read_all_services) = (reads_all(Resource::Node), reads_all(Resource::Service));
+        let may_read_all_nodes = reads_all(Resource::Node);
+        let may_read_all_services = reads_all(Resource::Service);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
         Self {
             token_rules,

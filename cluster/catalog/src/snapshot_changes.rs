@@ -45,7 +45,10 @@ impl SubscriptionSnapshot {
                 let changes = instances.changes_since(old);
                 let changed =
                     split(changes, &mut removed.instances, |it| (it.node.name.clone(), it.service.id.clone()));
-                let (index, checks_index, below, fail_open) = (*index, *checks_index, *below, fail_open.clone());
+                let index = *index;
+                let checks_index = *checks_index;
+                let below = *below;
+                let fail_open = fail_open.clone();
                 Self::Service { instances: InstanceList::from_iter(changed), index, checks_index, below, fail_open }
             }
             (&Self::Node { node: Some(ref new), index, checks_index, below }, Self::Node { node: Some(old), .. }) => {

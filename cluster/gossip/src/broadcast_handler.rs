@@ -46,7 +46,8 @@ impl GossipBroadcastHandler {
 
     fn receive_record(&mut self, data: &[u8], is_own: bool) -> Result<Option<BroadcastKey>, WireError> {
         let record = MemberRecord::decode(data)?;
-        let (address, mut table) = (record.address, self.table.lock());
+        let address = record.address;
+        let mut table = self.table.lock();
         // A record that this member adds about itself is always broadcast.
         if is_own && address == table.own().address {
             return Ok(Some(BroadcastKey::Member { address, evicted: None }));

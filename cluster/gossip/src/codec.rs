@@ -90,7 +90,8 @@ pub(super) fn put_member(buf: &mut impl BufMut, member: &Member<MemberIdentity>)
 }
 
 pub(super) fn get_member(buf: &mut impl Buf) -> Result<Member<MemberIdentity>, WireError> {
-    let (identity, incarnation) = (get_identity(buf)?, buf.try_get_u16()?);
+    let identity = get_identity(buf)?;
+    let incarnation = buf.try_get_u16()?;
     let state = match buf.try_get_u8()? {
         0 => State::Alive,
         1 => State::Suspect,
@@ -224,7 +225,8 @@ pub(super) fn find_verdicts(message: &[u8]) -> Option<(Header<MemberIdentity>, V
 /// Reads a header, and the coordinate that follows that of an ack.
 fn get_header(buf: &mut impl Buf) -> Result<(Header<MemberIdentity>, Option<Coordinate>), WireError> {
     let kind = buf.try_get_u8()?;
-    let (src, src_incarnation) = (get_identity(buf)?, buf.try_get_u16()?);
+    let src = get_identity(buf)?;
+    let src_incarnation = buf.try_get_u16()?;
     let dst = get_identity(buf)?;
     let message = get_message(kind, buf)?;
     let coordinate = matches!(message, Message::Ack(_)).then(|| get_coordinate(buf)).transpose()?;
@@ -293,7 +295,8 @@ fn get_message(kind: u8, buf: &mut impl Buf) -> Result<Message<MemberIdentity>, 
         0 => Message::Ping(buf.try_get_u8()?),
         1 => Message::Ack(buf.try_get_u8()?),
         2..=5 => {
-            let (probe_number, peer) = (buf.try_get_u8()?, get_identity(buf)?);
+            let probe_number = buf.try_get_u8()?;
+            let peer = get_identity(buf)?;
             match kind {
                 2 => Message::PingReq { target: peer, probe_number },
                 3 => Message::IndirectPing { origin: peer, probe_number },

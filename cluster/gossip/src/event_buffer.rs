@@ -98,7 +98,8 @@ impl UserEventBuffer {
 
     /// Adds an event whose exact age is known. Returns whether it is new and has to be relayed.
     pub(super) fn receive(&mut self, now: Instant, wire_event: WireEvent) -> bool {
-        let (key, age) = ((wire_event.event.time, wire_event.event.id), Duration::from_millis(wire_event.age_ms));
+        let key = (wire_event.event.time, wire_event.event.id);
+        let age = Duration::from_millis(wire_event.age_ms);
         let is_older = age > now.saturating_duration_since(self.started);
         let signed = SignedEvent { event: wire_event.event, signature: wire_event.signature };
         if self.known.contains_key(&key) && !self.adds_signature(key, signed.signature) {
@@ -220,9 +221,14 @@ impl WireEvent {
             (EVENT_TYPE_BYTE, version) => return Err(WireError::Unknown("version of an event", version)),
             (type_byte, _) => return Err(WireError::Unknown("broadcast", type_byte)),
         }
-        let (time, id, age_ms) = (buf.try_get_u64()?, Uuid::from_u128(buf.try_get_u128()?), buf.try_get_u64()?);
+        let time = buf.try_get_u64()?;
+        let id = Uuid::from_u128(buf.try_get_u128()?);
+        let age_ms = buf.try_get_u64()?;
         let text = |buf: &mut &[u8]| get_text(buf, MAX_EVENT_BYTES, "a text of an event");
-        let (name, node_filter, service_filter, tag_filter) = (text(buf)?, text(buf)?, text(buf)?, text(buf)?);
+        let name = text(buf)?;
+        let node_filter = text(buf)?;
+        let service_filter = text(buf)?;
+        let tag_filter = text(buf)?;
         let length = usize::from(buf.try_get_u16()?);
         let payload = get_bytes(buf, length)?;
         let event = NewEvent { name, payload, node_filter, service_filter, tag_filter };

@@ -270,7 +270,8 @@ impl Gossip {
             former_servers: known.servers.into(),
             returns: Arc::default(),
         };
-        let (request_permits, leave_waiters) = (GossipDriver::new_request_permits(), Vec::new());
+        let request_permits = GossipDriver::new_request_permits();
+        let leave_waiters = Vec::new();
         let driver = GossipDriver {
             core,
             udp,

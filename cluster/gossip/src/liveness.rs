@@ -38,9 +38,12 @@ impl LivenessTracker {
         wanted: BTreeSet<SocketAddr>,
     ) -> BTreeMap<SocketAddr, Option<Liveness>> {
         let mut found: BTreeMap<_, _> = wanted.into_iter().map(|address| (address, None)).collect();
-        let (mut placed, mut displaced, mut count) = (Vec::new(), HashSet::new(), 0);
+        let mut placed = Vec::new();
+        let mut displaced = HashSet::new();
+        let mut count = 0;
         for member in members {
-            let (address, current) = (member.id().address(), fingerprint::of_process(member));
+            let address = member.id().address();
+            let current = fingerprint::of_process(member);
             let liveness = Some(Liveness { started: member.id().started, is_alive: member.state() != State::Down });
             if let Some(wanted) = found.get_mut(&address) {
                 *wanted = liveness;

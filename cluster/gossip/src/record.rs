@@ -94,7 +94,9 @@ impl MemberRecord {
             return Err(WireError::TooLong("a member's record"));
         }
         let buf = &mut buf;
-        let (address, started, version) = (get_address(buf)?, buf.try_get_u64()?, buf.try_get_u32()?);
+        let address = get_address(buf)?;
+        let started = buf.try_get_u64()?;
+        let version = buf.try_get_u32()?;
         let leave_intent = match buf.try_get_u8()? {
             0 => LeaveIntent::Staying,
             1 => LeaveIntent::Leaving,

@@ -163,7 +163,8 @@ impl StreamTransport {
         if length > MAX_FRAME_BYTES {
             return Err(FrameError::TooLong(length));
         }
-        let (mut bytes, mut permits) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut permits = Vec::new();
         while bytes.len() < length {
             // The semaphore is never closed, so this always gets a permit.
             permits.extend(self.budget.acquire().await);

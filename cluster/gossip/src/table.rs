@@ -289,7 +289,8 @@ impl MemberTable {
             self.check_own_record(&record);
             return false;
         }
-        let (address, is_full) = (record.address, self.entries.len() >= MAX_MEMBERS);
+        let address = record.address;
+        let is_full = self.entries.len() >= MAX_MEMBERS;
         match self.entries.get_mut(address) {
             Some(entry) if entry.record.precedence() >= record.precedence() => return false,
             Some(entry) => {
@@ -415,7 +416,8 @@ impl MemberTable {
     fn settle_names(&mut self) -> (HashSet<SocketAddr>, Vec<MemberConflict>) {
         let mut names: HashMap<&str, SocketAddr> = HashMap::new();
         let mut ids: HashMap<&str, SocketAddr> = HashMap::new();
-        let (mut conflicts, mut superseded) = (Vec::new(), Vec::new());
+        let mut conflicts = Vec::new();
+        let mut superseded = Vec::new();
         for (address, entry) in self.in_order_of_claim() {
             let record = &*entry.record;
             let own_name = (record.name() == self.own.name()).then_some(self.own.address);

@@ -25,7 +25,8 @@ pub async fn run(
     mut random: impl FnMut() -> f64,
     stop: CancellationToken,
 ) {
-    let (mut retries, mut has_failed) = (RETRIES, false);
+    let mut retries = RETRIES;
+    let mut has_failed = false;
     let mut watch = local.watch_own_services();
     let mut seen = local.own_node_create_index();
     let mut restored = local.watch_restored();

@@ -29,7 +29,9 @@ impl LocalRegistry {
                 None => SyncTarget::Check(NODE_MAINTENANCE_ID.to_owned()),
             };
             let _lock = self.sync.lock(&target).await;
-            let (service_id, reason, token) = (service_id.map(str::to_owned), reason.to_owned(), token.to_owned());
+            let service_id = service_id.map(str::to_owned);
+            let reason = reason.to_owned();
+            let token = token.to_owned();
             let effect =
                 self.sync.change(RegistrationOperation::SetMaintenance { service_id, enable, reason, token }).await?;
             self.sync.push_or_log(&effect).await;

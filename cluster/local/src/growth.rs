@@ -22,7 +22,8 @@ impl LocalRegistry {
         checks: &[String],
         replace: bool,
     ) -> Result<(), LimitExceeded> {
-        let (id, registrations) = (from_definition::service_id(definition), self.registrations());
+        let id = from_definition::service_id(definition);
+        let registrations = self.registrations();
         let key = fold_id(id);
         let Some(known) = registrations.service(&key) else {
             return self.check_node_growth(|size| size.instances += 1);

@@ -434,7 +434,8 @@ impl LocalRegistry {
         let keep_api = self.keep_api;
         let effect = self.sync.change(RegistrationOperation::Reload { services, checks, keep_api }).await?;
         for waiting in self.registrations.load().waiting_checks() {
-            let (check, service) = (&waiting.id, &waiting.service_id);
+            let check = &waiting.id;
+            let service = &waiting.service_id;
             tracing::warn!(
                 target: "agent",
                 "Check of a configuration file waits until its service is registered: check={check} service={service}"

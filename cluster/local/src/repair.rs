@@ -47,7 +47,8 @@ impl LocalRegistry {
     /// The registrations of which one of the `earlier` versions of the node had more than the `current` one, and those that
     /// have the leader's check in place of a result.
     fn damaged_targets(&self, earlier: &[Arc<NodeEntry>], current: Option<&NodeEntry>) -> Vec<SyncTarget> {
-        let (records, own_id) = (self.registrations.load(), self.sync.node().id.clone());
+        let records = self.registrations.load();
+        let own_id = self.sync.node().id.clone();
         if current.is_some_and(|entry| !entry.node.id.is_empty() && !entry.node.id.eq_ignore_ascii_case(&own_id)) {
             return Vec::new();
         }

@@ -230,7 +230,8 @@ fn encode<T: Serialize>(kind: &str, stored: &T) -> io::Result<String> {
 
 fn decode<T: DeserializeOwned>(expected_kind: &str, bytes: &[u8]) -> Result<T, String> {
     let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
-    let (head, body) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let head = parts.next().unwrap_or_default();
+    let body = parts.next().unwrap_or_default();
     let head = std::str::from_utf8(head).map_err(|_| "corrupt: its first line is not text".to_owned())?;
     let fields: Vec<&str> = head.split(' ').collect();
     let &["usher", kind, version, checksum] = fields.as_slice() else {

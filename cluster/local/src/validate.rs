@@ -156,7 +156,8 @@ fn validate_check_kind(check: &CheckSpec, by_client: bool) -> Result<(), LocalEr
     let alias = kinds.contains(&CheckKind::Alias);
     let polled = kinds.iter().find(|kind| kind.is_polled());
     let has_consul_kind = kinds.iter().any(|kind| CONSUL_POLLED_KINDS.contains(kind));
-    let (interval, ttl) = (is_set(check.interval), is_set(check.ttl));
+    let interval = is_set(check.interval);
+    let ttl = is_set(check.ttl);
     let reason = if interval && ttl {
         "Interval and TTL cannot both be specified"
     } else if has_consul_kind && !interval {

@@ -95,7 +95,8 @@ impl RegistrationWriter {
 
     async fn apply_batch(&self, batch: &mut Vec<WriteRequest>) {
         let mut next = RegistrationTable::clone(&self.records.load());
-        let (mut files, mut declared_tags) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut declared_tags = Vec::new();
         let mut replies = Vec::with_capacity(batch.len());
         for WriteRequest { operation, reply } in batch.drain(..) {
             let mut effect = next.apply(operation);
@@ -125,7 +126,8 @@ impl RegistrationWriter {
     /// Publishes the table, with all results that have arrived until now.
     fn publish(&self, mut next: RegistrationTable) {
         let (changes, last) = self.results.take(&mut next);
-        let (state, specs) = (next.state().clone(), next.specs().clone());
+        let state = next.state().clone();
+        let specs = next.specs().clone();
         self.records.store(Arc::new(next));
         self.results.published();
         self.states.send_if_modified(|before| {

@@ -75,7 +75,8 @@ pub(super) async fn answering(response: impl Into<Vec<u8>>) -> (SocketAddr, mpsc
     let response: Vec<u8> = response.into();
     let (sender, requests) = mpsc::unbounded_channel();
     let address = server(move |mut stream| {
-        let (sender, response) = (sender.clone(), response.clone());
+        let sender = sender.clone();
+        let response = response.clone();
         async move {
             let _ = sender.send(request(&mut stream).await);
             let _ = stream.write_all(&response).await;

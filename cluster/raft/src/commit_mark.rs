@@ -89,7 +89,8 @@ impl CommitMarkFile {
 
     /// Starts the thread that syncs the mark when no commits come.
     pub(super) fn start_syncer(&self) -> io::Result<CommitMarkSyncer> {
-        let (file, shared) = (self.file.try_clone()?, Arc::<SyncerInner>::default());
+        let file = self.file.try_clone()?;
+        let shared = Arc::<SyncerInner>::default();
         let for_thread = shared.clone();
         std::thread::Builder::new().name("raft-mark".to_owned()).spawn(move || for_thread.run(&file))?;
         Ok(CommitMarkSyncer(shared))

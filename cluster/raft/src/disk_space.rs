@@ -49,7 +49,8 @@ struct Shortages {
 impl DiskSpace {
     /// Creates the state for a log in that folder.
     pub(super) fn of(folder: PathBuf) -> Self {
-        let (shortages, left) = (watch::Sender::default(), AtomicUsize::new(usize::MAX));
+        let shortages = watch::Sender::default();
+        let left = AtomicUsize::new(usize::MAX);
         Self(Arc::new(DiskSpaceInner { folder, shortages, left, given_up: AtomicBool::default() }))
     }
 

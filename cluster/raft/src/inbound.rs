@@ -64,8 +64,10 @@ impl Consensus {
             Ok(request) => request,
             Err(error) => return refused(&error),
         };
-        let (raft, contact, log, failure) =
-            (self.raft.clone(), self.leader_contact.clone(), self.log.clone(), self.failure.clone());
+        let raft = self.raft.clone();
+        let contact = self.leader_contact.clone();
+        let log = self.log.clone();
+        let failure = self.failure.clone();
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::HiddenLag.is_reintroduced() {
             contact.renew();
@@ -191,7 +193,8 @@ async fn committed_conflict(mut log: LogStore, request: &AppendEntriesRequest<Ty
 /// Whether an entry of the leader's log contradicts the committed entry: by index and term the two cannot be in one
 /// log.
 fn conflicts_with(entry: &LogId, committed: &LogId) -> bool {
-    let (entry, committed) = ((entry.index, term_of(entry)), (committed.index, term_of(committed)));
+    let entry = (entry.index, term_of(entry));
+    let committed = (committed.index, term_of(committed));
     match entry.0.cmp(&committed.0) {
         Ordering::Less => entry.1 > committed.1,
         Ordering::Equal => entry.1 != committed.1,

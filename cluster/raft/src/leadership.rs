@@ -61,7 +61,8 @@ impl Consensus {
         if let Some(reason) = self.reject_when_disk_full(&command) {
             return Err(ClusterError::Refused(reason));
         }
-        let (kind, began) = (telemetry::command_histogram(&command), Instant::now());
+        let kind = telemetry::command_histogram(&command);
+        let began = Instant::now();
         match self.proposals.write(Proposal::new(command)).await {
             Some(Ok(response)) => {
                 telemetry::record_commit(kind, began.elapsed());

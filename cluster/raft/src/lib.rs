@@ -353,7 +353,8 @@ fn latest_metrics(metrics: &mut MetricsReceiver) -> RaftMetrics {
 /// Waits until Raft has stopped and returns its last running state. Waits on the server metrics, which change seldom;
 /// the others change with every write.
 async fn wait_until_stopped(raft: Raft) -> Result<(), Fatal<TypeConfig>> {
-    let (mut servers, mut metrics) = (raft.server_metrics(), raft.metrics());
+    let mut servers = raft.server_metrics();
+    let mut metrics = raft.metrics();
     drop(raft);
     while servers.changed().await.is_ok() {}
     latest_metrics(&mut metrics).running_state

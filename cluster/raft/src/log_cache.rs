@@ -159,14 +159,16 @@ impl LogCacheState {
 
     /// The entries of a range, if all of them are cached decoded.
     pub(super) fn decoded_range(&self, range: &Range<u64>) -> Option<Vec<LogEntry>> {
-        let (range, end) = (self.clamp(range), self.end());
+        let range = self.clamp(range);
+        let end = self.end();
         (range.start >= self.decoded.start(end)).then(|| self.decoded.range(end, range).cloned().collect())
     }
 
     /// End of a batch that begins at `start` and has at most `limit` bytes, but at least one entry.
     pub(super) fn end_of_batch(&self, start: u64, end: u64, limit: u64) -> u64 {
         let skip = start.saturating_sub(self.start()) as usize;
-        let (mut bytes, mut stop) = (0, start);
+        let mut bytes = 0;
+        let mut stop = start;
         for size in self.sizes.iter().skip(skip) {
             bytes += u64::from(*size);
             if stop >= end || (stop > start && bytes > limit) {

@@ -114,7 +114,9 @@ impl LogStore {
         let Some(jobs) = self.jobs.as_ref().filter(|_| !self.is_save_pending.swap(true, Ordering::AcqRel)) else {
             return;
         };
-        let (jobs, log, is_pending) = (jobs.downgrade(), Arc::downgrade(&self.shared), self.is_save_pending.clone());
+        let jobs = jobs.downgrade();
+        let log = Arc::downgrade(&self.shared);
+        let is_pending = self.is_save_pending.clone();
         usher_platform::tasks::spawn(async move {
             let committed = || log.upgrade().and_then(|log| log.cache.committed());
             let mut before = None;
@@ -210,7 +212,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = LogEntry> + Send,
         I::IntoIter: Send,
     {
-        let (mut records, mut fresh) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut fresh = Vec::new();
         for entry in entries {
             let record = codec::encode_entry(&entry)?;
             let payload = match entry.payload {

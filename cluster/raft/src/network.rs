@@ -91,7 +91,8 @@ pub(super) struct RaftNetwork {
 impl RaftNetwork {
     /// Creates the network of the server with Raft id `own`.
     pub(super) fn new(own: u64, transport: AgentTransport, addresses: ServerLookup) -> Self {
-        let (bulk, urgent) = (LinkPool::default(), LinkPool::default());
+        let bulk = LinkPool::default();
+        let urgent = LinkPool::default();
         Self { own, transport, bulk, urgent, addresses, out_of_reach: UnreachableServers::default() }
     }
 

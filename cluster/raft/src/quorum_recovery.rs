@@ -332,7 +332,8 @@ fn resolve(
     own_node_id: &str,
     own_raft_id: u64,
 ) -> Result<Membership, String> {
-    let (mut servers, mut voters) = (BTreeMap::new(), BTreeSet::new());
+    let mut servers = BTreeMap::new();
+    let mut voters = BTreeSet::new();
     for (position, named) in peers_file.0.iter().enumerate() {
         let number = position + 1;
         let raft_id = match named.id.parse::<u64>() {

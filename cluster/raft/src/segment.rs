@@ -122,7 +122,8 @@ impl<'a> SegmentBatch<'a> {
 
     /// Its records with their offsets in the file; `None` for a record that is longer than the rest of the batch.
     pub(super) fn records(&self) -> impl Iterator<Item = Option<(usize, &'a [u8])>> {
-        let (mut offset, mut rest) = (self.start, self.records);
+        let mut offset = self.start;
+        let mut rest = self.records;
         std::iter::from_fn(move || {
             if rest.is_empty() {
                 return None;
@@ -181,7 +182,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<ParsedSegment<'_>, &'static str> {
     if u64::try_from(bytes.len()).is_ok_and(|length| length < head.length) {
         return Err("it is shorter than before: it was truncated");
     }
-    let (mut batches, mut end) = (Vec::new(), SECTOR);
+    let mut batches = Vec::new();
+    let mut end = SECTOR;
     while let Some(batch) = SegmentBatch::at(bytes, end, head.salt) {
         end = batch.end();
         batches.push(batch);

@@ -155,7 +155,8 @@ impl SnapshotReceiver {
     {
         let SnapshotOffer { vote, header, length } =
             codec::decode(RecordKind::SnapshotOffer, &expect(frames, OFFER).await?)?;
-        let (offered, meta) = (Vote::from(vote), header.into_meta()?);
+        let offered = Vote::from(vote);
+        let meta = header.into_meta()?;
         let own_vote = current_vote(raft).await?;
         // A sender with an older vote is refused; the response carries the higher vote.
         if own_vote > offered {
@@ -246,7 +247,8 @@ where
     W: AsyncWrite + Unpin,
 {
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
-    let (mut left, mut checksum) = (length, crc32fast::Hasher::new());
+    let mut left = length;
+    let mut checksum = crc32fast::Hasher::new();
     while left > 0 {
         let chunk = expect(frames, SNAPSHOT_CHUNK).await?;
         left = left.checked_sub(chunk.len() as u64).ok_or_else(|| invalid("it is longer than announced".to_owned()))?;

@@ -54,7 +54,8 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
     let config = Config { enable_elect: false, ..openraft_config::config(&options) };
     let config = config.validate().map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     let lease = openraft_config::leader_lease(&config);
-    let (contact, holdoff) = (LeaderContact::default(), openraft_config::election_holdoff(&config));
+    let contact = LeaderContact::default();
+    let holdoff = openraft_config::election_holdoff(&config);
     let last = log.cache().last();
     let addresses = ServerLookup::default();
     let access_control = watch::Sender::new(false);

@@ -47,7 +47,8 @@ impl StateMachine {
         access_control: watch::Sender<bool>,
     ) -> Self {
         let (meta, state) = restored.unwrap_or_default();
-        let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
+        let last_applied = meta.last_log_id;
+        let membership = meta.last_membership;
         let busy = ThreadSaturation::of_the_state();
         let mut machine = Self { catalog, state, last_applied, membership, snapshots, busy, access_control };
         machine.publish(ChangeSet::default());
@@ -134,7 +135,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
-        let (expected, snapshots) = (meta.clone(), self.snapshots.clone());
+        let expected = meta.clone();
+        let snapshots = self.snapshots.clone();
         let state = blocking(move || {
             let received = match &data {
                 SnapshotData::Received(path) => Some(path.clone()),
@@ -179,7 +181,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
-        let (meta, state, snapshots) = (self.meta.clone(), self.state.clone(), self.snapshots.clone());
+        let meta = self.meta.clone();
+        let state = self.state.clone();
+        let snapshots = self.snapshots.clone();
         let newest = blocking(move || snapshots.save_if_space(&meta, state)).await?;
         // On a full disk this is the previous snapshot, or an empty one, and openraft goes on as if it had not asked
         // for one.

@@ -128,7 +128,8 @@ impl WalJobQueue {
         &mut self,
         first: WalJob,
     ) -> (WalBatch, CommitWaiters, Option<oneshot::Sender<io::Result<()>>>) {
-        let (mut batch, mut waiting) = (WalBatch::default(), CommitWaiters::default());
+        let mut batch = WalBatch::default();
+        let mut waiting = CommitWaiters::default();
         let mut bytes = 0;
         let mut next = Some(first);
         while let Some(job) = next {

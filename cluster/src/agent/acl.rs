@@ -147,7 +147,8 @@ impl Agent {
     /// Resolves a token to its permissions; an empty one means that the request has none. A client agent may have to
     /// query its servers.
     pub async fn resolve_token(&self, token: &str, entry_point: EntryPoint) -> Authorizer {
-        let (histogram, start) = (&*RESOLVING, Instant::now());
+        let histogram = &*RESOLVING;
+        let start = Instant::now();
         let authorizer = self.inner.resolve_token(token, entry_point).await;
         if self.inner.node.acl_resolver.settings().enabled {
             histogram.record(start.elapsed().as_secs_f64() * 1e3);
@@ -182,7 +183,8 @@ impl Agent {
 
 impl Inner {
     async fn resolve_token(&self, token: &str, entry_point: EntryPoint) -> Authorizer {
-        let (acl_resolver, catalog) = (&self.node.acl_resolver, &self.node.catalog);
+        let acl_resolver = &self.node.acl_resolver;
+        let catalog = &self.node.catalog;
         // Twice: the subscription may expire before its state is read.
         for _ in 0..2 {
             let Err(NeedsSubscription(key)) = acl_resolver.resolve_token(&catalog.load(), token, entry_point) else {

@@ -65,7 +65,8 @@ impl JoinTargets {
 
     /// Addresses from all providers, and the errors of those that failed.
     async fn discover(&self) -> (BTreeSet<String>, Vec<String>) {
-        let (mut found, mut problems) = (BTreeSet::new(), Vec::new());
+        let mut found = BTreeSet::new();
+        let mut problems = Vec::new();
         for provider in &self.options.providers {
             let failed = |reason: &str| format!("Failed to find agents by {}: {reason}", provider.name());
             match tokio::time::timeout(ANSWER_TIME, provider.addresses()).await {

@@ -144,7 +144,8 @@ impl Inner {
     /// Reports this agent's coordinate periodically, until `stop`.
     pub(super) async fn report_coordinate(self: Arc<Self>, stop: CancellationToken) {
         let reporting = async {
-            let (mut pause, mut reports) = (MIN_INTERVAL, CoordinateReports::default());
+            let mut pause = MIN_INTERVAL;
+            let mut reports = CoordinateReports::default();
             loop {
                 tokio::time::sleep(pause + SPREAD.mul_f64(rand::random::<f64>())).await;
                 let coordinates = self.lan.coordinates().await;

@@ -334,7 +334,8 @@ impl Datacenter {
             if self.inner.node.catalog.load().node_entry(&name.to_ascii_lowercase()).is_some() {
                 return Ok(());
             }
-            let (node, address) = (name.to_owned(), address.to_owned());
+            let node = name.to_owned();
+            let address = address.to_owned();
             let datacenter = self.name().to_owned();
             let registration = Registration { node, address, datacenter, ..Registration::default() };
             let command = Command::Register(registration);

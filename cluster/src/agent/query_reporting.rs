@@ -90,7 +90,8 @@ impl Inner {
     async fn report_queries(&self, stats: QueryStats) -> Result<(), ClusterError> {
         let mut hasher = DefaultHasher::new();
         stats.hash(&mut hasher);
-        let (fingerprint, last_sent) = (hasher.finish(), *self.query_reporting.last_sent.lock());
+        let fingerprint = hasher.finish();
+        let last_sent = *self.query_reporting.last_sent.lock();
         if last_sent.is_some_and(|sent| sent.fingerprint == fingerprint && sent.at.elapsed() < limits::REPEAT_AFTER) {
             return Ok(());
         }

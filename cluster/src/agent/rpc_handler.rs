@@ -51,10 +51,13 @@ impl ServerPort {
         let Self { agent, listener } = self;
         agent.health.allow_runs();
         let (AgentRole::Server(server), Some(listener)) = (agent.role.clone(), listener) else { return };
-        let (node, consensus, subscribers) = (server.node.clone(), server.consensus.clone(), agent.subscribers.clone());
+        let node = server.node.clone();
+        let consensus = server.consensus.clone();
+        let subscribers = agent.subscribers.clone();
         let leader = consensus.clone();
         let feed = UpdateFeed::start(node.catalog.clone(), move || leader.leadership(), &node.tasks, &node.stop);
-        let (keyring, admitting) = (agent.lan.keyring().clone(), tokio::sync::Mutex::default());
+        let keyring = agent.lan.keyring().clone();
+        let admitting = tokio::sync::Mutex::default();
         let admission = ServerAdmission { server: server.clone(), keyring, api: api.clone(), admitting };
         let handler = Arc::new(ServerRpcHandler { agent, server, feed, api, admission });
         rpc::serve(listener, node.transport.clone(), handler, consensus, subscribers, &node.tasks, node.stop.clone());

@@ -127,7 +127,8 @@ impl ServerApproval {
     pub(super) fn wan_keyring_guard(self: &Arc<Self>, member: String) -> KeyringGuard {
         let approval = Arc::downgrade(self);
         KeyringGuard::new(move |operation, signature| {
-            let (approval, member) = (approval.upgrade(), member.clone());
+            let approval = approval.upgrade();
+            let member = member.clone();
             async move {
                 let Some(approval) = approval else { return false };
                 let Some(own) = approval.key() else { return !approval.node.acl_resolver.settings().enabled };
@@ -164,7 +165,8 @@ impl ServerApproval {
             return None;
         }
         let token = self.node.acl_resolver.agent_tokens().agent_token().clone();
-        let (node, node_id) = (self.node.options.node_name.clone(), node_id.to_owned());
+        let node = self.node.options.node_name.clone();
+        let node_id = node_id.to_owned();
         let request = RpcRequest::ConfirmLeave { node, node_id, started, token };
         match timeout(KEY_DEADLINE, servers.forwarder.confirm_leave(&request)).await {
             Ok(Ok(signature)) => signature,

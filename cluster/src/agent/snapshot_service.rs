@@ -209,7 +209,8 @@ async fn replace(
         let adapt = |record: &mut SnapshotRecord| node_ids.remap_node_id(record);
         archive::read_pieces(&mut FileFromStart::of(&file), adapt, |piece| sender.blocking_send(piece).map_err(closed))
     }));
-    let (mut number, mut checksum) = (0, 0);
+    let mut number = 0;
+    let mut checksum = 0;
     while let Some(piece) = pieces.recv().await {
         checksum = piece.extend_checksum(checksum);
         commit(forwarder, RestoreStep::Piece { restore, number, piece }).await.map_err(not_done)?;

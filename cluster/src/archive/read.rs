@@ -77,7 +77,8 @@ pub(crate) fn read_pieces(
     let mut emit = |records: Vec<SnapshotRecord>| {
         SnapshotPiece::pack(records).map_err(io::Error::other).map(Arc::new).and_then(&mut each)
     };
-    let (mut pending, mut bytes) = (Vec::new(), 0);
+    let mut pending = Vec::new();
+    let mut bytes = 0;
     records(file, &mut |mut record, length| {
         adapt(&mut record);
         // A large record gets a piece of its own: together with others it could exceed the log's limit.
@@ -153,7 +154,9 @@ fn walk(
 ) -> Result<ArchiveInfo, ArchiveError> {
     let header_bytes_left = Cell::new(Some(SMALL));
     let mut archive = tar::Archive::new(HeaderLimit { input: decompress(file)?, left: &header_bytes_left });
-    let (mut info, mut sums, mut found) = (None, None, BTreeMap::new());
+    let mut info = None;
+    let mut sums = None;
+    let mut found = BTreeMap::new();
     for entry in archive.entries().map_err(ArchiveError::File)? {
         let mut entry = entry.map_err(ArchiveError::File)?;
         header_bytes_left.set(None);

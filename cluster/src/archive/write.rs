@@ -76,7 +76,8 @@ impl Archive {
 
     /// Writes the archive. The state is serialised twice, first only to learn its length.
     pub fn write<W: Write>(&self, output: W) -> io::Result<W> {
-        let (state, index) = (self.state.portable(), self.index());
+        let state = self.state.portable();
+        let index = self.index();
         let mut counter = LengthCounter(0);
         write_portable_state(&mut counter, self.term, index, &state)?;
         let LengthCounter(size) = counter;

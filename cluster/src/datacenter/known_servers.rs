@@ -105,7 +105,8 @@ impl ServerSelector for KnownServers {
     }
 
     fn watch_alive(&self) -> BoxStream<'static, Vec<SocketAddr>> {
-        let (servers, members) = (self.clone(), self.members.clone());
+        let servers = self.clone();
+        let members = self.members.clone();
         stream::unfold((servers, members, true), async |(servers, mut members, first)| {
             if !first {
                 members.changed().await.ok()?;

@@ -129,7 +129,8 @@ impl RemoteDatacenter {
         let request = RpcRequest::Api { request, leader_only: false };
         // If gossip has all of them as failed, one attempt shows whether they are back.
         let time_limit = if self.servers.has_alive() { PATIENCE } else { Duration::ZERO };
-        let (mut retries, mut is_last) = (Retries::within(time_limit, PAUSES), false);
+        let mut retries = Retries::within(time_limit, PAUSES);
+        let mut is_last = false;
         loop {
             let Some(server) = self.servers.pick() else {
                 return Err(self.unreachable("it has no servers"));

@@ -53,7 +53,8 @@ fn change(
     after: &CatalogState,
     at: SystemTime,
 ) -> Option<InstanceTransition> {
-    let (before, now) = (old.map_or("", |it| state(it)), new.map_or("", |it| state(it)));
+    let before = old.map_or("", |it| state(it));
+    let now = new.map_or("", |it| state(it));
     let instance = new.or(old)?;
     let cause = match (old, new) {
         (None, Some(new)) => match find_cause(&[], new, now) {

@@ -61,9 +61,12 @@ fn now() -> u64 {
 
 /// Writes the default records once every server knows ACL commands, and again after a snapshot was restored.
 async fn initialize_acl(context: &LeaderContext) {
-    let (mut members, mut changed) = (context.node.members.clone(), context.node.catalog.watch(Topic::Acl));
+    let mut members = context.node.members.clone();
+    let mut changed = context.node.catalog.watch(Topic::Acl);
     let mut restored = context.node.catalog.watch(Topic::Restored);
-    let (mut known, mut is_restored, mut has_warned) = (Vec::new(), false, false);
+    let mut known = Vec::new();
+    let mut is_restored = false;
+    let mut has_warned = false;
     let mut pauses = RETRY_PAUSES;
     loop {
         let all_know = members

@@ -58,7 +58,8 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
     if !status.is_leader {
         return None;
     }
-    let (servers, clients) = (servers_of(context), clients_of(context));
+    let servers = servers_of(context);
+    let clients = clients_of(context);
     let progress = context.consensus.peer_progress();
     for contact in progress.iter().filter_map(|peer| peer.last_contact) {
         metrics::histogram!("raft.leader.lastContact").record(contact.as_secs_f64() * 1e3);

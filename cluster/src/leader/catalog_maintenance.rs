@@ -44,7 +44,8 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut restored = context.node.catalog.watch(Topic::Restored);
     let mut before: Arc<MemberList> = Arc::default();
     let mut nodes = context.node.catalog.watch(Topic::Nodes);
-    let (mut absent, mut census) = (FirstSeen::default(), HostCensus::new(context, holds_back));
+    let mut absent = FirstSeen::default();
+    let mut census = HostCensus::new(context, holds_back);
     let mut session_grace = SessionGrace::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.node.catalog.state());
     if let Some(command) = takeover

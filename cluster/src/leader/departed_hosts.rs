@@ -44,7 +44,8 @@ impl HostWatch {
 
     /// Returns the tokens that are to end.
     fn observe(&mut self, state: &CatalogState, members: &MemberList, now: Instant) -> Vec<Arc<AclToken>> {
-        let (before, mut departed) = (std::mem::take(&mut self.by_token), Vec::new());
+        let before = std::mem::take(&mut self.by_token);
+        let mut departed = Vec::new();
         for token in state.tokens().value {
             let Some(host) = token.host().filter(|_| token.nodes.iter().any(|it| it.datacenter == self.datacenter))
             else {
@@ -71,13 +72,16 @@ impl HostWatch {
 
 /// Runs until it is dropped.
 pub(super) async fn end_their_tokens(context: &LeaderContext) {
-    let (catalog, mut members) = (&context.node.catalog, context.node.members.clone());
-    let (mut nodes, mut tokens) = (catalog.watch(Topic::Nodes), catalog.watch(Topic::Acl));
+    let catalog = &context.node.catalog;
+    let mut members = context.node.members.clone();
+    let mut nodes = catalog.watch(Topic::Nodes);
+    let mut tokens = catalog.watch(Topic::Acl);
     let mut watch = HostWatch::new(&context.local_server.datacenter);
     loop {
         let current = members.borrow_and_update().clone();
         for token in watch.observe(&catalog.state(), &current, Instant::now()) {
-            let (node, now) = (token.host().unwrap_or_default().to_owned(), clock::unix_millis());
+            let node = token.host().unwrap_or_default().to_owned();
+            let now = clock::unix_millis();
             let created = Box::new(token.return_ticket(&node, now, now + RETURN_TIME_MS));
             let change =
                 AclChange::ExchangeTokens { node, proof: token.accessor, ended: vec![token.accessor], created };

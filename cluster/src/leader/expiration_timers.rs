@@ -63,7 +63,8 @@ impl ExpirationTimers {
 
     /// Takes over changes of the catalog. New records get their full time from `now` on.
     pub(super) fn observe(&mut self, state: &CatalogState, now: Instant) {
-        let (sessions, delays) = (state.session_table().clone(), state.lock_delays().clone());
+        let sessions = state.session_table().clone();
+        let delays = state.lock_delays().clone();
         for item in self.sessions.diff(&sessions) {
             match item {
                 DiffItem::Add(id, session) | DiffItem::Update { new: (id, session), .. } => {

@@ -111,7 +111,8 @@ impl<'c> HostCensus<'c> {
     }
 
     fn healthy_hosts(&self, members: &MemberList) -> HealthyHosts {
-        let (state, mut hosts) = (self.context.node.catalog.state(), HealthyHosts::default());
+        let state = self.context.node.catalog.state();
+        let mut hosts = HealthyHosts::default();
         let is_healthy =
             |entry: &NodeEntry| entry.check(SERF_HEALTH).is_some_and(|it| it.status != HealthStatus::Critical);
         let mut names = HashSet::with_capacity(members.len());
@@ -137,7 +138,8 @@ impl<'c> HostCensus<'c> {
     /// The members without the tag of those that reach no server, if it is new, or if nearly all of `hosts` have it: the
     /// fault is at the servers then. Also returns whether a tag is new.
     fn without_early_tags(&mut self, members: &MemberList, hosts: usize) -> (Vec<Member>, bool) {
-        let (now, cut_off) = (Instant::now(), members.iter().filter(|member| tags::has_tag(member, CUT_OFF)));
+        let now = Instant::now();
+        let cut_off = members.iter().filter(|member| tags::has_tag(member, CUT_OFF));
         self.cut_off.observe(cut_off.clone().map(|member| member.name.as_str()), now);
         metrics::gauge!(CUT_OFF_GAUGE).set(cut_off.clone().count() as f64);
         let is_common = self.context.node.options.hold_back.is_nearly_all(cut_off.clone().count(), hosts);

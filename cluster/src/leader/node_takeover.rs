@@ -39,7 +39,8 @@ pub(super) fn is_other_agents_node(entry: &NodeEntry, id: &str) -> bool {
 
 /// Removes the node with its services, checks and sessions, if it has not changed since it was read.
 pub(super) fn remove_node(entry: &NodeEntry) -> TxnOp {
-    let (name, modify_index) = (entry.node.name.clone(), entry.node.modify_index);
+    let name = entry.node.name.clone();
+    let modify_index = entry.node.modify_index;
     TxnOp::Node(CatalogVerb::DeleteCas, Box::new(Node { name, modify_index, ..Node::default() }))
 }
 

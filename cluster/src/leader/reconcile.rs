@@ -155,7 +155,9 @@ fn register_alive(
 /// The commands for the instances of an agent that reaches no server: a critical check for each that it lists in gossip as
 /// failed, changed or gone. The agent removes these checks when it has reported the real ones.
 fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec<Command> {
-    let (node, mut checks, mut commands) = (&entry.node, Vec::new(), Vec::new());
+    let node = &entry.node;
+    let mut checks = Vec::new();
+    let mut commands = Vec::new();
     let changes = tags::unreported_changes(member).unwrap_or_default();
     for service in &entry.services {
         let is_listed = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
@@ -232,7 +234,8 @@ pub(crate) fn plan_reconciliation(
     may_take_over: impl Fn(&Member) -> bool,
 ) -> ReconciliationPlan {
     let holders = name_holders(members, state);
-    let (mut commands, mut awaits_registration) = (Vec::new(), false);
+    let mut commands = Vec::new();
+    let mut awaits_registration = false;
     for member in holders.values() {
         let is_own = member.name.eq_ignore_ascii_case(&own.name);
         let is_claimed = |entry: &NodeEntry| {

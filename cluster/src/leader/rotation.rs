@@ -102,13 +102,16 @@ async fn complete_phase(context: &LeaderContext, rotation: &RunningRotation) -> 
 /// Waits until the servers, or the hosts, have the new secrets.
 async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
     let authority = rotation.secrets.as_ref().map(|secrets| authority_hash(&secrets.ca)).unwrap_or_default();
-    let (mut ready, mut pauses, mut reminded) = (BTreeSet::new(), LOOK_PAUSES, None::<Instant>);
+    let mut ready = BTreeSet::new();
+    let mut pauses = LOOK_PAUSES;
+    let mut reminded = None::<Instant>;
     loop {
         if rotation.phase == RotationPhase::Hosts && reminded.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
             let event = NewEvent { name: RENEWAL_EVENT.to_owned(), ..NewEvent::default() };
             reminded = context.gossip.fire(event, signer(context)).await.ok().map(|_| Instant::now());
         }
-        let (state, members) = (context.node.catalog.state(), context.gossip.members());
+        let state = context.node.catalog.state();
+        let members = context.gossip.members();
         let is_open =
             |it: &&Member| !ready.contains(&it.name) && rotation_steps::is_awaited(it, rotation.phase, &state);
         let mut waiting = WaitingFor::new();
@@ -136,7 +139,8 @@ fn signer(context: &LeaderContext) -> Option<ServerSigner> {
 
 /// Returns the members that do not have the new keys alone yet. Revoked hosts do not get them.
 async fn replace_gossip_keys(context: &LeaderContext, keys: &GossipKeys) -> WaitingFor {
-    let (state, members) = (context.node.catalog.state(), context.gossip.members());
+    let state = context.node.catalog.state();
+    let members = context.gossip.members();
     let is_admitted = |member: &Member| member.is_server() || state.revocation(&member.name).is_none();
     let voters = context.consensus.status().peers.into_iter().filter(|peer| peer.voter);
     let voters: Vec<String> = voters.map(|peer| peer.node_name).collect();

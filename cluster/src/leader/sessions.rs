@@ -63,7 +63,8 @@ impl RenewalService {
         let mut receiver = self.0.subscribe();
         let timers = tokio::time::timeout(PATIENCE, receiver.wait_for(Option::is_some)).await;
         let timers = timers.ok().and_then(Result::ok).and_then(|timers| timers.clone()).ok_or(NotLeading)?;
-        let (now, mut timers) = (Instant::now(), timers.lock());
+        let now = Instant::now();
+        let mut timers = timers.lock();
         // Takes over the newest changes, so that a session created just before is known.
         timers.observe(&catalog.state(), now);
         Ok(renew(&mut timers, now))
@@ -90,8 +91,8 @@ impl Drop for RenewalGuard<'_> {
 
 /// Ends expired records until it is dropped. No lease ends while the leader `holds_back`.
 pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: watch::Receiver<bool>) {
-    let (mut sessions, mut delays) =
-        (context.node.catalog.watch(Topic::Sessions), context.node.catalog.watch(Topic::LockDelays));
+    let mut sessions = context.node.catalog.watch(Topic::Sessions);
+    let mut delays = context.node.catalog.watch(Topic::LockDelays);
     let mut leases = context.node.catalog.watch(Topic::Leases);
     let guard = context.renewals.begin(context.node.options.hold_back);
     let leases_held = context.node.conditions.guard(ConditionKind::LeasesHeld, "");

@@ -52,7 +52,8 @@ impl RollCall {
             let probe = gossip.probe(member, PROBE_TIME);
             probes.push(async move { (member, is_sampled, is_doubted, probe.await) });
         }
-        let (earliest_end, doubted) = (Instant::now() + MIN_PROBE_TIME, doubted.len().min(MAX_DOUBTED));
+        let earliest_end = Instant::now() + MIN_PROBE_TIME;
+        let doubted = doubted.len().min(MAX_DOUBTED);
         loop {
             let next = match is_enough(&roll_call) {
                 false => probes.next().await,

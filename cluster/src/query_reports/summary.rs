@@ -65,7 +65,8 @@ impl QuerySummary<'_> {
                 QuerySubject::Service(wanted) => !wanted.is_empty() && name.service().eq_ignore_ascii_case(wanted),
             })
             .collect();
-        let (mut minutes, mut failed_minutes) = ([0; MINUTES], [0; MINUTES]);
+        let mut minutes = [0; MINUTES];
+        let mut failed_minutes = [0; MINUTES];
         let mut by_name: HashMap<&str, u64> = HashMap::new();
         for entry in &entries {
             entry.add_to(&mut minutes, entry.name.minutes());

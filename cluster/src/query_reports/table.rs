@@ -20,7 +20,8 @@ pub struct QueryReportTable(Mutex<BTreeMap<String, (Arc<NodeReport>, usize)>>);
 impl QueryReportTable {
     /// Replaces the report of a node with one that has just been received.
     pub(crate) fn insert(&self, report: NodeReport) {
-        let (now, bytes) = (report.time_of(0), size_of::<NodeReport>() + report.names.bytes());
+        let now = report.time_of(0);
+        let bytes = size_of::<NodeReport>() + report.names.bytes();
         let mut reports = self.0.lock();
         reports.insert(report.node.to_ascii_lowercase(), (Arc::new(report), bytes));
         reports.retain(|_, (report, _)| report.age_at(now) < KEEP_TIME);

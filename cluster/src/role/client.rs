@@ -77,14 +77,16 @@ impl ClientRole {
         command: Command,
         hold: Duration,
     ) -> Result<AppliedCommand, ClusterError> {
-        let (command, _pending) = (Box::new(command), self.pending_writes.begin());
+        let command = Box::new(command);
+        let _pending = self.pending_writes.begin();
         let mut attempts = RequestAttempts::within(hold, RepetitionSafety::Unsafe);
         loop {
             let Some(server) = self.pick_server() else {
                 attempts.after(NO_SERVER, self).await?;
                 continue;
             };
-            let (begun, left) = (self.cache.writes(), attempts.time_left());
+            let begun = self.cache.writes();
+            let left = attempts.time_left();
             let request = RpcRequest::Propose {
                 command: command.clone(),
                 hold_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),

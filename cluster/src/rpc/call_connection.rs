@@ -205,7 +205,9 @@ impl CallConnection {
         let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {
             return self.fail(id, &ClusterError::Busy).await;
         };
-        let (handler, outbox, open) = (self.handler.clone(), self.outbox.clone(), self.exchanges.clone());
+        let handler = self.handler.clone();
+        let outbox = self.outbox.clone();
+        let open = self.exchanges.clone();
         self.tasks.spawn(
             async move {
                 let _held = (permit, shared_permit, incoming._taken);
@@ -246,10 +248,12 @@ impl CallConnection {
         let is_own_datacenter = request.datacenter.is_empty();
         let subscriber =
             is_own_datacenter.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
-        let (outbox, shared_updates) = (self.outbox.clone(), self.capacity.updates.clone());
+        let outbox = self.outbox.clone();
+        let shared_updates = self.capacity.updates.clone();
         let publisher =
             SubscriptionPublisher { subscriber, id, request, credit, outbox, shared_updates, _permit: permit };
-        let (handler, open) = (self.handler.clone(), self.exchanges.clone());
+        let handler = self.handler.clone();
+        let open = self.exchanges.clone();
         self.tasks.spawn(
             async move {
                 tokio::select! {

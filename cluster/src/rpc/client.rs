@@ -290,7 +290,9 @@ impl UpdateStream {
     /// Waits for the next update; an error ends the subscription. Of several updates at hand only the newest is
     /// returned. Not cancel safe: an update that is being decoded would be lost.
     pub(crate) async fn next(&mut self) -> Result<SubscriptionUpdate, ClusterError> {
-        let (mut next, mut needed, mut taken) = (Some(self.replies.next().await), Vec::new(), 0_u32);
+        let mut next = Some(self.replies.next().await);
+        let mut needed = Vec::new();
+        let mut taken = 0_u32;
         while let Some(reply) = next {
             match reply {
                 Ok(frame) if frame.kind == UPDATE => needed = vec![frame],

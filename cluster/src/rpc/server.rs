@@ -87,7 +87,8 @@ pub(crate) fn serve(
                     continue;
                 }
             };
-            let (port, stop) = (port.clone(), stop.clone());
+            let port = port.clone();
+            let stop = stop.clone();
             tracker.spawn(async move {
                 tokio::select! {
                     () = stop.cancelled() => {}

@@ -140,7 +140,8 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, handler: &dyn Rp
     };
     let freshness = wire::encode(&snapshot.freshness, LIMIT).map_err(invalid)?;
     send_frame(&mut output, &RpcFrame::new(FRESHNESS, 0, freshness)).await?;
-    let (mut content, mut checksum) = (snapshot.content, crc32fast::Hasher::new());
+    let mut content = snapshot.content;
+    let mut checksum = crc32fast::Hasher::new();
     while let Some(chunk) = content.recv().await {
         let frame = match chunk {
             Ok(chunk) => {

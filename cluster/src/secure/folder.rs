@@ -137,7 +137,8 @@ impl SecureFolder {
 
     /// Writes a server's strings for further agents. `own` is its gossip address.
     pub(crate) fn write_join_strings(&self, own: SocketAddr, gossip_key: String) -> Result<(), SecureError> {
-        let (config, own) = (self.read_config()?, own.to_string());
+        let config = self.read_config()?;
+        let own = own.to_string();
         let known = config.get("retry_join").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
         let clients = JoinBundle {
             join: [own.as_str()].into_iter().chain(known.filter(|known| *known != own)).map(str::to_owned).collect(),
@@ -161,7 +162,8 @@ impl SecureFolder {
 impl SecureFolder {
     /// Makes the secrets that follow this server's. Changes no file.
     pub(crate) fn make_secrets(&self) -> Result<ClusterSecrets, SecureError> {
-        let (former_ca, own_chain) = (self.read(CA)?, self.read(CERTIFICATE)?);
+        let former_ca = self.read(CA)?;
+        let own_chain = self.read(CERTIFICATE)?;
         let (successor, cross_certificate) = issuing::create_successor(&former_ca, &self.read(CA_KEY)?)?;
         let chain = certificates(&cross_certificate).chain(certificates(&own_chain).skip(1));
         let config = self.read_config()?;
@@ -206,7 +208,8 @@ impl SecureFolder {
 
     /// Ends the trust in the former authorities.
     pub(crate) fn finish_rotation(&self) -> Result<(), SecureError> {
-        let (all, former) = (self.read(CA)?, self.read_optional(FORMER_CA)?.unwrap_or_default());
+        let all = self.read(CA)?;
+        let former = self.read_optional(FORMER_CA)?.unwrap_or_default();
         // The first one signs. It is among the former ones if the rotation has not got further than to note them.
         let is_kept = |(position, it): &(usize, &str)| *position == 0 || certificates(&former).all(|old| old != *it);
         self.write(CA, &to_file(certificates(&all).enumerate().filter(is_kept).map(|(_, certificate)| certificate)))?;

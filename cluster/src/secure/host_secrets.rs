@@ -106,7 +106,8 @@ impl HostSecrets {
         {
             return None;
         }
-        let (transport, mut result) = (ticket.transport().ok()?, None);
+        let transport = ticket.transport().ok()?;
+        let mut result = None;
         for server in &ticket.servers {
             if result.insert(self.refresh_by(&transport, *server).await).is_ok() {
                 break;

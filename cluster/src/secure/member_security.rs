@@ -39,7 +39,8 @@ pub struct MemberSecurity {
 
 /// Tells other members how this agent is secured.
 pub(crate) fn reporter(node: &NodeContext, keyring: Arc<Keyring>) -> SecurityReporter {
-    let (acl, transport) = (node.options.acl.settings.clone(), node.transport.clone());
+    let acl = node.options.acl.settings.clone();
+    let transport = node.transport.clone();
     let problem = node.secrets_problem.clone();
     SecurityReporter::new(move || {
         let settings = SecuritySettings { problem: problem.lock().clone(), ..settings(&acl, &transport, &keyring) };
@@ -109,7 +110,8 @@ fn clock_difference(clock: u64, before: u64, after: u64) -> i64 {
 /// Asks each of these members how it is secured.
 pub(crate) async fn ask_members(gossip: &Gossip, members: Vec<Member>) -> Vec<MemberSecurity> {
     let asked = stream::iter(members).map(|member| async move {
-        let (begin, started) = (clock::now(), Instant::now());
+        let begin = clock::now();
+        let started = Instant::now();
         let answer = match member.status {
             MemberStatus::Failed => Err("it is down".to_owned()),
             _ => gossip.describe_security(&member).await,

@@ -142,7 +142,8 @@ impl PartialCatalog {
         if content.subscriptions.len() >= MAX_SUBSCRIPTIONS + content.followed {
             self.evict(&mut content);
         }
-        let (progress, end) = (Arc::new(watch::Sender::default()), stop.child_token());
+        let progress = Arc::new(watch::Sender::default());
+        let end = stop.child_token();
         let new = NewSubscription { progress: Arc::clone(&progress), end: end.clone() };
         let updates = progress.subscribe();
         content
@@ -180,7 +181,9 @@ impl PartialCatalog {
 
     /// Publishes data from before a restart, for the subscriptions that have none yet.
     pub(super) fn fall_back(&self, parts: Vec<StoredPart>) {
-        let (mut content, mut changes, mut filled) = (self.content.lock(), ChangeSet::default(), Vec::new());
+        let mut content = self.content.lock();
+        let mut changes = ChangeSet::default();
+        let mut filled = Vec::new();
         let SubscribedContent { state, subscriptions, .. } = &mut *content;
         for StoredPart { key, content: data, applied_index, age } in parts {
             let Some(subscription) = subscriptions.get_mut(&key).filter(|it| !it.progress.borrow().filled) else {

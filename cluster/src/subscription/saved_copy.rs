@@ -83,7 +83,9 @@ impl CopyFile {
         cache: Arc<SubscriptionCache>,
         acl_resolver: Arc<AclResolver>,
     ) -> Self {
-        let (path, tokens, datacenter) = (data_dir.join(FILE), tokens_of(&acl_resolver), datacenter.to_owned());
+        let path = data_dir.join(FILE);
+        let tokens = tokens_of(&acl_resolver);
+        let datacenter = datacenter.to_owned();
         let mut file = Self {
             path,
             datacenter,
@@ -159,7 +161,9 @@ impl CopyFile {
             return;
         }
         self.saved_updates = catalog.update_count();
-        let (keys, state, now) = (catalog.filled_keys(), catalog.published().state(), clock::now());
+        let keys = catalog.filled_keys();
+        let state = catalog.published().state();
+        let now = clock::now();
         self.saved_services = usable_services(&state).map(str::to_owned).collect();
         // The agent compares its registrations with its own node, which therefore has to come from a server.
         let mut dated = Vec::new();
@@ -172,7 +176,8 @@ impl CopyFile {
                 (None, _) => {}
             }
         }
-        let (path, fetched_with) = (self.path.clone(), self.digest());
+        let path = self.path.clone();
+        let fetched_with = self.digest();
         let written = blocking::run(move || {
             let part = |(key, current_at, real_key)| {
                 let applied_index = state.subscription_index(&real_key)?;

@@ -186,7 +186,8 @@ impl SubscriptionTask {
     /// Records that the data may be stale since `ago`, unless it was already.
     fn mark_stale(&self, ago: Duration) {
         self.progress.send_if_modified(|progress| {
-            let (first, now) = (progress.stale_since.is_none(), Instant::now());
+            let first = progress.stale_since.is_none();
+            let now = Instant::now();
             progress.stale_since.get_or_insert_with(|| now.checked_sub(ago).unwrap_or(now));
             first
         });

@@ -100,7 +100,8 @@ impl UpdateFeed {
     pub(crate) async fn wait_for_progress(&self, index: u64) {
         let mut has_leader = self.has_leader.clone();
         let waiting = u32::try_from(self.progress_waiters.len()).unwrap_or(u32::MAX);
-        let (_counted, earliest) = (self.progress_waiters.token(), self.end_of_hold(HOLD_FOR_EACH * waiting));
+        let _counted = self.progress_waiters.token();
+        let earliest = self.end_of_hold(HOLD_FOR_EACH * waiting);
         let progress = async {
             self.catalog.wait_for_index(index.saturating_add(1)).await;
             tokio::time::sleep_until(earliest).await;

@@ -109,7 +109,8 @@ impl UpstreamServers {
     /// Waits until a server fails, or is abandoned for a better one. It may send no more updates then, without an
     /// error.
     pub(super) async fn wait_until_gone(&self, server: SocketAddr) {
-        let (mut alive, mut abandoned) = (self.alive.subscribe(), self.abandoned.subscribe());
+        let mut alive = self.alive.subscribe();
+        let mut abandoned = self.abandoned.subscribe();
         let failed = async {
             alive.wait_for(|alive| alive.contains(&server)).await?;
             alive.wait_for(|alive| !alive.contains(&server)).await.map(drop)

@@ -128,7 +128,8 @@ struct ServicePatterns<T> {
 
 impl<T> ServicePatterns<T> {
     fn new(all: impl Iterator<Item = (String, T)>) -> Self {
-        let (mut exact, mut prefixes) = (HashMap::new(), Vec::new());
+        let mut exact = HashMap::new();
+        let mut prefixes = Vec::new();
         for (pattern, value) in all {
             match pattern.strip_suffix('*') {
                 Some(prefix) => prefixes.push((prefix.to_owned(), value)),

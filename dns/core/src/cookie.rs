@@ -16,7 +16,8 @@ const NEWEST: u32 = 300;
 /// The client cookie and a new server cookie, issued at `now` (seconds since 1970).
 pub(crate) fn issue(secret: &[u8; 16], client_cookie: [u8; 8], client: IpAddr, now: u32) -> [u8; 24] {
     let mut cookie = [0; 24];
-    let (timestamp, digest) = (now.to_be_bytes(), hash(secret, client_cookie, now, client));
+    let timestamp = now.to_be_bytes();
+    let digest = hash(secret, client_cookie, now, client);
     for (slot, byte) in cookie.iter_mut().zip(client_cookie.iter().chain(&VERSION).chain(&timestamp).chain(&digest)) {
         *slot = *byte;
     }

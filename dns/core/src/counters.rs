@@ -79,7 +79,8 @@ impl QueryCounters {
     /// buckets of [`LATENCY_BOUNDS`]. NaN without responses.
     pub fn latency_quantile(&self, share: f64) -> f64 {
         let rank = share * self.by_latency.iter().sum::<u64>() as f64;
-        let (mut before, mut least) = (0.0, 0.0);
+        let mut before = 0.0;
+        let mut least = 0.0;
         let bounds = LATENCY_BOUNDS.into_iter().chain(LATENCY_BOUNDS.last().copied());
         for (count, most) in self.by_latency.into_iter().zip(bounds).map(|(count, most)| (count as f64, most as f64)) {
             if count > 0.0 && before + count >= rank {

@@ -413,8 +413,10 @@ fn write_largest(
     plan: impl Fn(usize) -> TruncationPlan,
     mut measure: impl FnMut(&TruncationPlan) -> usize,
 ) -> TruncationPlan {
-    let (mut good, mut over) = (0, all + 1);
-    let (mut next, mut written) = (all, None);
+    let mut good = 0;
+    let mut over = all + 1;
+    let mut next = all;
+    let mut written = None;
     let mut guesses = 0..GUESSES;
     while over - good > 1 {
         let length = measure(&plan(next));

@@ -40,7 +40,8 @@ pub fn check(update: &DnsUpdate, operations: &[TxnOp], context: &AnswerContext<'
     let Some(next) = state_after(operations, context) else { return Ok(()) };
     let next_context = AnswerContext { catalog: &next, ..*context };
     for record in &update.changes {
-        let (name, rtype) = (&record.name, record.record_type());
+        let name = &record.name;
+        let rtype = record.record_type();
         if is_reverse(name) && rtype != RecordType::PTR {
             continue;
         }

@@ -55,7 +55,8 @@ impl ConnectionTable {
         }
         let id = entries.next_id;
         entries.next_id += 1;
-        let (last_traffic, idle_since) = (Traffic::default(), Instant::now());
+        let last_traffic = Traffic::default();
+        let idle_since = Instant::now();
         entries.by_id.insert(id, TableEntry { connection, task: None, last_traffic, idle_since });
         Some(id)
     }

@@ -56,7 +56,8 @@ struct SharedSlot(Arc<SharedState>);
 impl SharedSlot {
     /// The error names the limit that is reached.
     fn take(shared: &Arc<SharedState>) -> Result<Self, &'static str> {
-        let (open, slot) = (shared.open.fetch_add(1, Ordering::Relaxed), Self(shared.clone()));
+        let open = shared.open.fetch_add(1, Ordering::Relaxed);
+        let slot = Self(shared.clone());
         if open >= shared.options.load().max_connections {
             return Err("all forwards together have the maximum number of connections");
         }
@@ -160,7 +161,9 @@ impl Forward {
 
     /// The names of the instances whose connections are to be closed.
     fn wrong_instances(&self) -> HashSet<String> {
-        let (options, now, balancer) = (self.options(), Instant::now(), self.balancer.lock());
+        let options = self.options();
+        let now = Instant::now();
+        let balancer = self.balancer.lock();
         let wrong = balancer.unlisted().filter(|(_, standing)| {
             options.close_failed && standing.is_wrong(self.address.is_udp(), options.close_failed_after, now)
         });
@@ -219,7 +222,8 @@ impl Forward {
 
     fn choose(&self, attempts: &mut InstanceSearch, connection: &Connection) -> Option<Arc<Instance>> {
         // Resolving a host name and connecting may each take the whole timeout.
-        let (peers, trial_time) = (self.peers.load(), self.options().connect_timeout.saturating_mul(2));
+        let peers = self.peers.load();
+        let trial_time = self.options().connect_timeout.saturating_mul(2);
         self.balancer.lock().choose(Instant::now(), trial_time, |instance| {
             let may_loop = peers.may_loop(connection.client, instance);
             if may_loop {
@@ -271,7 +275,8 @@ impl Forward {
         if let Some(idle_timeout) = idle_timeout.filter(|_| !self.address.is_udp()) {
             self.connections.close_idle(now, idle_timeout);
         }
-        let (mut open, mut traffic) = (0_u32, self.balancer.lock().closed_traffic());
+        let mut open = 0_u32;
+        let mut traffic = self.balancer.lock().closed_traffic();
         self.connections.for_each(|connection| {
             connection.keepalive.fire(now);
             open += 1;
@@ -324,7 +329,8 @@ pub(crate) struct ConnectionPermit {
 impl ConnectionPermit {
     /// Serves the connection in a task of its own, which the forward aborts to close it.
     pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(self, serve: impl FnOnce(Self) -> F) {
-        let (forward, id) = (self.forward.clone(), self.id);
+        let forward = self.forward.clone();
+        let id = self.id;
         forward.connections.set_task(id, tokio::spawn(serve(self)).abort_handle());
     }
 }

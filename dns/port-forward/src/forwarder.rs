@@ -138,7 +138,8 @@ impl Forwarder {
             let new = if running.contains_key(&spec.listen) { None } else { Some(self.open(&spec, listeners)?) };
             opened.push((spec, new));
         }
-        let (mut previous, mut feeds) = (std::mem::take(&mut *running), Vec::new());
+        let mut previous = std::mem::take(&mut *running);
+        let mut feeds = Vec::new();
         for (spec, new) in opened {
             let ended = CancellationToken::new();
             let feed = ended.clone().drop_guard();

@@ -26,7 +26,8 @@ impl ForwardGraph {
     ) {
         let reaches =
             |addresses: &[SocketAddr], to: &ListenAddress| addresses.iter().any(|it| to.receives(*it, is_own));
-        let (mut leading_back, mut at) = (vec![listen], 0);
+        let mut leading_back = vec![listen];
+        let mut at = 0;
         while let Some(&next) = leading_back.get(at) {
             for (other, addresses) in self.0.iter().filter(|(other, _)| other.is_udp() == listen.is_udp()) {
                 if reaches(addresses, next) && !leading_back.contains(&other) {

@@ -121,7 +121,8 @@ pub(super) fn is_reply(query: &[u8], reply: &[u8]) -> bool {
 }
 
 fn same_question(query: &[u8], reply: &[u8]) -> bool {
-    let (mut sent, mut received) = (QName::default(), QName::default());
+    let mut sent = QName::default();
+    let mut received = QName::default();
     let (Some(sent_end), Some(received_end)) = (sent.read(query, HEADER), received.read(reply, HEADER)) else {
         return false;
     };

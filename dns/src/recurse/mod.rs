@@ -307,7 +307,9 @@ impl Inner {
 
     /// Tries one recursor after the other.
     async fn ask_in_turn(&self, query: &[u8], transport: DnsTransport) -> AskOutcome {
-        let (mut outcome, mut denials, mut refusals) = (AskOutcome::NotAsked, Vec::new(), 0);
+        let mut outcome = AskOutcome::NotAsked;
+        let mut denials = Vec::new();
+        let mut refusals = 0;
         let upstreams = self.upstreams_in_order(query);
         for upstream in &upstreams {
             let Ok(_permit) = upstream.permits.try_acquire() else { continue };

@@ -62,7 +62,8 @@ pub(super) fn parse_frames(message: &[u8]) -> Option<Vec<RecordFrame>> {
             let start = fixed.checked_add(10)?;
             let end = start.checked_add(usize::from(read_u16(message, fixed + 8)?))?;
             message.get(start..end)?;
-            let (rtype, class) = (read_u16(message, fixed)?, read_u16(message, fixed + 2)?);
+            let rtype = read_u16(message, fixed)?;
+            let class = read_u16(message, fixed + 2)?;
             let ttl_field = read_u32(message, fixed + 4)?;
             frames.push(RecordFrame {
                 start: at,

@@ -138,7 +138,8 @@ impl UpstreamOpt {
 }
 
 fn end_to_end_options(options: &[u8]) -> Vec<u8> {
-    let (mut buffer, mut rest) = (Vec::new(), options);
+    let mut buffer = Vec::new();
+    let mut rest = options;
     while let (Some(code), Some(length)) = (read_u16(rest, 0), read_u16(rest, 2)) {
         let Some((option, after)) = rest.split_at_checked(4 + usize::from(length)) else { break };
         if !HOP_BY_HOP.contains(&code) {

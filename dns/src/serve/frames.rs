@@ -19,7 +19,9 @@ pub(super) fn push(stream: &mut Vec<u8>, message: &[u8]) {
 #[allow(unreachable_pub, reason = "for `tests/fuzz`")]
 pub fn fuzzed(bytes: &[u8]) {
     let Some((chunk_size, stream)) = bytes.split_first() else { return };
-    let (mut buffered, mut messages, mut rewritten) = (Vec::new(), Vec::new(), Vec::new());
+    let mut buffered = Vec::new();
+    let mut messages = Vec::new();
+    let mut rewritten = Vec::new();
     for chunk in stream.chunks(usize::from(*chunk_size).max(1)) {
         buffered.extend_from_slice(chunk);
         while let Some((message, rest)) = next(&buffered) {

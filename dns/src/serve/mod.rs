@@ -304,7 +304,8 @@ impl BoundSockets {
         for (listener, protocol) in self.tcp {
             tcp.serve(listener, protocol);
         }
-        let (sockets, threads) = (Vec::new(), Vec::new());
+        let sockets = Vec::new();
+        let threads = Vec::new();
         let mut server = DnsServer {
             state,
             stop,

@@ -43,7 +43,8 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
     let failing = state.conditions().guard(ConditionKind::NotifyFailing, &subject);
     loop {
         published.borrow_and_update();
-        let (mut reason, mut is_behind) = (None, false);
+        let mut reason = None;
+        let mut is_behind = false;
         for zone in state.transferable_zones().iter() {
             let Some(version) = state.zone_version(&zone.origin) else { continue };
             let serial = version.serial();

@@ -87,7 +87,8 @@ impl QueryLog {
             return;
         }
         let Some(query) = AnsweredQuery::read(reply) else { return };
-        let (receivers, now) = (self.receivers.read(), SystemTime::now());
+        let receivers = self.receivers.read();
+        let now = SystemTime::now();
         for follower in receivers.followers.iter().filter(|follower| query.matches(&follower.filter)) {
             follower.queue.lock().push(now, client, reply);
             follower.added.notify_one();

@@ -144,7 +144,8 @@ pub(super) struct QuicServer {
 impl QuicServer {
     /// Creates a server without sockets.
     pub(super) fn new(state: Arc<DnsServerState>, limiter: Arc<ConnectionLimiter>) -> Self {
-        let (ending, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let ending = CancellationToken::new();
+        let tasks = TaskTracker::new();
         Self { state, limiter, ending, tasks, runtime: QuicRuntime::default() }
     }
 
@@ -329,7 +330,9 @@ async fn serve_streams(
             stream = connection.accept_bi() => {
                 // The client has closed the connection.
                 let Ok((sending, receiving)) = stream else { return Ok(()) };
-                let (state, client, buffered) = (state.clone(), client.clone(), permit.buffered.another());
+                let state = state.clone();
+                let client = client.clone();
+                let buffered = permit.buffered.another();
                 exchanges.spawn(async move { serve_stream(&state, &client, sending, receiving, buffered).await });
             }
             () = sleep_until(last + wait), if finishing || exchanges.is_empty() => {

@@ -131,7 +131,8 @@ impl DnsServerState {
     ) -> Result<Self, AnswerConfigError> {
         let cookie_secret = rand::random();
         let config = compile_config(policy, listening, cookie_secret)?;
-        let (ending, runtime) = (CancellationToken::new(), Handle::current());
+        let ending = CancellationToken::new();
+        let runtime = Handle::current();
         let query_log = Arc::new(QueryLog::default());
         query_log.set_logging(config.policy.log_queries);
         Ok(Self {
@@ -255,7 +256,8 @@ impl DnsServerState {
 
     /// The secondaries that get a NOTIFY, with each zone that they may transfer.
     pub(crate) fn secondary_statuses(&self) -> Vec<SecondaryStatus> {
-        let (secondaries, zones) = (self.notified(), self.transferable_zones());
+        let secondaries = self.notified();
+        let zones = self.transferable_zones();
         let pairs = secondaries.iter().flat_map(|address| zones.iter().map(move |zone| (*address, &zone.origin)));
         let status = |(address, origin): (SocketAddr, &Vec<u8>)| {
             let copy = self.secondaries.status(address, origin);

@@ -118,7 +118,8 @@ impl MetricsReporter {
         streams.take_services(&mut services);
         let tcp = streams.read();
         let [udp_before, tcp_before] = std::mem::replace(&mut self.reported, [udp, tcp]);
-        let (udp, tcp) = (udp.since(udp_before), tcp.since(tcp_before));
+        let udp = udp.since(udp_before);
+        let tcp = tcp.since(tcp_before);
         self.report_all(udp, tcp);
         report_transport("udp", udp);
         report_transport("tcp", tcp);

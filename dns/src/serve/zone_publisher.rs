@@ -50,7 +50,8 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
                 },
                 revision = revisions.next() => revision,
             };
-            let (shared_state, zones) = (state.clone(), zones.clone());
+            let shared_state = state.clone();
+            let zones = zones.clone();
             let task = tokio::task::spawn_blocking(move || publisher.publish(&shared_state, &zones, &revision));
             let Ok(next) = task.await else {
                 tracing::error!("zone transfers stopped: building a zone panicked");
@@ -71,8 +72,8 @@ impl ZonePublisher {
         let mut newer = BTreeMap::new();
         for zone in zones.iter() {
             let builder = self.builders.entry(zone.origin.clone()).or_default();
-            let (previous, number) =
-                (state.zone_version(&zone.origin), (revision.state.client_index(), revision.missed));
+            let previous = state.zone_version(&zone.origin);
+            let number = (revision.state.client_index(), revision.missed);
             let next = ZoneVersion::next(previous.as_deref(), builder, &source, &zone.origin, number, Instant::now());
             newer.extend(next.map(|next| (zone.origin.clone(), Arc::new(next))));
         }

@@ -204,7 +204,8 @@ pub(super) async fn read_pages<P, F>(provider: &str, first: P, page: impl Fn(P) 
 where
     F: Future<Output = Result<(Vec<String>, Option<P>), String>>,
 {
-    let (mut found, mut position) = (Vec::new(), first);
+    let mut found = Vec::new();
+    let mut position = first;
     for _ in 0..MAX_PAGES {
         let (items, next) = page(position).await?;
         found.extend(items);

@@ -64,9 +64,10 @@ pub struct MirrorPlan {
 /// Mirrors until it is dropped.
 pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_status: &SyncStatus) {
     let nodes = |client: &ApiClient| client.cluster_request("/v1/internal/ui/nodes");
-    let (consul_state, usher_state) =
-        (watch::Sender::new(SideState::<MirroredNode>::default()), watch::Sender::new(SideState::default()));
-    let (mut in_usher, mut in_consul) = (KnownCopies::default(), KnownCopies::default());
+    let consul_state = watch::Sender::new(SideState::<MirroredNode>::default());
+    let usher_state = watch::Sender::new(SideState::default());
+    let mut in_usher = KnownCopies::default();
+    let mut in_consul = KnownCopies::default();
     let catalog = async {
         tokio::join!(
             keep_up_to_date(consul, nodes(consul), &consul_state),
@@ -100,8 +101,8 @@ pub async fn run(consul: &ApiClient, usher: &ApiClient, options: &Options, sync_
     let keys = consul_keys.chain(usher_keys).map(|(prefix, [from, to], [name_from, name_to])| {
         let part = sync_status.add_part(&format!("keys below {prefix:?}"), name_from, name_to);
         async move {
-            let (source, target) =
-                (watch::Sender::new(SideState::<ApiKvPair>::default()), watch::Sender::new(SideState::default()));
+            let source = watch::Sender::new(SideState::<ApiKvPair>::default());
+            let target = watch::Sender::new(SideState::default());
             let below =
                 |client: &ApiClient| client.cluster_request("/v1/kv").key(prefix).with_flag("recurse").allow_missing();
             tokio::join!(

@@ -35,7 +35,8 @@ pub(super) struct PartReporter<'a> {
 impl SyncStatus {
     pub(super) fn add_part(&self, name: &str, from: &str, to: &str) -> PartReporter<'_> {
         let mut parts = self.parts.borrow_mut();
-        let (name, behind) = (format!("{name} of {from} in {to}"), Some(Instant::now()));
+        let name = format!("{name} of {from} in {to}");
+        let behind = Some(Instant::now());
         parts.push(PartStatus { name, behind, problem: None, refused: None, mirrored: 0, shared: 0 });
         PartReporter { status: self, number: parts.len() - 1 }
     }
@@ -53,7 +54,8 @@ impl SyncStatus {
 
     /// Status for a check, and a text with a line for each part.
     pub fn render(&self) -> (&'static str, String) {
-        let (mut worst, mut text) = (0, String::new());
+        let mut worst = 0;
+        let mut text = String::new();
         for PartStatus { name, behind, problem, refused, mirrored, shared } in &*self.parts.borrow() {
             let late = behind.map(|since| since.elapsed());
             let is_late = late.is_some_and(|late| late > LATE);

@@ -225,7 +225,8 @@ async fn index_of_copy(client: &ApiClient, name: &str) -> Result<Option<u64>, Cl
 /// Combines groups to batches that fit into a transaction. A group with too many operations is split.
 fn batches(groups: Vec<Vec<Value>>) -> Vec<Vec<Vec<Value>>> {
     let mut batches: Vec<Vec<Vec<Value>>> = Vec::new();
-    let (mut operations, mut bytes) = (MAX_OPERATIONS, 0);
+    let mut operations = MAX_OPERATIONS;
+    let mut bytes = 0;
     for group in
         groups.into_iter().flat_map(|group| group.chunks(MAX_OPERATIONS).map(<[Value]>::to_vec).collect::<Vec<_>>())
     {

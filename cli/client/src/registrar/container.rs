@@ -204,7 +204,8 @@ fn ports(container: &Value, options: &Options) -> BTreeSet<ContainerPort> {
     let port = |name: &str, address: &str, port: Option<u16>| {
         let (container_port, protocol) = name.split_once('/').unwrap_or((name, "tcp"));
         let container_port = container_port.parse().ok()?;
-        let (address, is_udp) = (address.to_owned(), protocol == "udp");
+        let address = address.to_owned();
+        let is_udp = protocol == "udp";
         Some(ContainerPort { container_port, is_udp, address, port: port.unwrap_or(container_port) })
     };
     let mode = container.pointer("/HostConfig/NetworkMode").and_then(Value::as_str).unwrap_or_default();
@@ -253,7 +254,8 @@ fn service_metadata(container: &Value, port: u16) -> (BTreeMap<String, String>, 
     let variables = variables.filter_map(|pair| pair.as_str()?.split_once('='));
     let labels = container.pointer("/Config/Labels").and_then(Value::as_object).into_iter().flatten();
     let labels = labels.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
-    let (mut settings, mut port_specific) = (BTreeMap::new(), BTreeSet::new());
+    let mut settings = BTreeMap::new();
+    let mut port_specific = BTreeSet::new();
     for (name, value) in variables.chain(labels) {
         let name = name.to_ascii_lowercase().replace('.', "_");
         let Some(key) = name.strip_prefix("service_") else { continue };
@@ -285,7 +287,8 @@ fn check_definition(port: &ContainerPort, take: &mut impl FnMut(&str) -> Option<
                 Some(format!("{scheme}://{endpoint}{path}").into())
             }
             "method" => {
-                let (http, https) = (take("check_http_method"), take("check_https_method"));
+                let http = take("check_http_method");
+                let https = take("check_https_method");
                 https.or(http).or(given).map(Value::from)
             }
             "tcp" | "udp" | "grpc" | "h2ping" => given.map(|_| endpoint.as_str().into()),

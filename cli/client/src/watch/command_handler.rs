@@ -68,7 +68,8 @@ pub async fn run_command(
     let status = {
         let read_output = read_all(&mut captured, stdout, stderr);
         tokio::pin!(write_input, read_output);
-        let (mut input_done, mut output_done) = (false, false);
+        let mut input_done = false;
+        let mut output_done = false;
         let status = loop {
             tokio::select! {
                 () = &mut write_input, if !input_done => input_done = true,
@@ -97,7 +98,8 @@ async fn read_all(
     mut out: Option<impl AsyncRead + Unpin>,
     mut err: Option<impl AsyncRead + Unpin>,
 ) {
-    let (mut from_out, mut from_err) = ([0; 1024], [0; 1024]);
+    let mut from_out = [0; 1024];
+    let mut from_err = [0; 1024];
     while out.is_some() || err.is_some() {
         let (count, buffer) = tokio::select! {
             count = read_some(&mut out, &mut from_out), if out.is_some() => (count, &from_out),

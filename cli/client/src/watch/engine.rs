@@ -51,7 +51,8 @@ pub async fn run<T: WatchObserver>(client: &ApiClient, watch: &WatchSpec, observ
                 if let Some(last) = &mut last_event {
                     last.retain_new(&mut json);
                 }
-                let (index, json) = (version.index, json.to_string());
+                let index = version.index;
+                let json = json.to_string();
                 match progress.on_answer(version, &json, started.elapsed()) {
                     PollOutcome::Unchanged(pause) => sleep(pause).await,
                     PollOutcome::Changed => {

@@ -142,7 +142,9 @@ impl WatchSpec {
         if !unsupported.is_empty() {
             return Err(WatchError::Parameters(unsupported));
         }
-        let (datacenter, token, filter) = (given.datacenter.clone(), given.token.clone(), given.filter.clone());
+        let datacenter = given.datacenter.clone();
+        let token = given.token.clone();
+        let filter = given.filter.clone();
         Ok(Self { target, datacenter, token, stale: given.stale, filter })
     }
 

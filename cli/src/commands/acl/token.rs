@@ -232,8 +232,10 @@ async fn update(args: &UpdateToken, acl: &AclClient, out: &mut Output) -> Result
         ));
     }
     let id = acl.resolve_id(TOKEN, given).await?;
-    let (links, roles) = (args.links.resolve(acl).await?, args.roles.resolve(acl).await?);
-    let (links, added) = (links.merged_with(roles), args.append.resolve(acl).await?);
+    let links = args.links.resolve(acl).await?;
+    let roles = args.roles.resolve(acl).await?;
+    let links = links.merged_with(roles);
+    let added = args.append.resolve(acl).await?;
     let mut token = acl.fields_to_update(TOKEN, &id, false).await?;
     if !args.description.is_empty() {
         token.insert("Description".into(), args.description.as_str().into());

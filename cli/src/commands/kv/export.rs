@@ -37,7 +37,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let key = optional_key(&args.words)?;
     let request = args.kv.read_request(client, key).with_flag("recurse");
     let mut pairs = client.stream_items(request).await.context("Error querying agent")?;
-    let (mut written, mut before) = (String::new(), "[");
+    let mut written = String::new();
+    let mut before = "[";
     while let Some(pair) = pairs.next::<ApiKvPair>().await.context("Error querying agent")? {
         written.push_str(&render_item(before, &pair)?);
         before = ",";

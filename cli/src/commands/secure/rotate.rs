@@ -111,8 +111,11 @@ pub(super) async fn follow(
     out: &mut Output,
     until_gossip: bool,
 ) -> Result<Option<RotationStatus>, CommandError> {
-    let (mut known, mut pauses) = (RotationStatus::default(), PAUSES);
-    let (mut since, mut answered, mut has_reported) = (Instant::now(), Instant::now(), false);
+    let mut known = RotationStatus::default();
+    let mut pauses = PAUSES;
+    let mut since = Instant::now();
+    let mut answered = Instant::now();
+    let mut has_reported = false;
     loop {
         let is_ready = known.phase == "ready";
         let status: Result<RotationStatus, ClientError> = match is_ready {

@@ -38,7 +38,8 @@ pub struct Args {
 /// Runs the command.
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut file = super::open(super::file(&args.files)?)?;
-    let (mut kinds, mut keys) = (RecordSizes::default(), RecordSizes::default());
+    let mut kinds = RecordSizes::default();
+    let mut keys = RecordSizes::default();
     let info = archive::dump(&mut file, &mut |record| {
         kinds.add(record.kind().into_owned(), record.length);
         if args.key_details

@@ -64,7 +64,8 @@ pub(super) fn parse_registration(
     if !named.is_empty() && !named.eq_ignore_ascii_case(app) {
         return Err(format!("app is {named:?}, but the path names {app:?}"));
     }
-    let (host, address) = (text(&fields, "hostName"), text(&fields, "ipAddr"));
+    let host = text(&fields, "hostName");
+    let address = text(&fields, "ipAddr");
     let address = if address.is_empty() { host.clone() } else { address };
     if address.is_empty() {
         return Err("ipAddr and hostName are missing".to_owned());
@@ -297,7 +298,8 @@ fn ports(fields: &EurekaInstance) -> Result<(i64, Vec<NamedPort>), String> {
             _ => Err(format!("{name} is not a port: {port}")),
         }
     };
-    let (plain, secure) = (port("port", true)?, port("securePort", false)?);
+    let plain = port("port", true)?;
+    let secure = port("securePort", false)?;
     let named = |name: &str, port, default| NamedPort { name: name.to_owned(), port, default };
     Ok(match (plain, secure) {
         (plain, 0) => (plain, Vec::new()),

@@ -53,11 +53,13 @@ pub(super) fn all_instances(state: &CatalogState) -> impl Iterator<Item = Instan
 /// The changes between two versions of the catalog.
 pub(super) fn changes_between<'a>(before: &'a CatalogState, after: &'a CatalogState) -> Vec<InstanceChange<'a>> {
     let old = |entry: &ServiceInstance| {
-        let (name, node) = (entry.service.name.to_ascii_lowercase(), &entry.node.name);
+        let name = entry.service.name.to_ascii_lowercase();
+        let node = &entry.node.name;
         before.service_entry(&name).and_then(|known| known.instance(node, &entry.service.id))
     };
     let exists = |entry: &ServiceInstance| {
-        let (name, node) = (entry.service.name.to_ascii_lowercase(), &entry.node.name);
+        let name = entry.service.name.to_ascii_lowercase();
+        let node = &entry.node.name;
         after.service_entry(&name).is_some_and(|known| known.instance(node, &entry.service.id).is_some())
     };
     let current = all_instances(after).filter_map(|(instance, _)| match old(instance) {
@@ -87,7 +89,8 @@ pub(super) fn write_applications<'a>(
     filter: impl Fn(&EurekaInstance) -> bool,
     hash: &str,
 ) -> Vec<u8> {
-    let (mut text, mut app) = (String::new(), None::<String>);
+    let mut text = String::new();
+    let mut app = None::<String>;
     let is_json = format == EurekaFormat::Json;
     text.push_str(if is_json { "{\"applications\":{\"application\":[" } else { "<applications>" });
     for (instance, action) in instances {

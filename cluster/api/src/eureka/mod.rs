@@ -196,7 +196,8 @@ pub(crate) async fn register(cx: RequestContext) -> Result<Reply, ApiError> {
         let mut renewed = None;
         let written = datacenter.write_derived(|state| {
             let registered = parse(state)?;
-            let (id, changed) = (&registered.service.id, instance::changed_at(&registered.lease));
+            let id = &registered.service.id;
+            let changed = instance::changed_at(&registered.lease);
             let known = lease_of(state, id).and_then(|lease| instance::changed_at(lease));
             // A registration that was sent before the known one, and arrives after it, only renews that.
             let is_outdated = may_renew && changed.zip(known).is_some_and(|(changed, known)| changed < known);
@@ -218,7 +219,8 @@ pub(crate) async fn change(cx: RequestContext) -> Result<Reply, ApiError> {
     match parse_path(&cx.path_param)? {
         EurekaPath::Instance(app, id) => {
             authorize_write(&cx, app)?;
-            let (datacenter, service_id) = (cx.datacenter()?, instance::service_id(app, id));
+            let datacenter = cx.datacenter()?;
+            let service_id = instance::service_id(app, id);
             let state = datacenter.catalog().state();
             let known = lease_of(&state, &service_id).and_then(|lease| instance::changed_at(lease));
             let changed = instance::parse_changed_at(cx.params.value("lastDirtyTimestamp"));
@@ -304,7 +306,8 @@ async fn edit_instance(
     change: impl Fn(&mut LeasedInstance, &mut EurekaInstance) + Send + Sync,
 ) -> Result<Reply, ApiError> {
     authorize_write(cx, app)?;
-    let (datacenter, service_id) = (cx.datacenter()?, instance::service_id(app, id));
+    let datacenter = cx.datacenter()?;
+    let service_id = instance::service_id(app, id);
     let written = datacenter.write_derived(|state| {
         let node = state.node_entry(VirtualNode::EUREKA.node_of(&service_id, state));
         let service = node.and_then(|node| node.service(&service_id));

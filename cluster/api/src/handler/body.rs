@@ -254,7 +254,8 @@ impl BodyFields {
         }
         let mut only = Self { path: self.path.clone(), remaining: vec![(name.to_owned(), value)] };
         let object = |value, table: &KeyTable| {
-            let (mut fields, mut object) = (Self::of(value, &format!("{}.{name}", self.path))?, Map::new());
+            let mut fields = Self::of(value, &format!("{}.{name}", self.path))?;
+            let mut object = Map::new();
             for key in table.effective {
                 let (first, rest) = key.name.split_at_checked(1).unwrap_or_default();
                 object.insert(key.name.to_owned(), fields.typed(&(first.to_uppercase() + rest), key.value_type)?);

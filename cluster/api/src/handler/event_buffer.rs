@@ -34,7 +34,8 @@ impl EventBuffer {
 
     /// Stores an event that is for the agent on `node` with these registrations.
     pub(crate) fn ingest(&self, event: SharedEvent, node: &str, local: &LocalState) {
-        let (name, id) = (&event.event.name, event.id);
+        let name = &event.event.name;
+        let id = event.id;
         if name == REMOTE_EXECUTION {
             return tracing::info!(target: "agent", event_id = %id, "ignoring remote exec event, disabled.");
         }

@@ -242,6 +242,7 @@ async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) 
 }
 
 fn deregister_command(action: &RemoteAction) -> Command {
-    let (node, service_id) = (action.node.clone(), action.service_id.clone());
+    let node = action.node.clone();
+    let service_id = action.service_id.clone();
     Command::Deregister(Deregistration { node, service_id, ..Deregistration::default() })
 }

@@ -71,7 +71,8 @@ impl JwtConfig {
     pub(crate) fn read(config: &Map<String, Value>) -> Result<Self, String> {
         let fields = ConfigFields::of(config)?;
         let keys = fields.strings(KEYS)?;
-        let (key_server, discovery) = (fields.string(KEY_SERVER)?, fields.string(DISCOVERY)?);
+        let key_server = fields.string(KEY_SERVER)?;
+        let discovery = fields.string(DISCOVERY)?;
         let sources = [!keys.is_empty(), !key_server.is_empty(), !discovery.is_empty()];
         if sources.into_iter().filter(|given| *given).count() != 1 {
             return Err(format!(

@@ -78,7 +78,9 @@ fn decoded<T: DeserializeOwned>(part: &str) -> Result<T, String> {
 
 /// Checks the validity period. Missing times follow from the others; at least one is required.
 fn check_times(config: &JwtConfig, claims: &Value, now: i64) -> Result<(), String> {
-    let (issued, begins, ends) = (time(claims, "iat")?, time(claims, "nbf")?, time(claims, "exp")?);
+    let issued = time(claims, "iat")?;
+    let begins = time(claims, "nbf")?;
+    let ends = time(claims, "exp")?;
     if (issued, begins, ends) == (0, 0, 0) {
         return Err("no issue time, notBefore, or expiration time encoded in token".into());
     }

@@ -109,7 +109,8 @@ impl CallerView for &RequestContext {
 impl<'a> ClusterFacts<'a> {
     /// Reads the facts from this agent. Asks no other one, and does not wait.
     pub(crate) fn gather(cx: &'a RequestContext, datacenter: &'a Datacenter) -> Self {
-        let (now, known) = (clock::now(), datacenter.catalog().known(Duration::MAX));
+        let now = clock::now();
+        let known = datacenter.catalog().known(Duration::MAX);
         let raft = datacenter.has_full_catalog().then(|| RaftFacts {
             peers: datacenter.status().peers,
             has_leader: datacenter.leadership().is_known,

@@ -128,7 +128,8 @@ impl<'a> ProblemGroup<'a> {
     }
 
     fn summary(&self, kind: ProblemKind, severity: ProblemSeverity) -> String {
-        let (services, nodes) = (listed(self.services.iter().copied()), listed(self.nodes.iter().copied()));
+        let services = listed(self.services.iter().copied());
+        let nodes = listed(self.nodes.iter().copied());
         let by_services = |singular, plural| by_number(self.services.len(), singular, plural);
         let by_nodes = |singular, plural| by_number(self.nodes.len(), singular, plural);
         let instances = match self.services.len() {

@@ -34,7 +34,8 @@ impl<'a> HostTable<'a> {
             hosts.insert(entry.node.name.to_ascii_lowercase(), (entry.node.name.as_str(), state));
         }
         for member in &facts.members {
-            let (key, name) = (member.name.to_ascii_lowercase(), member.name.as_str());
+            let key = member.name.to_ascii_lowercase();
+            let name = member.name.as_str();
             let is_marked = hosts.get(&key).is_some_and(|(_, state)| *state == HostState::Failed);
             match member.status {
                 MemberStatus::Alive | MemberStatus::Failed if member.is_restarting() && !is_marked => {

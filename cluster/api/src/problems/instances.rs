@@ -26,7 +26,8 @@ fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> Instance
         "" => facts.state.service_entries().collect(),
         name => facts.state.service_entry(&name.to_ascii_lowercase()).map(AsRef::as_ref).into_iter().collect(),
     };
-    let (hosts, mut report) = (HostTable::of(facts), InstanceReport::default());
+    let hosts = HostTable::of(facts);
+    let mut report = InstanceReport::default();
     for entry in entries {
         let timeline = ServiceTimeline::of(facts, entry.name());
         for instance in facts.readable_instances(entry) {

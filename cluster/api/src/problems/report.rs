@@ -29,7 +29,8 @@ const MAX_REASON_CHARS: usize = 300;
 
 /// The report on these facts.
 pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
-    let (hosts, nodes) = (HostTable::of(facts), facts.state.node_dump().value);
+    let hosts = HostTable::of(facts);
+    let nodes = facts.state.node_dump().value;
     let mut report = StatusReport { hosts: hosts.counts(), ..StatusReport::default() };
     let mut groups = ProblemGroups::default();
     servers::examine(facts, &mut report, &mut groups);

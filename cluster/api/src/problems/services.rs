@@ -29,11 +29,14 @@ pub(super) fn examine<'a>(
     report: &mut StatusReport,
     groups: &mut ProblemGroups<'a>,
 ) {
-    let (name, instances) = (entry.name(), facts.readable_instances(entry));
+    let name = entry.name();
+    let instances = facts.readable_instances(entry);
     if instances.is_empty() {
         return;
     }
-    let (timeline, mut counts, mut is_flapping) = (ServiceTimeline::of(facts, name), HealthCounts::default(), false);
+    let timeline = ServiceTimeline::of(facts, name);
+    let mut counts = HealthCounts::default();
+    let mut is_flapping = false;
     for instance in &instances {
         count(&mut counts, &instance.status);
         count(&mut report.instances, &instance.status);
@@ -53,7 +56,8 @@ pub(super) fn examine<'a>(
     let severity = if healthy == 0 { Critical } else { Warning };
     let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let group = if counts.critical > 0 && facts.state.failing_open(entry, now).is_some() {
-        let (total, verb) = (counted(counts.total(), "instance"), by_number(healthy, "is", "are"));
+        let total = counted(counts.total(), "instance");
+        let verb = by_number(healthy, "is", "are");
         let cause = format!("{healthy} of {total} {verb} healthy, so DNS returns failing ones, too");
         groups.entry(severity, ProblemKind::FailsOpen, name, &cause)
     } else if has_all && (healthy == 0 || counts.passing == 0 && !is_flapping) {

@@ -43,7 +43,8 @@ pub(super) fn command(words: &str, name: &str) -> Option<String> {
         return None;
     }
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    let (end_of_flags, quote) = (if name.starts_with('-') { "-- " } else { "" }, if is_plain { "" } else { "'" });
+    let end_of_flags = if name.starts_with('-') { "-- " } else { "" };
+    let quote = if is_plain { "" } else { "'" };
     Some(format!("usher {words} {end_of_flags}{quote}{name}{quote}"))
 }
 

@@ -32,9 +32,11 @@ pub(super) async fn serve_connection<S>(
         (options.max_header_bytes, options.idle_timeout)
     };
     let idle_tracker = Arc::new(IdleTracker::default());
-    let (own, tracker) = (Arc::clone(&server), Arc::clone(&idle_tracker));
+    let own = Arc::clone(&server);
+    let tracker = Arc::clone(&idle_tracker);
     let service = service_fn(move |request| {
-        let (server, work) = (Arc::clone(&own), tracker.start_work());
+        let server = Arc::clone(&own);
+        let work = tracker.start_work();
         let request = ClientCertificate::attach(certificate.as_ref(), to_http1_request(request));
         async move {
             let response = respond(server, peer, NoHalfClose, request).await?;

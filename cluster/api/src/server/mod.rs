@@ -301,7 +301,8 @@ async fn respond_within(
     if let Some(None) = slot {
         let text = format!("too many blocking queries: this client may have {limit} open at a time, try again later");
         server.record_refusal(peer, "429", &text);
-        let (refusal, options) = (ApiError::new(StatusCode::TOO_MANY_REQUESTS, text), server.api.options.load_full());
+        let refusal = ApiError::new(StatusCode::TOO_MANY_REQUESTS, text);
+        let options = server.api.options.load_full();
         let format = ResponseFormat { pretty: false, gzip: false };
         let mut response = Box::pin(response::build(Err(refusal), format, &options, server.shutdown.clone())).await;
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -325,7 +326,8 @@ async fn respond(
     client: impl HalfCloseSignal,
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
-    let (api, end_wait) = (Arc::clone(&server.api), server.shutdown.child_token());
+    let api = Arc::clone(&server.api);
+    let end_wait = server.shutdown.child_token();
     let mut answer = pin!(dispatch::answer_client(api, &server.cache_misses, peer, end_wait.clone(), request));
     let response = tokio::select! {
         response = answer.as_mut() => response,
@@ -339,7 +341,8 @@ async fn respond(
 
 impl HttpServer {
     fn new(api: Arc<ApiState>, shutdown: CancellationToken) -> Arc<Self> {
-        let (clients, watches) = (Arc::default(), Arc::default());
+        let clients = Arc::default();
+        let watches = Arc::default();
         Arc::new(Self { api, cache_misses: CacheMissTracker::default(), shutdown, clients, watches })
     }
 

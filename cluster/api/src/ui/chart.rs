@@ -95,7 +95,8 @@ impl ChartWindow {
         };
         let exists = |state: &str| usize::from(!state.is_empty());
         let is_healthy = |state: &str| usize::from(!matches!(state, "" | "critical"));
-        let (mut share, mut changes) = (present, changes.iter().peekable());
+        let mut share = present;
+        let mut changes = changes.iter().peekable();
         let mut slots = Vec::new();
         for slot in (0..SLOTS).map(|back| slot_of(self.now).saturating_sub(back)) {
             let mut worst = share;

@@ -50,7 +50,8 @@ impl<'a> ListQuery<'a> {
 
     /// Links to the neighbouring pages of a list of `rows` rows; nothing if they fit on the first.
     pub(super) fn pager(&self, rows: usize) -> Markup {
-        let (page, pages) = (self.page, rows.div_ceil(self.rows_per_page).max(1));
+        let page = self.page;
+        let pages = rows.div_ceil(self.rows_per_page).max(1);
         html! {
             @if pages > 1 || page > 1 {
                 nav.pager aria-label="More rows" {

@@ -69,7 +69,8 @@ pub(crate) async fn submit_login(cx: AgentContext) -> Result<Reply, ApiError> {
         secret => (logins.open(secret, Instant::now()), ""),
     };
     let secure = if cx.has_https_origin { "; Secure" } else { "" };
-    let (name, path) = (logins.cookie(), link_root(&cx));
+    let name = logins.cookie();
+    let path = link_root(&cx);
     let cookie = format!("{name}={id}; Path={path}; HttpOnly; SameSite=Strict{secure}{end}");
     Ok(Reply::empty()
         .with_status(StatusCode::SEE_OTHER)

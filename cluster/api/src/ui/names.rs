@@ -36,7 +36,8 @@ const MAX_NAMED_CLIENTS: usize = 3;
 
 /// `GET /ui/names?name=NAME&type=TYPE`, answered by this agent's own DNS.
 pub(crate) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
-    let (name, kind) = (cx.params.value("name").trim(), cx.params.value("type"));
+    let name = cx.params.value("name").trim();
+    let kind = cx.params.value("type");
     let kind = if kind.is_empty() { "SRV" } else { kind };
     let site = site_for(&cx, cx.api.agent.own_datacenter());
     let found = match (cx.api.dns.as_deref(), name) {

@@ -61,7 +61,8 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, d
         row.has_status(query.status) && query.matches(&[node.name.as_str(), &node.address].into_iter())
     });
     rows.sort_by_key(|row| (row.state.min(NodeState::Alive), row.counts.critical == 0, row.counts.warning == 0));
-    let (peers, members) = (datacenter.status().peers, datacenter.members());
+    let peers = datacenter.status().peers;
+    let members = datacenter.members();
     let versions: HashMap<&str, &str> = members.iter().map(|it| (it.name.as_str(), frame::version(it))).collect();
     let has_leader = datacenter.leadership().is_known;
     let head = html! {

@@ -12,7 +12,8 @@ const MAX_UNFOLDED: usize = 8;
 pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Markup {
     let (first, rest) = report.problems.split_at(report.problems.len().min(MAX_UNFOLDED));
     let count = |severity| report.problems.iter().filter(|it| it.severity == severity).count();
-    let (critical, warning) = (count(ProblemSeverity::Critical), count(ProblemSeverity::Warning));
+    let critical = count(ProblemSeverity::Critical);
+    let warning = count(ProblemSeverity::Warning);
     let state = match (critical, warning) {
         (1.., _) => "critical",
         (0, 1..) => "warning",

@@ -85,15 +85,18 @@ fn sort(rows: &mut [ServiceRow<'_>], by: &str) {
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["services"]), ROWS_PER_PAGE);
     let queries = clients::are_readable(cx, datacenter).then(|| minutes_by_service(cx)).flatten();
-    let (has_queries, queries) = (queries.is_some(), queries.unwrap_or_default());
+    let has_queries = queries.is_some();
+    let queries = queries.unwrap_or_default();
     let report = status_report(cx, datacenter);
     let flapping = report.problems.iter().filter(|it| it.kind == ProblemKind::Flapping);
     let flapping: Vec<&str> = flapping.flat_map(|it| &it.services).map(String::as_str).collect();
     let listed = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
     let rows = listed.map(|entry| {
-        let (name, counts) = (entry.name(), InstanceCounts::of_service(cx, entry));
+        let name = entry.name();
+        let counts = InstanceCounts::of_service(cx, entry);
         let state = ServiceState::new(counts, failing_open(state, entry).is_some());
-        let (is_flapping, queries) = (flapping.contains(&name), queries.get(&name.to_lowercase()));
+        let is_flapping = flapping.contains(&name);
+        let queries = queries.get(&name.to_lowercase());
         ServiceRow { name, tags: entry.tags().collect(), counts, state, is_flapping, queries }
     });
     let mut rows: Vec<ServiceRow<'_>> = rows.collect();

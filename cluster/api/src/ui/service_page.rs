@@ -80,7 +80,8 @@ pub(super) fn view(
         let page = site.page(UiSection::Services, name, &html! { p.notice.warning { (absence) } (past) });
         return page.with_status(http::StatusCode::NOT_FOUND);
     };
-    let (counts, open) = (InstanceCounts::of_service(cx, entry), failing_open(state, entry));
+    let counts = InstanceCounts::of_service(cx, entry);
+    let open = failing_open(state, entry);
     let dns_name = site.dns_name(name, &cx.options.ui.domain);
     let beside_title = html! {
         (widgets::status(ServiceState::new(counts, open.is_some()).as_str()))
@@ -172,7 +173,9 @@ fn removal_effect(instance: &ServiceInstance, counts: InstanceCounts, open: Opti
 
 /// An instance in one line, which unfolds to its checks and settings.
 fn instance_row(site: &Site<'_>, instance: &ServiceInstance, finding: Option<&InstanceStatus>, effect: &str) -> Markup {
-    let (service, node, state) = (&*instance.service, &instance.node.name, aggregated_status(instance));
+    let service = &*instance.service;
+    let node = &instance.node.name;
+    let state = aggregated_status(instance);
     let reason = finding.map_or("", |it| &it.reason);
     html! {
         details.row.instance data-key={ (node) " " (service.id) } {

@@ -35,7 +35,8 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
     let agent = cx.api.agent.clone();
     // The route is public, so that the page has its menu even if the token cannot be resolved.
     cx.cx.authorizer = agent.resolve_token(cx.authorizer.secret(), EntryPoint::Http).await;
-    let (site, node) = (site_for(&cx, agent.own_datacenter()), &agent.options().node_name);
+    let site = site_for(&cx, agent.own_datacenter());
+    let node = &agent.options().node_name;
     let known = agent.catalog().known(Duration::MAX);
     let may_see_agent = cx.may_read_item(&ItemPermission::node(node));
     let age = known.age.map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();

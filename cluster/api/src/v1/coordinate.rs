@@ -84,7 +84,8 @@ struct CoordinateUpdateBody {
 
 fn parse_update(bytes: &[u8]) -> Result<CoordinateUpdateBody, BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "CoordinateUpdateRequest")?;
-    let (node, segment) = (fields.string("Node")?, fields.string("Segment")?);
+    let node = fields.string("Node")?;
+    let segment = fields.string("Segment")?;
     let coordinate = fields.object("Coord")?.map(coordinate).transpose()?.flatten();
     // `?dc=` selects the datacenter, and the token comes in a header.
     fields.ignore(&["Datacenter", "WriteRequest"]);
@@ -94,7 +95,9 @@ fn parse_update(bytes: &[u8]) -> Result<CoordinateUpdateBody, BodyError> {
 
 fn coordinate(mut fields: BodyFields) -> Result<Option<Coordinate>, BodyError> {
     let vec: Result<[f64; DIMENSIONS], _> = fields.floats("Vec")?.try_into();
-    let (error, adjustment, height) = (fields.float("Error")?, fields.float("Adjustment")?, fields.float("Height")?);
+    let error = fields.float("Error")?;
+    let adjustment = fields.float("Adjustment")?;
+    let height = fields.float("Height")?;
     fields.finish()?;
     Ok(vec.ok().map(|vec| Coordinate { vec, error, adjustment, height }))
 }

@@ -199,7 +199,8 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
     })
     .await?;
     let (query, mut instances) = found?;
-    let (mut datacenter, mut failovers) = (own.name().to_owned(), 0);
+    let mut datacenter = own.name().to_owned();
+    let mut failovers = 0;
     if instances.is_empty() {
         for other in query.service.failover.select_datacenters(&own.other_datacenters()) {
             failovers += 1;
@@ -308,8 +309,10 @@ struct QueryBody {
 
 fn decode(bytes: &[u8]) -> Result<QueryBody, BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "PreparedQuery")?;
-    let (id, session) = (fields.string("ID")?, fields.string("Session")?);
-    let (name, token) = (fields.string("Name")?, Secret::new(fields.string("Token")?));
+    let id = fields.string("ID")?;
+    let session = fields.string("Session")?;
+    let name = fields.string("Name")?;
+    let token = Secret::new(fields.string("Token")?);
     let template = fields.object("Template")?.map(template).transpose()?.unwrap_or_default();
     let (nearest, service) = fields.object("Service")?.map(service).transpose()?.unwrap_or_default();
     let mut dns = fields.object("DNS")?;
@@ -335,7 +338,8 @@ fn template(mut fields: BodyFields) -> Result<QueryTemplate, BodyError> {
 
 /// Returns `NearestN` of the failover, and the rest of the service query.
 fn service(mut fields: BodyFields) -> Result<(i64, ServiceQuery), BodyError> {
-    let (mut nearest, mut datacenters) = (0, Vec::new());
+    let mut nearest = 0;
+    let mut datacenters = Vec::new();
     if let Some(mut failover) = fields.object("Failover")? {
         (nearest, datacenters) = (failover.integer("NearestN")?, failover.strings("Datacenters")?);
         for target in failover.list("Targets")? {

@@ -173,8 +173,10 @@ pub(crate) fn parse_operations(bytes: &[u8]) -> Result<Vec<Result<TxnOp, Invalid
 /// Parses an operation; `None` if it is empty.
 fn parse_operation(value: Value) -> Result<Option<Result<TxnOp, InvalidOperation>>, BodyError> {
     let mut fields = BodyFields::of(value, "TxnOp")?;
-    let (key, node) = (fields.object("KV")?, fields.object("Node")?);
-    let (service, check) = (fields.object("Service")?, fields.object("Check")?);
+    let key = fields.object("KV")?;
+    let node = fields.object("Node")?;
+    let service = fields.object("Service")?;
+    let check = fields.object("Check")?;
     fields.finish()?;
     Ok(match (key, node, service, check) {
         (Some(key), ..) => Some(parse_key_operation(key)?),
@@ -189,7 +191,9 @@ fn parse_key_operation(mut fields: BodyFields) -> Result<Result<TxnOp, InvalidOp
     let verb = fields.string("Verb")?;
     let key = fields.string("Key")?;
     let value = fields.base64("Value")?;
-    let (flags, index, session) = (fields.unsigned("Flags")?, fields.unsigned("Index")?, fields.string("Session")?);
+    let flags = fields.unsigned("Flags")?;
+    let index = fields.unsigned("Index")?;
+    let session = fields.string("Session")?;
     fields.finish()?;
     let Some(known) = key_verb(&verb) else {
         return Ok(Err(InvalidOperation { reason: format!("unknown KV verb {verb:?}"), writes: false }));
@@ -268,7 +272,8 @@ fn parse_node_operation(mut fields: BodyFields) -> Result<Result<TxnOp, InvalidO
 }
 
 fn parse_service_operation(mut fields: BodyFields) -> Result<Result<TxnOp, InvalidOperation>, BodyError> {
-    let (verb, node) = (fields.string("Verb")?, fields.string("Node")?);
+    let verb = fields.string("Verb")?;
+    let node = fields.string("Node")?;
     let mut service = decode_service(fields.object("Service")?.unwrap_or_default())?;
     fields.finish()?;
     let known = entry_verb(&verb);

@@ -126,7 +126,8 @@ impl AclRule {
 
 impl fmt::Display for AclRule {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (resource, access) = (self.resource.as_str(), self.access.as_str());
+        let resource = self.resource.as_str();
+        let access = self.access.as_str();
         if !self.resource.is_named() {
             return write!(formatter, "{resource} = \"{access}\"");
         }

@@ -21,7 +21,8 @@ impl DeadlineQueue {
         let key = match self.at.get_key_value(key) {
             None => Arc::from(key),
             Some((key, before)) => {
-                let (key, before) = (key.clone(), *before);
+                let key = key.clone();
+                let before = *before;
                 self.order.remove(&(before, key.clone()));
                 key
             }

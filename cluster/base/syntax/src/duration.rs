@@ -107,7 +107,8 @@ pub fn format(duration: Duration) -> String {
         return format!("{}{unit}", format_decimal(nanoseconds, size));
     }
     let seconds = duration.as_secs();
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     let rest = format_decimal(nanoseconds % 60_000_000_000, 1_000_000_000);
     match (hours, minutes) {
         (0, 0) => format!("{rest}s"),
@@ -117,7 +118,8 @@ pub fn format(duration: Duration) -> String {
 }
 
 fn format_decimal(value: u128, unit: u128) -> String {
-    let (whole, part) = (value / unit, value % unit);
+    let whole = value / unit;
+    let part = value % unit;
     if part == 0 {
         return whole.to_string();
     }

@@ -102,7 +102,8 @@ impl AclToken {
 
     /// The record that a host was revoked.
     pub fn new_revocation(node: &str) -> Self {
-        let (description, templates) = (format!("Revocation of {node}"), vec![template(REVOCATION, node)]);
+        let description = format!("Revocation of {node}");
+        let templates = vec![template(REVOCATION, node)];
         Self { description, templates, ..Self::default() }
     }
 

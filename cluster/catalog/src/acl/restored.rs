@@ -17,7 +17,8 @@ pub(crate) fn after_restore(
     snapshot: &AclTables,
     keeps_members: bool,
 ) -> (AclTables, Vec<String>) {
-    let (mut restored, mut notes) = (snapshot.clone(), Vec::new());
+    let mut restored = snapshot.clone();
+    let mut notes = Vec::new();
     let is_same_cluster = origin(running).is_some() && origin(running) == origin(snapshot);
     if is_secured(running) && keeps_members {
         let taken = keep_members(running, rotations, &mut restored, is_same_cluster);
@@ -86,7 +87,8 @@ fn describe_other_cluster(snapshot: &AclTables, taken: Option<usize>) -> String 
     let is_users = |token: &&Arc<AclToken>| {
         token.accessor != AclToken::ANONYMOUS && !(token.is_of_membership() && is_secured(snapshot))
     };
-    let (users, set) = (tokens(snapshot).filter(is_users).count(), &snapshot.policy_set);
+    let users = tokens(snapshot).filter(is_users).count();
+    let set = &snapshot.policy_set;
     let hosts = match taken {
         Some(count) => format!(
             "It has the secrets of that cluster, so it takes the tokens of hosts, tickets and revocations, too: {count}. \

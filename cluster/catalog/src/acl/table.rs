@@ -155,7 +155,9 @@ impl AclTables {
         if *self == Self::default() {
             return Vec::new();
         }
-        let (server_secret, bootstrap_index, index) = (self.server_secret.clone(), self.bootstrap_index, self.index);
+        let server_secret = self.server_secret.clone();
+        let bootstrap_index = self.bootstrap_index;
+        let index = self.index;
         let meta = AclRecord::Meta { server_secret, bootstrap_index, index };
         let policies = self.policy_set.policies.values().cloned().map(AclRecord::Policy);
         let roles = self.policy_set.roles.values().cloned().map(AclRecord::Role);

@@ -25,7 +25,8 @@ pub(crate) fn apply(
         return Err(CommandRefusal::Invalid("Must provide key".to_owned()));
     }
     if operation.key.len() > KvOperation::MAX_KEY_BYTES {
-        let (length, max) = (operation.key.len(), KvOperation::MAX_KEY_BYTES);
+        let length = operation.key.len();
+        let max = KvOperation::MAX_KEY_BYTES;
         return Err(CommandRefusal::Invalid(format!("the key has {length} bytes, at most {max} are allowed")));
     }
     match operation.verb {
@@ -86,7 +87,8 @@ fn read(state: &CatalogState, operation: &KvOperation) -> KvOutcome {
         (KvVerb::CheckIndex | KvVerb::CheckSession, Some(pair)) => Ok(vec![OperationResult::key_without_value(pair)]),
         (_, Some(pair)) => Ok(vec![OperationResult::Key(pair.clone())]),
         (KvVerb::GetOrEmpty, None) => {
-            let (key, flags) = (operation.key.clone().into_boxed_str(), operation.flags);
+            let key = operation.key.clone().into_boxed_str();
+            let flags = operation.flags;
             Ok(vec![OperationResult::Key(Arc::new(KvPair { key, flags, ..KvPair::default() }))])
         }
         (_, None) => Err(unmet(format!("key {key:?} doesn't exist"))),

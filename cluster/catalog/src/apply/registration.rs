@@ -19,7 +19,8 @@ pub(crate) fn register(
     changes: &mut ChangeSet,
 ) -> CommandOutcome {
     let action = validate_registration(state, &registration)?;
-    let (service, checks) = (registration.service.take(), std::mem::take(&mut registration.checks));
+    let service = registration.service.take();
+    let checks = std::mem::take(&mut registration.checks);
     let mut writer = NodeWriter::new(state, index, changes, folded_name(&registration.node));
     writer.keeps_sessions = registration.keeps_sessions;
     match action {

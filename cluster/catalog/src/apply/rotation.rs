@@ -92,7 +92,8 @@ fn last_changes(
     failed: &[String],
 ) -> Vec<AclChange> {
     let until = now.saturating_add(rotation.grace_ms);
-    let (mut ended, mut tickets) = (Vec::new(), Vec::new());
+    let mut ended = Vec::new();
+    let mut tickets = Vec::new();
     let mut by_host: BTreeMap<String, Vec<Arc<AclToken>>> = BTreeMap::new();
     for token in state.tokens().value {
         if let Some(host) = token.host() {

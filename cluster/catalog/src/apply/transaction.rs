@@ -36,7 +36,8 @@ pub(crate) fn apply(
 ) -> CommandOutcome {
     let mut next = state.clone();
     let mut touched = ChangeSet::default();
-    let (mut results, mut failed) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut failed = Vec::new();
     for (position, operation) in operations.into_iter().enumerate() {
         match apply_operation(&mut next, index, operation, &mut touched) {
             Ok(found) => results.extend(found),
@@ -140,7 +141,8 @@ fn apply_to_check(
     check: Check,
     changes: &mut ChangeSet,
 ) -> CommandOutcome {
-    let (node, id) = (check.node.clone(), check.id.clone());
+    let node = check.node.clone();
+    let id = check.id.clone();
     let find = |state: &CatalogState| state.nodes.get(&*fold_case(&node))?.check(&id).cloned();
     let item = format!("check {id:?} on node {node:?}");
     let known = find(state);

@@ -382,7 +382,8 @@ impl Authorizer {
         entry_point: EntryPoint,
         status: TokenStatus,
     ) -> Self {
-        let (resolver, status) = (resolver.clone(), ArcSwap::from_pointee(status));
+        let resolver = resolver.clone();
+        let status = ArcSwap::from_pointee(status);
         Self(Arc::new(Inner { resolver, datacenter: datacenter.into(), secret, entry_point, status }))
     }
 

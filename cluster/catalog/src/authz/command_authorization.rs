@@ -292,7 +292,8 @@ fn own_text_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission<
 /// Whether the node of a registration is merely the container of TXT records that belong to their names.
 fn has_only_owned_texts(registration: &Registration) -> bool {
     let Registration { node, datacenter, checks, .. } = registration;
-    let (address, datacenter) = (VirtualNode::ADDRESS.to_owned(), datacenter.clone());
+    let address = VirtualNode::ADDRESS.to_owned();
+    let datacenter = datacenter.clone();
     let is_owned = |id: &str| challenge_permission(node, id).or_else(|| own_text_permission(node, id)).is_some();
     !checks.is_empty()
         && checks.iter().all(|check| is_owned(&fold_case(&check.id)))

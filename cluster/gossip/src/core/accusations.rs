@@ -130,7 +130,8 @@ impl GossipCore {
 
     /// Tells the accused of the verdict, and asks it for a sign of life.
     fn question(&mut self, accused: MemberIdentity, attempt: u32) {
-        let (src, src_incarnation) = (*self.foca.identity(), self.effects.incarnation);
+        let src = *self.foca.identity();
+        let src_incarnation = self.effects.incarnation;
         let verdict = Header { src, src_incarnation, dst: accused, message: Message::TurnUndead };
         self.outputs.push(CoreOutput::Datagram { to: accused.address(), payload: codec::encode_header(&verdict) });
         // The only message that foca answers whatever identity it has by now.

@@ -68,7 +68,8 @@ impl Runtime<MemberIdentity> for FocaEffects {
             Notification::DataSent(header) => {
                 self.incarnation = header.src_incarnation;
                 if let (Message::Ping(number), Some((_, ping))) = (&header.message, self.sends.last()) {
-                    let (number, ping) = (*number, ping.clone());
+                    let number = *number;
+                    let ping = ping.clone();
                     self.probe = Some(ActiveProbe { target: header.dst, number, ping, answered: false, sent: None });
                 }
             }

@@ -248,7 +248,8 @@ impl GossipCore {
         self.drop_unconfirmed(&mut state);
         let PushPullState { mut members, records, events, .. } = state;
         self.merge_events(now, events);
-        let (repeats, mut news) = (spread && self.repeats_news(now), 0);
+        let repeats = spread && self.repeats_news(now);
+        let mut news = 0;
         for record in records {
             let is_news = record.address != own && !self.table.lock().is_known(&record);
             news += usize::from(is_news);

@@ -25,7 +25,8 @@ impl GossipCore {
 
     /// The request of a pull: only this member itself, and the fingerprints of all items.
     pub(super) fn pull_state(&self, now: Instant) -> PushPullState {
-        let (table, own) = (self.table.lock(), self.own_member());
+        let table = self.table.lock();
+        let own = self.own_member();
         let mut known = vec![fingerprint::of_liveness(&own), fingerprint::of_record(table.own())];
         known.extend(self.other_members().map(fingerprint::of_liveness));
         known.extend(table.entries().map(|entry| fingerprint::of_record(&entry.record)));
@@ -37,7 +38,8 @@ impl GossipCore {
     /// The reply to a pull: only the items that are not `known`.
     pub(super) fn state_without(&self, now: Instant, known: &[Fingerprint]) -> PushPullState {
         let known: HashSet<Fingerprint> = known.iter().copied().collect();
-        let (table, own) = (self.table.lock(), self.own_member());
+        let table = self.table.lock();
+        let own = self.own_member();
         let with_age = |member: &foca::Member<MemberIdentity>| {
             // Receivers read the time only of members that are down.
             let entry = if member.state() == State::Down { table.entry(member.id().address()) } else { None };

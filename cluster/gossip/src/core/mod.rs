@@ -153,7 +153,9 @@ pub(super) struct GossipCore {
 
 impl GossipCore {
     pub(super) fn new(settings: CoreSettings, mut rng: StdRng, now: Instant) -> Self {
-        let (name, node_id, tags) = (settings.name.clone(), settings.node_id.clone(), (&settings.tags).into());
+        let name = settings.name.clone();
+        let node_id = settings.node_id.clone();
+        let tags = (&settings.tags).into();
         let own = MemberRecord::new(settings.advertise, settings.started, name, node_id, tags);
         let table = SharedMemberTable::new(own, now);
         table.lock().set_name_registry(settings.names.clone());

@@ -48,7 +48,9 @@ impl MemberTags {
         if count > MAX_TAGS {
             return Err(WireError::TooLong("the list of a member's tags"));
         }
-        let (texts, mut last_key, mut is_ordered) = (*buf, None, true);
+        let texts = *buf;
+        let mut last_key = None;
+        let mut is_ordered = true;
         for _ in 0..count {
             let key = Some(take_text(buf, MAX_TAG_BYTES, "a tag")?);
             take_text(buf, MAX_TAG_BYTES, "a tag")?;

@@ -248,7 +248,8 @@ impl CatalogSync {
         }
         let _locks = self.lock_all(&targets).await;
         self.await_own_writes(&targets).await?;
-        let (mut batch, mut separate) = (PushBatch::default(), Vec::new());
+        let mut batch = PushBatch::default();
+        let mut separate = Vec::new();
         for target in targets {
             let commands = match self.plan(&target, mode) {
                 SyncPlan::InSync => continue,
@@ -416,7 +417,8 @@ impl CatalogSync {
             self.former_tokens.get(target).is_some() && self.registrations.load().token_of(target).is_none();
         let removal = |service_id: &str, check_id: &str| {
             let node = self.node.load().name.clone();
-            let (service_id, check_id) = (service_id.to_owned(), check_id.to_owned());
+            let service_id = service_id.to_owned();
+            let check_id = check_id.to_owned();
             Some(Command::Deregister(Deregistration { node, service_id, check_id }))
         };
         match target {
@@ -484,7 +486,8 @@ impl CatalogSync {
         mode: SyncMode,
         commands: Vec<Command>,
     ) -> Result<Option<CommandRefusal>, ClusterError> {
-        let (mut refusal, token) = (None, self.token_of(target));
+        let mut refusal = None;
+        let token = self.token_of(target);
         let report = SyncReport::new(target, mode, &commands);
         for command in commands.into_iter().flat_map(in_parts) {
             if let Err(error) = command.check_size() {

@@ -18,7 +18,8 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_
 /// Runs until `stop`.
 pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
     let schedule = local.check_schedule.clone();
-    let (mut pauses, mut has_failed) = (PAUSES, false);
+    let mut pauses = PAUSES;
+    let mut has_failed = false;
     loop {
         let next = schedule.next_due();
         let due = async {

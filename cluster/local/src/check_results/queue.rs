@@ -95,7 +95,8 @@ impl CheckResultQueue {
             return (Vec::new(), state.last);
         }
         state.taken = std::mem::take(&mut state.waiting);
-        let (taken, last) = (state.taken.clone(), state.last);
+        let taken = state.taken.clone();
+        let last = state.last;
         drop(state);
         (records.set_results(taken), last)
     }

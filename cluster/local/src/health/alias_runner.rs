@@ -98,7 +98,8 @@ impl AliasRunner {
         if self.local_aliases.is_empty() {
             return;
         }
-        let (table, own) = (self.shared.local.registrations(), self.shared.local.node_name());
+        let table = self.shared.local.registrations();
+        let own = self.shared.local.node_name();
         let node = table.node_checks();
         for (key, spec) in &self.local_aliases {
             let outcome = alias::evaluate_local(&table, &node, key, spec, &own);

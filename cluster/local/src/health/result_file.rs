@@ -314,7 +314,8 @@ impl ResultFile {
             encode_line(&result(check, Some(known)), &mut bytes);
         }
         encode_line(&heard_now(), &mut bytes);
-        let (path, first) = (self.path.clone(), bytes.len() as u64);
+        let path = self.path.clone();
+        let first = bytes.len() as u64;
         let file = usher_platform::blocking::run(move || {
             StagedFile::write_unsynced(&path, &bytes)?.publish()?;
             File::options().append(true).open(&path)

@@ -32,7 +32,9 @@ fn unquoted(value: &str) -> String {
     if !value.starts_with('"') {
         return value.to_owned();
     }
-    let (mut text, mut quoted, mut escaped) = (String::new(), false, false);
+    let mut text = String::new();
+    let mut quoted = false;
+    let mut escaped = false;
     for character in value.chars() {
         match character {
             character if escaped => {

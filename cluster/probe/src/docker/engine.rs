@@ -160,7 +160,8 @@ fn negotiate_version(newest: &str) -> Option<String> {
 
 /// Reads a response to its end. The engine resets some connections after a complete response, so errors just end it.
 async fn read(mut body: ResponseBody, mut stream: impl FnMut(&[u8]) -> Option<u64>) -> Vec<u8> {
-    let (mut answer, mut throttle) = (Vec::new(), ReadThrottle::default());
+    let mut answer = Vec::new();
+    let mut throttle = ReadThrottle::default();
     while let Ok(Some(data)) = body.next().await {
         match stream(&data) {
             Some(total) if throttle.is_due(total) => sleep(THROTTLE_PAUSE).await,

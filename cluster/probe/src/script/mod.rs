@@ -65,7 +65,8 @@ impl ScriptProbe {
                 "a program and its arguments cannot contain NUL",
             ));
         }
-        let (program, output_max) = (program.as_str().into(), options.output_max(spec));
+        let program = program.as_str().into();
+        let output_max = options.output_max(spec);
         Ok(Self { program, args: args.into(), output_max, unkillable: Mutex::new(None) })
     }
 
@@ -83,7 +84,9 @@ impl ScriptProbe {
     /// Starts the program on a thread that may block, so that a file system that does not respond delays nothing else.
     async fn start(&self) -> io::Result<StartedProgram> {
         let permit = STARTS.clone().acquire_owned().await.map_err(io::Error::other)?;
-        let (program, args, tail) = (self.program.clone(), self.args.clone(), OutputTail::new(self.output_max));
+        let program = self.program.clone();
+        let args = self.args.clone();
+        let tail = OutputTail::new(self.output_max);
         spawn_blocking(move || {
             let _permit = permit;
             start(&program, &args, tail)

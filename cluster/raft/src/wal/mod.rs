@@ -95,8 +95,9 @@ pub(super) enum LogChange {
 impl Wal {
     /// Creates the log of the server with that Raft id.
     pub(super) fn create(directory: RaftDirectory, raft_id: u64) -> Result<Self, RaftStartError> {
-        let (new_mark, new_log, log) =
-            (directory.new_commit_mark_path(), directory.new_log_path(), directory.log_path());
+        let new_mark = directory.new_commit_mark_path();
+        let new_log = directory.new_log_path();
+        let log = directory.log_path();
         let with_path = |path: &Path, result: io::Result<()>| result.map_err(|error| RaftStartError::io(path, error));
         log.parent().into_iter().for_each(restrict_to_owner);
         let mark = CommitMarkFile::create(&new_mark, raft_id).map_err(|error| RaftStartError::io(&new_mark, error))?;
@@ -108,7 +109,8 @@ impl Wal {
             _ => {}
         }
         with_path(&new_log, create_directory(&new_log))?;
-        let (mut buffer, space) = (BatchBuffer::default(), DiskSpace::of(log.clone()));
+        let mut buffer = BatchBuffer::default();
+        let space = DiskSpace::of(log.clone());
         let newest = create_first_segment(&new_log, raft_id, &mut buffer, &space)
             .map_err(|error| RaftStartError::io(&new_log, error))?;
         space.set_bytes_left(newest.bytes_left());
@@ -247,7 +249,9 @@ impl Wal {
         let start = match is_first {
             false => self.newest.append(buffer, sequence, &self.disk_space)?,
             true => {
-                let (folder, file, number) = (&self.reader.folder, self.preallocator.take()?, self.newest.number + 1);
+                let folder = &self.reader.folder;
+                let file = self.preallocator.take()?;
+                let number = self.newest.number + 1;
                 let (segment, start) = Segment::create(folder, file, number, (buffer, sequence), &self.disk_space)?;
                 self.preallocator.prepare();
                 self.newest = segment;

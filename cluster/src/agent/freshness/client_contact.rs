@@ -55,7 +55,8 @@ impl ClientContact {
         let started = Instant::now();
         let file = match &agent.node.options.data_dir {
             Some(path) => {
-                let (cache, resolver) = (client.cache.clone(), agent.node.acl_resolver.clone());
+                let cache = client.cache.clone();
+                let resolver = agent.node.acl_resolver.clone();
                 Some(CopyFile::open(path, &agent.node.options.datacenter, cache, resolver).await)
             }
             None => None,

@@ -97,7 +97,8 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
         let started = Instant::now();
         let mut tracker = FreshnessTracker { agent: &agent, outage: None, own_node: None };
         loop {
-            let (current, local) = (members.borrow_and_update().clone(), agent.local.state());
+            let current = members.borrow_and_update().clone();
+            let local = agent.local.state();
             let contact = match &mut source {
                 ContactSource::Client(client) => client.look(&agent),
                 ContactSource::Server(server) => server.look(),

@@ -44,7 +44,8 @@ pub(super) async fn maintain(secrets: Arc<HostSecrets>) {
             continue;
         }
         node.secrets_problem.lock().clear();
-        let (signed, ends) = (clock::now(), node.transport.signed_until());
+        let signed = clock::now();
+        let ends = node.transport.signed_until();
         let validity = ends.and_then(|ends| ends.duration_since(signed).ok()).unwrap_or_default();
         let renewal = signed + (validity / 2).max(LONGEST_PAUSE);
         // Servers that sign certificates and then refuse them are not asked without a pause.
@@ -95,7 +96,8 @@ pub(super) async fn renew_when_told(secrets: Arc<HostSecrets>, mut events: broad
 async fn renew(secrets: &HostSecrets) {
     let node = secrets.node();
     sleep(SPREAD_PER_AGENT.mul_f64(node.servers.agent_count() as f64 * rand::random::<f64>())).await;
-    let (mut pauses, mut error) = (Backoff::new(4 * FIRST_PAUSE, LONGEST_PAUSE), "no server is known".to_owned());
+    let mut pauses = Backoff::new(4 * FIRST_PAUSE, LONGEST_PAUSE);
+    let mut error = "no server is known".to_owned();
     for _ in 0..MAX_RENEWALS {
         if let Some(server) = node.servers.pick() {
             match secrets.refresh(server).await {

@@ -77,7 +77,8 @@ impl FirstStart<'_> {
     async fn ask_until_decided(&self, ticket: &JoinTicket, request: &JoinRequest) -> Result<JoinReply, SecureError> {
         let transport = &ticket.transport()?;
         let targets = JoinTargets { options: self.retry_join.clone(), own: (Ipv4Addr::UNSPECIFIED, 0).into() };
-        let (mut pauses, mut reported) = (PAUSES, None::<Instant>);
+        let mut pauses = PAUSES;
+        let mut reported = None::<Instant>;
         loop {
             let servers = targets.with_server_addresses(ticket.servers.clone(), Options::default().server_port).await;
             let mut reasons = Vec::new();

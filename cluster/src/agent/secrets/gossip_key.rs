@@ -86,7 +86,8 @@ async fn join_again(gossip: &Gossip, addresses: &[String]) {
 /// Offers a server's pool between datacenters the key of the newest rotation, which the server may have missed, until the
 /// future is dropped. If the key of its own datacenter is not that rotation's, somebody has changed the keys since.
 pub(super) async fn follow_wan_key(node: Arc<NodeContext>, lan: Arc<Keyring>, wan: Arc<Keyring>) {
-    let (mut rotations, mut lan_keys) = (node.catalog.watch(Topic::Rotation), lan.watch_changes());
+    let mut rotations = node.catalog.watch(Topic::Rotation);
+    let mut lan_keys = lan.watch_changes();
     loop {
         let table = node.catalog.state().rotations().clone();
         let under_way =
@@ -105,7 +106,8 @@ pub(super) async fn follow_wan_key(node: Arc<NodeContext>, lan: Arc<Keyring>, wa
 /// Writes the key into the files of a secured agent, and a server's join strings: now and after each change of a secret,
 /// until the future is dropped.
 pub(super) async fn keep_in_files(own: OwnSecrets, keyring: Arc<Keyring>) {
-    let (mut keys, mut files) = (keyring.watch_changes(), own.node.secrets_changed.subscribe());
+    let mut keys = keyring.watch_changes();
+    let mut files = own.node.secrets_changed.subscribe();
     loop {
         if let Err(error) = own.write_gossip_key(keyring.primary_key().unwrap_or_default()).await {
             tracing::error!(target: "agent", %error, "The files in secure/ have a former gossip key, or other former secrets");

@@ -89,7 +89,8 @@ impl HostAdmission for ServerAdmission {
             let _one_at_a_time = self.admitting.lock().await;
             let members = node.members.borrow().clone();
             let member = members.iter().find(|it| it.name.eq_ignore_ascii_case(&request.node)).map(|it| it.status);
-            let (state, now) = (node.catalog.state(), clock::unix_millis());
+            let state = node.catalog.state();
+            let now = clock::unix_millis();
             let record = |proof, error| self.api.record_join(HostJoin { node: &request.node, caller, proof, error });
             let admission = admission_rules::admit(&state, &request, member, &node.options.datacenter, now);
             let admission = admission.inspect_err(|reason| record(None, Some(reason.clone())));

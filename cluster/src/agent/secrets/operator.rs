@@ -103,7 +103,8 @@ impl Agent {
     /// Where a rotation is. Only the leader knows whom it waits for.
     pub fn rotation_status(&self) -> RotationStatus {
         let state = self.catalog().state();
-        let (table, tokens) = (state.rotations(), state.tokens().value);
+        let table = state.rotations();
+        let tokens = state.tokens().value;
         let away = tokens.iter().filter_map(|token| {
             let ticket = token.as_ticket().filter(|ticket| ticket.is_for_return)?;
             Some((ticket.node.to_owned(), time_text(token.until?)))
@@ -143,8 +144,8 @@ impl Agent {
             let secrets = match under_way.and_then(|rotation| rotation.secrets.clone()) {
                 Some(secrets) => secrets,
                 None => {
-                    let (servers, datacenters) =
-                        (self.security_of(|member| member.is_server()).await, self.datacenters().await);
+                    let servers = self.security_of(|member| member.is_server()).await;
+                    let datacenters = self.datacenters().await;
                     rotation_steps::require_all_servers(&servers, datacenters.len()).map_err(RotationError::Blocked)?;
                     own.with_folder(SecureFolder::make_secrets).await?
                 }
@@ -199,7 +200,8 @@ impl Agent {
     pub fn revoke_host<'a>(&'a self, node: &'a str) -> BoxFuture<'a, Result<RevokedHost, RotationError>> {
         Box::pin(async move {
             self.linearize().await?;
-            let (state, members) = (self.catalog().state(), self.members_lan());
+            let state = self.catalog().state();
+            let members = self.members_lan();
             let known = state.tokens_about_host(node);
             match members.iter().find(|member| member.name.eq_ignore_ascii_case(node)) {
                 Some(member) if member.is_server() => {

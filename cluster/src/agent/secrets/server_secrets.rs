@@ -15,7 +15,8 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_
 
 /// Runs until it is dropped.
 pub(super) async fn follow_rotations(server: Arc<ServerRole>, own: OwnSecrets) {
-    let (mut changes, mut pauses) = (own.node.catalog.watch(Topic::Rotation), PAUSES);
+    let mut changes = own.node.catalog.watch(Topic::Rotation);
+    let mut pauses = PAUSES;
     loop {
         let table = own.node.catalog.state().rotations().clone();
         if table.replaced.is_empty() {

@@ -47,7 +47,8 @@ impl Inner {
             self.node.spawn(joining);
         }
         let lan = self.lan.clone();
-        let (size, random) = (move || lan.members().len(), || rand::random::<f64>());
+        let size = move || lan.members().len();
+        let random = || rand::random::<f64>();
         self.node.tasks.spawn(local::run_anti_entropy(self.local.clone(), size, random, self.leaving.clone()));
         self.node.tasks.spawn(local::run_check_sync(self.local.clone(), self.leaving.clone()));
         let compare = compare_on_new_servers(members.clone(), self.local.clone());
@@ -60,9 +61,13 @@ impl Inner {
     }
 
     fn start_server_tasks(self: &Arc<Self>, server: &ServerRole) {
-        let (members, proposer) = (&self.node.members, Arc::new(self.role.forwarder()));
-        let (options, consensus) = (&self.node.options, &server.consensus);
-        let (inner, coordinate_proposer, stop) = (self.clone(), proposer.clone(), self.node.stop.clone());
+        let members = &self.node.members;
+        let proposer = Arc::new(self.role.forwarder());
+        let options = &self.node.options;
+        let consensus = &server.consensus;
+        let inner = self.clone();
+        let coordinate_proposer = proposer.clone();
+        let stop = self.node.stop.clone();
         self.node.tasks.spawn(async move {
             let period = inner.node.options.coordinate_period;
             inner.coordinates.run(period, &inner.node.catalog, &*coordinate_proposer, stop).await;

@@ -21,7 +21,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Reveals the catalog when it is ready; before this function returns if it is already. Ends the agent if this server
 /// may not serve it.
 pub(super) fn reveal_when_ready(server: &ServerRole, agreement: AclAgreement) {
-    let (catalog, consensus, node) = (&server.node.catalog, &server.consensus, server.node.clone());
+    let catalog = &server.node.catalog;
+    let consensus = &server.consensus;
+    let node = server.node.clone();
     let raft_id = consensus.raft_id();
     let status = consensus.status();
     let is_restart = is_member(&status, raft_id) && status.applied_index > 0;
@@ -31,7 +33,8 @@ pub(super) fn reveal_when_ready(server: &ServerRole, agreement: AclAgreement) {
     } else {
         tracing::info!(target: "agent.server", "the catalog is not loaded yet: requests for it wait");
     }
-    let (catalog, consensus) = (catalog.clone(), consensus.clone());
+    let catalog = catalog.clone();
+    let consensus = consensus.clone();
     server.node.spawn(async move {
         if !is_current {
             wait_until_caught_up(&consensus, &agreement).await;

@@ -78,7 +78,8 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     if let Some(history) = history.clone() {
         node.spawn(history.record_changes(node.catalog.clone()));
     }
-    let (checks, data_path) = (node.options.health.clone(), node.options.data_dir.clone());
+    let checks = node.options.health.clone();
+    let data_path = node.options.data_dir.clone();
     let health = HealthChecks::start(local.clone(), checks, data_path, &node.tasks, node.stop.clone()).await;
     let inner = Arc::new(Inner {
         leaving: node.stop.child_token(),
@@ -143,7 +144,8 @@ fn warn_of_names(options: &Options) {
 
 /// Loads the stored registrations and adds those of the configuration. They reach the catalog once there is a leader.
 async fn load_local(role: &AgentRole) -> Result<Arc<LocalRegistry>, AgentStartError> {
-    let (node, proposer) = (role.node(), Arc::new(role.forwarder()));
+    let node = role.node();
+    let proposer = Arc::new(role.forwarder());
     let options = &node.options;
     let scripts =
         ScriptPolicy { from_config: options.enable_local_script_checks, from_api: options.enable_remote_script_checks };

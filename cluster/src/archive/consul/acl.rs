@@ -24,7 +24,8 @@ pub(super) type ImportedAcl = (Vec<AclRecord>, Option<String>);
 /// A token. One from before Consul 1.4 has its rules inline: they become a policy of its own.
 pub(super) fn token(fields: &RecordFields<'_>) -> Result<ImportedAcl, String> {
     let accessor = if fields.bytes("AccessorID").is_empty() { Uuid::new_v4() } else { id(fields, "AccessorID")? };
-    let (mut records, mut difference) = (Vec::new(), None);
+    let mut records = Vec::new();
+    let mut difference = None;
     let mut policies = links(fields, "Policies")?;
     let old_rules = fields.text("Rules");
     if policies.is_empty() && fields.bytes("Type") == b"management" {
@@ -76,7 +77,9 @@ fn legacy_policy(accessor: Uuid, text: &str, fields: &RecordFields<'_>) -> (AclP
 /// A policy. Built-in ones are taken over only if they were renamed, and without their rules, which name resources that
 /// Usher lacks.
 pub(super) fn policy(fields: &RecordFields<'_>) -> Result<ImportedAcl, String> {
-    let (id, name, text) = (id(fields, "ID")?, fields.text("Name"), fields.text("Rules"));
+    let id = id(fields, "ID")?;
+    let name = fields.text("Name");
+    let text = fields.text("Rules");
     let built_in = CatalogState::default().policy(&id).value;
     if built_in.as_ref().is_some_and(|built_in| built_in.name == name) {
         return Ok((Vec::new(), None));
@@ -117,7 +120,8 @@ pub(super) fn role(fields: &RecordFields<'_>) -> Result<AclRole, String> {
 }
 
 pub(super) fn method(fields: &RecordFields<'_>) -> Result<AuthMethod, String> {
-    let (name, kind) = (fields.text("Name"), fields.text("Type"));
+    let name = fields.text("Name");
+    let kind = fields.text("Type");
     if kind != "jwt" {
         return Err(format!("{name:?} of type {kind:?}"));
     }

@@ -35,7 +35,8 @@ pub(super) fn node(fields: &RecordFields<'_>, index: u64) -> SnapshotRecord {
 }
 
 pub(super) fn service(fields: &RecordFields<'_>) -> Service {
-    let (create_index, modify_index) = (fields.number("CreateIndex"), fields.number("ModifyIndex"));
+    let create_index = fields.number("CreateIndex");
+    let modify_index = fields.number("ModifyIndex");
     Service { create_index, modify_index, ..Service::from_api(|name| json::plain(fields.get(name))) }
 }
 
@@ -89,8 +90,9 @@ pub(super) fn coordinates(batch: &Value) -> Vec<SnapshotRecord> {
         for (axis, value) in vec.iter_mut().zip(object.list("Vec")) {
             *axis = value.as_f64().unwrap_or_default();
         }
-        let (error, adjustment, height) =
-            (object.decimal("Error"), object.decimal("Adjustment"), object.decimal("Height"));
+        let error = object.decimal("Error");
+        let adjustment = object.decimal("Adjustment");
+        let height = object.decimal("Height");
         let coordinate = Coordinate { vec, error, adjustment, height };
         CoordinateEntry { node: fields.text("Node"), segment: fields.text("Segment"), coordinate }
     });
@@ -134,7 +136,8 @@ pub(super) fn session(fields: &RecordFields<'_>) -> Result<Session, String> {
 }
 
 pub(super) fn query(fields: &RecordFields<'_>) -> Result<PreparedQuery, String> {
-    let (template, service) = (fields.object("Template"), fields.object("Service"));
+    let template = fields.object("Template");
+    let service = fields.object("Service");
     let failover = service.object("Failover");
     let ttl = fields.object("DNS").text("TTL");
     let targets = failover.objects("Targets").map(|target| target.text("Datacenter")).filter(|name| !name.is_empty());

@@ -184,7 +184,8 @@ impl StateConverter {
             }
         }
         if self.has_acl {
-            let (server_secret, bootstrapped) = (Secret::default(), self.bootstrapped);
+            let server_secret = Secret::default();
+            let bootstrapped = self.bootstrapped;
             // The leader creates this cluster's server secret.
             records.push(SnapshotRecord::Access(AclRecord::Meta {
                 server_secret,
@@ -229,6 +230,7 @@ fn autopilot(fields: &RecordFields<'_>) -> StoredAutopilotConfig {
         min_quorum: fields.number("MinQuorum"),
         server_stabilization_time: catalog::duration(fields, "ServerStabilizationTime"),
     };
-    let (create_index, modify_index) = (fields.number("CreateIndex"), fields.number("ModifyIndex").max(1));
+    let create_index = fields.number("CreateIndex");
+    let modify_index = fields.number("ModifyIndex").max(1);
     StoredAutopilotConfig { config, create_index, modify_index }
 }

@@ -93,7 +93,8 @@ fn take_over(from: &Path, own: &Path) -> io::Result<()> {
         }
     }
     let (registered, skipped) = read(from, usher_platform::clock::now())?;
-    let (services, checks) = (registered.services.len(), registered.checks.len());
+    let services = registered.services.len();
+    let checks = registered.checks.len();
     local::write_initial_registrations(&unfinished, registered).map_err(io::Error::other)?;
     usher_platform::fs::rename(&unfinished, own)?;
     sync_directory(from)?;
@@ -106,10 +107,12 @@ fn take_over(from: &Path, own: &Path) -> io::Result<()> {
 
 /// Registrations by the API. Unreadable files have no effect in Consul either.
 fn read(from: &Path, now: SystemTime) -> io::Result<(InitialRegistrations, SkippedRecords)> {
-    let (mut registered, mut skipped) = (InitialRegistrations::default(), SkippedRecords::default());
+    let mut registered = InitialRegistrations::default();
+    let mut skipped = SkippedRecords::default();
     let mut skipped_ids = BTreeSet::new();
     for value in records(&from.join("services"))? {
-        let (stored, object) = (RecordFields::of(&value), RecordFields::of(&value).object("Service"));
+        let stored = RecordFields::of(&value);
+        let object = RecordFields::of(&value).object("Service");
         let kind = object.text("Kind");
         if kind.is_empty() {
             registered.services.push(service(&object, stored.text("Token")));

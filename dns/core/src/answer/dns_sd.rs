@@ -134,7 +134,8 @@ impl<'a> ServiceLookup<'a, '_> {
     ) {
         let query = RecordQuery { owner, qtype: rtype::SRV, may_recurse: false, ..*self.query };
         let instance_lookup = ServiceLookup { query: &query, ..*self };
-        let (answers, additional) = (out.answers.len(), out.additional.len());
+        let answers = out.answers.len();
+        let additional = out.additional.len();
         instance_lookup.add_srv_and_addresses(rendered, picker, out);
         // The SRV record goes before the addresses of its target.
         if let Some(srv_record) = out.answers.get(answers).copied() {

@@ -205,7 +205,8 @@ impl<'a> ServiceLookup<'a, '_> {
         picker: &mut InstancePicker,
         out: &mut Answer<'a>,
     ) -> (&'a [u8], ChaseResult<'a>) {
-        let (mut best, mut tried) = ((host, chased), 0);
+        let mut best = (host, chased);
+        let mut tried = 0;
         for at in 0.. {
             if best.1.rcode == rcode::NOERROR || tried >= ALIASES_MAX {
                 break;

@@ -140,7 +140,8 @@ fn in_lower_case<'a>(name: RecordName<'a>, question: &[u8], buffer: &mut Vec<u8>
     if !head.iter().chain(tail).any(u8::is_ascii_uppercase) {
         return name;
     }
-    let (labels, start) = ([head, tail].concat().to_ascii_lowercase(), buffer.len());
+    let labels = [head, tail].concat().to_ascii_lowercase();
+    let start = buffer.len();
     buffer.extend(labels);
     RecordName::Parts(buffered(start, buffer.len()), &[])
 }

@@ -223,7 +223,8 @@ impl InstanceRendering {
     /// `translated` selects WAN addresses. `neighbour` is the instance before it in the service.
     pub(super) fn new(instance: &Arc<ServiceInstance>, translated: bool, neighbour: Option<&Self>) -> Self {
         let at_wan = translated.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
-        let (service, bytes) = (at_wan.as_ref().unwrap_or(&instance.service), &mut Vec::with_capacity(128));
+        let service = at_wan.as_ref().unwrap_or(&instance.service);
+        let bytes = &mut Vec::with_capacity(128);
         let addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
             [render_address(&instance.node, Some(service), AddressFamily::Any, bytes); 3]
         } else {

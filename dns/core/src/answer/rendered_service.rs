@@ -237,7 +237,8 @@ impl RenderedService {
     }
 
     fn new(entry: &ServiceEntry, translated: bool) -> Self {
-        let (mut chunks, mut len) = (Vec::with_capacity(entry.instances.chunks().len()), 0);
+        let mut chunks = Vec::with_capacity(entry.instances.chunks().len());
+        let mut len = 0;
         for chunk in entry.instances.chunks().iter().filter_map(|chunk| RenderedChunk::of(chunk, translated)) {
             chunks.push((u32::try_from(len).unwrap_or(u32::MAX), chunk));
             len += chunk.instances.len();

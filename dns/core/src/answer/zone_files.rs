@@ -87,7 +87,9 @@ struct ZoneSearch<'s, 'a> {
 impl<'a> ZoneSearch<'_, 'a> {
     /// Adds the records for the question. Returns the target of the last alias if that is in no file.
     fn resolve(&mut self, qtype: u16) -> Option<Vec<u8>> {
-        let (mut owner, mut followed, mut flattened) = (RecordName::Qname, Vec::new(), None);
+        let mut owner = RecordName::Qname;
+        let mut followed = Vec::new();
+        let mut flattened = None;
         loop {
             let name = self.labels_of(owner);
             if followed.len() >= MAX_ALIASES || followed.contains(&name) {
@@ -116,7 +118,8 @@ impl<'a> ZoneSearch<'_, 'a> {
                 }
                 ZoneLookup::Redirected(redirection, depth) => {
                     let (kept, redirected) = name.split_at_checked(prefix_len(&labels, depth))?;
-                    let (redirected, suffix) = (self.stored(redirected), self.labels_of(target_of(redirection)));
+                    let redirected = self.stored(redirected);
+                    let suffix = self.labels_of(target_of(redirection));
                     self.out.answers.push(record(zone, redirected, redirection));
                     if kept.len() + suffix.len() >= NAME_MAX {
                         self.out.rcode = rcode::YXDOMAIN;

@@ -83,7 +83,8 @@ impl ZoneSigner {
         let first_active =
             |is_ksk: bool| keys.iter().filter(|key| key.signs_keys == is_ksk).map(|key| key.active).min();
         let now = now.max(first_active(true)?).max(first_active(false)?);
-        let (mut key_signing, mut zone_signing) = (Vec::new(), Vec::new());
+        let mut key_signing = Vec::new();
+        let mut zone_signing = Vec::new();
         let mut other_algorithm_keys: Vec<DnssecKey> = Vec::new();
         let is_past = |time: Option<u64>| time.is_some_and(|time| time <= now);
         let is_signing = |key: &SigningKey| key.published <= now && !is_past(key.removed);
@@ -195,7 +196,8 @@ fn signature(key: &DnssecKey, covered: &UnsignedRrset<'_>, validity: SignatureVa
 
 /// The number of labels of a name, without the `*` of a wildcard (RFC 4034 3.1.3).
 fn labels(name: &[u8]) -> u8 {
-    let (mut at, mut count) = (if name.starts_with(b"\x01*") { 2 } else { 0 }, 0);
+    let mut at = if name.starts_with(b"\x01*") { 2 } else { 0 };
+    let mut count = 0;
     while let Some(length) = name.get(at) {
         at += 1 + usize::from(*length);
         count += 1;

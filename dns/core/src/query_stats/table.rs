@@ -200,7 +200,9 @@ impl NameEntry {
         };
         let mut clients: Vec<ClientStats> = self.clients.iter().map(client_stats).collect();
         clients.sort_by_key(|client| (Reverse(client.queries), client.address));
-        let (name, last, last_outcome) = (display_name(name), time(self.last), self.last_outcome);
+        let name = display_name(name);
+        let last = time(self.last);
+        let last_outcome = self.last_outcome;
         NameStats { name, service: String::new(), queries, minutes, failed_minutes, last, last_outcome, clients }
     }
 }

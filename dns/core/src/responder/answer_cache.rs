@@ -101,7 +101,8 @@ impl AnswerCache {
             ReadScope::Rules(rules) => rules.id(),
             ReadScope::Permissive(_) | ReadScope::UnknownToken | ReadScope::NeedsSubscription(_) => return None,
         };
-        let (config, qtype) = (context.config.id(), request.qtype);
+        let config = context.config.id();
+        let qtype = request.qtype;
         let mut hasher = self.hasher.build_hasher();
         hasher.write(request.qname.text());
         hasher.write_u64((config + rules) << 32 | (limit.max_bytes() as u64) << 16 | u64::from(qtype));
@@ -162,7 +163,8 @@ impl CachedAnswer {
         write_buffers: &mut WriteBuffers,
     ) -> Option<Self> {
         let ShuffledInstances { entry, may_fail_open } = all.shuffled.filter(|_| !all.is_incomplete)?;
-        let (qname, service) = (str::from_utf8(request.qname.text()).ok()?, entry.name());
+        let qname = str::from_utf8(request.qname.text()).ok()?;
+        let service = entry.name();
         Some(Self {
             key,
             entry: Arc::downgrade(entry),

@@ -148,7 +148,8 @@ fn prerequisites(records: &[Record]) -> Result<Vec<Prerequisite>, UpdateRefusal>
     let mut parsed = Vec::new();
     let mut exact: BTreeMap<(Name, u16), Vec<RData>> = BTreeMap::new();
     for record in records {
-        let (name, rtype) = (record.name.clone(), record.record_type());
+        let name = record.name.clone();
+        let rtype = record.record_type();
         match record.dns_class {
             DNSClass::ANY | DNSClass::NONE if !matches!(record.data, RData::Update0(_)) || record.ttl != 0 => {
                 return Err(UpdateRefusal::new(rcode::FORMERR, format!("a prerequisite of {name} has data or a TTL")));

@@ -125,7 +125,9 @@ pub fn plan(
     config: &AnswerConfig,
     client: &UpdateOwner<'_>,
 ) -> Result<Vec<TxnOp>, UpdateRefusal> {
-    let (nodes, instances, texts) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let nodes = BTreeMap::new();
+    let instances = BTreeMap::new();
+    let texts = BTreeMap::new();
     let mut planner = UpdatePlanner { state, config, client, nodes, instances, texts };
     for record in &update.changes {
         let name = &record.name;
@@ -275,7 +277,8 @@ impl UpdatePlanner<'_> {
             (Some(texts), _) => texts.clone(),
             (None, None) => Vec::new(),
             (None, Some(check)) => {
-                let (mut buffer, mut ranges) = (Vec::new(), Vec::new());
+                let mut buffer = Vec::new();
+                let mut ranges = Vec::new();
                 decode_texts(check, &mut buffer, |start, end| ranges.push(start..end));
                 ranges.into_iter().filter_map(|range| buffer.get(range).map(<[u8]>::to_vec)).collect()
             }

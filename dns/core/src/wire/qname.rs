@@ -167,7 +167,8 @@ const fn escaped(byte: u8) -> bool {
 /// Each byte in lower case. The high byte is 1 if it is escaped.
 #[expect(clippy::indexing_slicing, reason = "the compiler evaluates it")]
 static BYTE_FORMS: [u16; 256] = {
-    let (mut forms, mut byte) = ([0x100; 256], 0_u8);
+    let mut forms = [0x100; 256];
+    let mut byte = 0_u8;
     while byte < u8::MAX {
         byte += 1;
         forms[byte as usize] = u16::from_le_bytes([byte.to_ascii_lowercase(), escaped(byte) as u8]);

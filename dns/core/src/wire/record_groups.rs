@@ -42,7 +42,9 @@ impl RecordGroups {
         let mut request = DnsRequest::default();
         request.qname.set(b"\x01.")?;
         let style = NameStyle { compress: true, share_targets: true };
-        let (mut bytes, mut bounds, mut message) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut bounds = Vec::new();
+        let mut message = Vec::new();
         for (answer, additional) in groups {
             let mut writer = MessageWriter::begin(&mut message, compression, &request, buffer, 0, style);
             writer.question(&request);
@@ -86,7 +88,8 @@ impl RecordGroups {
             return;
         }
         for group in groups() {
-            let (answer, additional) = (usize::from(group.answer), usize::from(group.additional));
+            let answer = usize::from(group.answer);
+            let additional = usize::from(group.additional);
             let additional_at = writer.len();
             let place = |offset: usize| match offset.checked_sub(additional) {
                 Some(within) => additional_at + within,
@@ -101,7 +104,8 @@ impl RecordGroups {
 
 /// Changes the compression pointers in the owners of `records`. Returns the number of records.
 fn move_pointers(records: &mut [u8], place: impl Fn(usize) -> usize) -> u16 {
-    let (mut at, mut count) = (0, 0);
+    let mut at = 0;
+    let mut count = 0;
     while let Some([first, second, ..]) = records.get_mut(at..) {
         let word = u16::from_be_bytes([*first, *second]);
         if word >= POINTER {

@@ -272,7 +272,8 @@ impl<'p> RecordHeader<'p> {
         let data = fixed + 10;
         let end = data + usize::from(read_u16(packet, fixed + 8)?);
         let ttl = u32::from(read_u16(packet, fixed + 4)?) << 16 | u32::from(read_u16(packet, fixed + 6)?);
-        let (rtype, class) = (read_u16(packet, fixed)?, read_u16(packet, fixed + 2)?);
+        let rtype = read_u16(packet, fixed)?;
+        let class = read_u16(packet, fixed + 2)?;
         Some(Self { rtype, class, ttl, data: packet.get(data..end)?, end })
     }
 }

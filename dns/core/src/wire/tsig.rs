@@ -43,7 +43,8 @@ pub struct TsigRecord {
 impl TsigRecord {
     /// Parses the record from `at` to `end`. `None` if it violates section 4.2.
     pub(super) fn read(packet: &[u8], at: usize, end: usize) -> Option<Self> {
-        let (mut key, mut algorithm) = (QName::default(), QName::default());
+        let mut key = QName::default();
+        let mut algorithm = QName::default();
         let fixed = key.read(packet, at)?;
         if read_u16(packet, fixed + 2)? != ANY || packet.get(fixed + 4..fixed + 8)? != [0; 4] {
             return None;

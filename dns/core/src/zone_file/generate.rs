@@ -59,7 +59,8 @@ pub(super) fn template(words: &[Word<'_>]) -> Vec<u8> {
 }
 
 fn without_escaped_quotes(text: &[u8]) -> Vec<u8> {
-    let (mut plain, mut rest) = (Vec::with_capacity(text.len()), text);
+    let mut plain = Vec::with_capacity(text.len());
+    let mut rest = text;
     loop {
         match rest {
             [b'\\', b'"', after @ ..] => {

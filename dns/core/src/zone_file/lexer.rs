@@ -61,7 +61,8 @@ impl<'t> ZoneLexer<'t> {
         words.clear();
         let mut start = None;
         // How many parentheses are open, and the line of the first.
-        let (mut depth, mut opened) = (0_usize, self.line);
+        let mut depth = 0_usize;
+        let mut opened = self.line;
         let mut word_end = usize::MAX;
         loop {
             let Some(&byte) = self.text.get(self.at) else {
@@ -106,7 +107,8 @@ impl<'t> ZoneLexer<'t> {
                 }
                 _ => {
                     let is_joined = word_end == self.at;
-                    let (line, is_quoted) = (self.line, byte == b'"');
+                    let line = self.line;
+                    let is_quoted = byte == b'"';
                     let text = if is_quoted { self.quoted()? } else { self.word() };
                     words.push(Word { text, is_quoted, is_joined, line });
                     word_end = self.at;

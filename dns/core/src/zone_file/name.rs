@@ -94,7 +94,8 @@ pub(super) fn unescape(after: &[u8]) -> Result<(u8, &[u8]), String> {
 
 /// The labels of `name` below `origin`, from left to right. `None` if the name is not at or below it.
 pub(crate) fn labels_below<'n>(name: &'n [u8], origin: &[u8]) -> Option<Vec<&'n [u8]>> {
-    let (mut labels, mut rest) = (Vec::new(), name);
+    let mut labels = Vec::new();
+    let mut rest = name;
     while rest.len() > origin.len() {
         let [len, after @ ..] = rest else { return None };
         let (label, next) = after.split_at_checked(usize::from(*len))?;

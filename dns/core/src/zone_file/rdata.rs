@@ -199,8 +199,12 @@ fn time(text: &[u8]) -> Option<u32> {
         return text.parse().ok();
     }
     let part = |from: usize, to: usize| text.get(from..to)?.parse::<i64>().ok();
-    let (year, month, day) = (part(0, 4)?, part(4, 6)?, part(6, 8)?);
-    let (hour, minute, second) = (part(8, 10)?, part(10, 12)?, part(12, 14)?);
+    let year = part(0, 4)?;
+    let month = part(4, 6)?;
+    let day = part(6, 8)?;
+    let hour = part(8, 10)?;
+    let minute = part(10, 12)?;
+    let second = part(12, 14)?;
     let is_valid = (1970..=9999).contains(&year)
         && (1..=12).contains(&month)
         && (1..=31).contains(&day)
@@ -223,7 +227,9 @@ fn base64(words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(), LineError>
 
 /// Base32 with the digits 0-9 and a-v, without padding (RFC 4648 section 7).
 fn base32(text: &[u8]) -> Option<Vec<u8>> {
-    let (mut bytes, mut buffer, mut bits) = (Vec::new(), 0_u32, 0);
+    let mut bytes = Vec::new();
+    let mut buffer = 0_u32;
+    let mut bits = 0;
     for byte in text {
         buffer = (buffer << 5 | char::from(*byte).to_digit(32)?) & 0xFFFF;
         bits += 5;

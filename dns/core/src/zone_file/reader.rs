@@ -103,7 +103,8 @@ impl Reader<'_> {
         scope.file = u16::try_from(self.files.len()).unwrap_or(u16::MAX);
         self.files.push(path.to_owned());
         self.open_files.push(path.to_owned());
-        let (mut lexer, mut words) = (ZoneLexer::new(text.as_bytes(), 1), Vec::new());
+        let mut lexer = ZoneLexer::new(text.as_bytes(), 1);
+        let mut words = Vec::new();
         loop {
             let entry = lexer.next_entry(&mut words).map_err(|error| self.problem(scope.file, error))?;
             let Some(start) = entry else { break };
@@ -302,7 +303,8 @@ struct RecordFields<'w, 't> {
 impl<'w, 't> RecordFields<'w, 't> {
     /// TTL and class may be left out and come in any order. `line` is that of the word before `words`.
     fn parse(words: &'w [Word<'t>], line: u32) -> Result<Self, LineError> {
-        let (mut ttl, mut rest) = (None, words);
+        let mut ttl = None;
+        let mut rest = words;
         loop {
             let Some((word, values)) = rest.split_first() else {
                 let text = "the record type is missing: a record is `NAME TTL IN TYPE DATA`, such as `www 3600 IN A 192.0.2.1`";

@@ -144,7 +144,8 @@ fn unfit(value: &str) -> String {
 
 /// Protocols, each after its length. A backslash escapes commas and itself (RFC 9460 appendix A.1).
 fn protocols(text: &[u8]) -> Result<Vec<u8>, String> {
-    let (mut protocols, mut is_escaped) = (vec![Vec::new()], false);
+    let mut protocols = vec![Vec::new()];
+    let mut is_escaped = false;
     for byte in text {
         match byte {
             b'\\' if !is_escaped => {

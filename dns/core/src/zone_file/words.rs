@@ -146,7 +146,8 @@ pub(super) fn unescape(text: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
 ///
 /// Values from 2^31 are 0 (RFC 2181 section 8).
 pub(super) fn duration(text: &[u8]) -> Option<u32> {
-    let (mut total, mut number) = (0_u64, None);
+    let mut total = 0_u64;
+    let mut number = None;
     for (at, byte) in text.iter().enumerate() {
         let unit = match byte.to_ascii_lowercase() {
             digit @ b'0'..=b'9' => {

@@ -128,7 +128,8 @@ impl Zone {
             names.then(left.rtype.cmp(&right.rtype))
         });
         let is_same_name = |left: &RecordEntry, right: &RecordEntry| left.key == right.key || key(left) == key(right);
-        let (mut kept, mut replaced) = (Vec::with_capacity(records.len()), Vec::new());
+        let mut kept = Vec::with_capacity(records.len());
+        let mut replaced = Vec::new();
         for name in records.chunk_by(is_same_name) {
             if let [only] = name {
                 kept.push(*only);

@@ -57,7 +57,8 @@ impl<K> TransferMessages<K> {
             None | Some((_, IxfrAnswer::WholeZone)) => vec![soa(newest), PendingRecords::Parts(None), soa(newest)],
             Some((_, IxfrAnswer::UpToDate)) => vec![soa(newest)],
             Some((old, IxfrAnswer::Diff(ZoneDiff { removed, added }))) => {
-                let (removed, added) = (PendingRecords::These(removed, 0), PendingRecords::These(added, 0));
+                let removed = PendingRecords::These(removed, 0);
+                let added = PendingRecords::These(added, 0);
                 vec![soa(newest), soa(old), removed, soa(newest), added, soa(newest)]
             }
         };
@@ -76,7 +77,8 @@ impl<K> TransferMessages<K> {
 
     /// Writes records until the message has `room` bytes. Returns their number.
     fn fill(&mut self, message: &mut Vec<u8>, room: usize) -> u16 {
-        let (mut compressor, mut count) = (OwnerCompressor::default(), 0_u16);
+        let mut compressor = OwnerCompressor::default();
+        let mut count = 0_u16;
         while let Some(records) = self.records.front_mut() {
             let (bytes, at) = match records {
                 PendingRecords::These(bytes, at) => (bytes, at),

@@ -130,7 +130,8 @@ impl SignedNames {
         add_type_bitmap(types.iter().copied(), &mut nsec);
         let record = RecordFields { rtype: rtype::NSEC, ttl: signer.negative_ttl(), data: &nsec }.encode(&name.owner);
         rrsets.push(CanonicalRrset { rtype: rtype::NSEC, ttl: signer.negative_ttl(), data: vec![nsec] });
-        let (mut fingerprints, mut records) = (Vec::with_capacity(rrsets.len()), vec![record]);
+        let mut fingerprints = Vec::with_capacity(rrsets.len());
+        let mut records = vec![record];
         for rrset in &rrsets {
             let fingerprint = (rrset.rtype, signer.fingerprint(&name.owner, rrset));
             if name.fingerprints.contains(&fingerprint) {
@@ -146,7 +147,8 @@ impl SignedNames {
 
 impl SignedName {
     fn new(owner: Vec<u8>) -> Self {
-        let (records, signatures) = (SortedRecords::default(), SortedRecords::default());
+        let records = SortedRecords::default();
+        let signatures = SortedRecords::default();
         Self { owner: owner.into(), records, fingerprints: Vec::new(), signatures }
     }
 

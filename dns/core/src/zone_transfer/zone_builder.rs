@@ -126,7 +126,8 @@ impl ZoneBuilder {
                 self.replace(ZonePart::Keys, keys.into());
                 let all: Vec<&[u8]> = self.parts.values().map(|part| part.records.bytes()).collect();
                 let changes = ZoneDiff { added: all.concat().into(), ..ZoneDiff::default() };
-                let (names, unsigned_diff) = (SignedNames::default(), RecordDiff::default());
+                let names = SignedNames::default();
+                let unsigned_diff = RecordDiff::default();
                 (Box::new(SignedCopy { names, signer, unsigned_diff }), changes)
             }
         };

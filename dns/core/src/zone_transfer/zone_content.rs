@@ -141,7 +141,8 @@ impl<'v> ZoneContent<'v> {
     /// The records of a part; none if it is not in this zone.
     pub(super) fn records_of(&mut self, part: &ZonePart) -> PartRecords {
         // The fixed seed makes every server choose the same instances.
-        let (mut picker, mut found) = (InstancePicker::new(0), FoundRecords::default());
+        let mut picker = InstancePicker::new(0);
+        let mut found = FoundRecords::default();
         match part {
             ZonePart::Apex => self.add_apex(&mut picker, &mut found),
             ZonePart::Service(name) => {
@@ -388,7 +389,8 @@ fn limit_rrsets(encoded: &mut Vec<EncodedRecord>, max: usize) {
         hasher.finish()
     };
     encoded.sort_by_cached_key(|record| (record.rtype, hash(record)));
-    let (mut rtype, mut count) = (0, 0);
+    let mut rtype = 0;
+    let mut count = 0;
     encoded.retain(|record| {
         count = if std::mem::replace(&mut rtype, record.rtype) == record.rtype { count + 1 } else { 1 };
         count <= max

@@ -82,14 +82,16 @@ impl ZoneVersion {
         if let Some(before) = continued {
             steps.push(Arc::new(VersionStep { from: before.serial, to: serial, at: now, diff: change }));
         }
-        let (mut kept_bytes, max) = (0, builder.bytes.max(HISTORY_MIN));
+        let mut kept_bytes = 0;
+        let max = builder.bytes.max(HISTORY_MIN);
         let is_kept = |step: &&Arc<VersionStep>| {
             kept_bytes += step.diff.bytes();
             kept_bytes <= max && now.saturating_duration_since(step.at) <= HISTORY
         };
         let kept = steps.iter().rev().take_while(is_kept).count();
         steps.drain(..steps.len() - kept);
-        let (parts, is_signed) = (builder.parts.clone(), builder.is_signed());
+        let parts = builder.parts.clone();
+        let is_signed = builder.is_signed();
         Some(Self { serial, soa, parts, bytes: builder.bytes, is_signed, steps })
     }
 

@@ -68,7 +68,8 @@ impl<'f> UdpSession<'f> {
     ) -> Self {
         let addresses = Some([endpoints.client, endpoints.local]);
         let header = forward.proxy_protocol().map(|version| version.header(ClientTransport::Datagram, addresses));
-        let (header, refused) = (header.unwrap_or_default(), VecDeque::new());
+        let header = header.unwrap_or_default();
+        let refused = VecDeque::new();
         Self { forward, connection, listener, endpoints, queue, header, unanswered: None, refused }
     }
 
@@ -114,7 +115,8 @@ impl<'f> UdpSession<'f> {
         while let Some(datagram) = self.refused.pop_front() {
             self.send(&socket, datagram).await?;
         }
-        let (mut last_active, mut has_reply) = (Instant::now(), false);
+        let mut last_active = Instant::now();
+        let mut has_reply = false;
         let mut idle_check = pin!(sleep_until(self.idle_at(last_active)));
         loop {
             tokio::select! {

@@ -70,8 +70,11 @@ pub(crate) fn relay(
     counter: &TrafficCounter,
     keepalive: &KeepaliveTrigger,
 ) -> impl Future<Output = io::Result<()>> {
-    let (mut to_instance, mut to_client) = (Direction::starting_with(header), Direction::default());
-    let (mut is_armed, mut has_keepalive, mut is_client_first) = (false, false, false);
+    let mut to_instance = Direction::starting_with(header);
+    let mut to_client = Direction::default();
+    let mut is_armed = false;
+    let mut has_keepalive = false;
+    let mut is_client_first = false;
     poll_fn(move |cx| {
         if !std::mem::replace(&mut is_armed, true) {
             keepalive.arm(cx.waker());

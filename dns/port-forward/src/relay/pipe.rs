@@ -32,7 +32,8 @@ struct PipeSlot;
 
 impl PipeSlot {
     fn take() -> Option<Self> {
-        let (open, slot) = (OPEN.fetch_add(1, Ordering::Relaxed), Self);
+        let open = OPEN.fetch_add(1, Ordering::Relaxed);
+        let slot = Self;
         (open < OPEN_MAX.load(Ordering::Relaxed)).then_some(slot)
     }
 }

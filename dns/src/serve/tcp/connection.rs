@@ -266,7 +266,8 @@ impl<S: MessageStream> StreamConnection<S> {
         reply_buffers: &mut ReplyBuffers,
     ) -> io::Result<&'b [u8]> {
         let ReplyBuffers { responder, reply, batch } = reply_buffers;
-        let (state, client) = (&self.state, &self.client);
+        let state = &self.state;
+        let client = &self.client;
         let snapshot = state.snapshot();
         let context = snapshot.context_for(client);
         snapshot.announce_to(responder);

@@ -82,7 +82,9 @@ pub(super) async fn serve(
             accepted = connection.accept() => {
                 let Some(accepted) = accepted else { return Ok(()) };
                 let (request, respond) = accepted.map_err(io::Error::other)?;
-                let (state, client, buffered) = (state.clone(), client.clone(), permit.buffered.another());
+                let state = state.clone();
+                let client = client.clone();
+                let buffered = permit.buffered.another();
                 requests.spawn(async move {
                     if let Err(error) = exchange(&state, &client, request, respond, buffered).await {
                         tracing::debug!(%error, "DNS request over HTTPS failed");

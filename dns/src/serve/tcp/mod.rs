@@ -161,7 +161,8 @@ impl TcpAcceptor {
         // Responses are already written together, so delaying them gains nothing. If this fails, the connection is only
         // slower.
         TCP_NODELAY.best_effort(stream.set_nodelay(true));
-        let (state, protocol) = (self.state.clone(), self.protocol.clone());
+        let state = self.state.clone();
+        let protocol = self.protocol.clone();
         let client = move |transport| DnsClient { address: Some(address.ip()), ..DnsClient::by(transport) };
         self.tasks.spawn(async move {
             let result = match protocol {

@@ -83,15 +83,19 @@ struct QueryHandler {
 #[async_trait::async_trait]
 impl RequestHandler for QueryHandler {
     async fn handle_request<R: ResponseHandler, T: Time>(&self, request: &Request, _: R) -> ResponseInfo {
-        let (packet, peer) = (request.as_slice(), request.src());
+        let packet = request.as_slice();
+        let peer = request.src();
         let client = DnsClient { address: Some(peer.ip()), ..DnsClient::by(DnsTransport::Udp) };
         match single_request::answer_at_once(ClientQuery { state: &self.state, packet, client: &client }) {
             Ok(reply) => send(&self.socket, &reply, peer),
             Err(PendingLookup { lookup, permit }) => {
-                let (state, socket, packet) = (self.state.clone(), self.socket.clone(), packet.to_vec());
+                let state = self.state.clone();
+                let socket = self.socket.clone();
+                let packet = packet.to_vec();
                 self.runtime.spawn(async move {
                     // The socket is dropped first: whoever holds all permits knows that all sockets are free.
-                    let (_permit, socket) = (permit, socket);
+                    let _permit = permit;
+                    let socket = socket;
                     let reply =
                         async_lookup::run(ClientQuery { state: &state, packet: &packet, client: &client }, lookup);
                     send(&socket, &state.ending.run_until_cancelled(reply).await.unwrap_or_default(), peer);

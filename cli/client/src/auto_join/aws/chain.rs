@@ -33,7 +33,9 @@ pub(super) struct CredentialChain {
 impl CredentialChain {
     /// The chain of the selected profile.
     pub(super) fn of_profile(profiles: &AwsProfiles) -> Result<Self, String> {
-        let (mut name, mut visited, mut roles) = (profiles.selected(), Vec::new(), Vec::new());
+        let mut name = profiles.selected();
+        let mut visited = Vec::new();
+        let mut roles = Vec::new();
         loop {
             let failed = |problem: &str| format!("profile {name:?} {problem}");
             let profile =

@@ -52,7 +52,9 @@ impl CredentialFinder {
 
 /// The key of the entry or of the environment. The environment completes the entry only if it has no other key.
 fn given_key(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Option<AccessKey>, String> {
-    let (id, secret, token) = (args.take("access_key_id"), args.take("secret_access_key"), args.take("session_token"));
+    let id = args.take("access_key_id");
+    let secret = args.take("secret_access_key");
+    let token = args.take("session_token");
     let is_in_entry = id.is_some() || secret.is_some();
     let id_variable = environment("AWS_ACCESS_KEY_ID").or_else(|| environment("AWS_ACCESS_KEY"));
     let secret_variable = environment("AWS_SECRET_ACCESS_KEY").or_else(|| environment("AWS_SECRET_KEY"));

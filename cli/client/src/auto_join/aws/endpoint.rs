@@ -113,7 +113,8 @@ impl ServiceEndpoint {
         body: &str,
     ) -> Result<String, String> {
         let Self { api, service, region } = self;
-        let (host, path) = (&api.host(), &format!("{}/", api.prefix()));
+        let host = &api.host();
+        let path = &format!("{}/", api.prefix());
         let request = SignedRequest { method: &method, host, path, query, headers, body, region, service };
         let signed = request.headers(key, Timestamp::now());
         let headers: Vec<_> = signed.iter().map(|(name, value)| (*name, value.as_str())).collect();

@@ -87,7 +87,8 @@ impl MetadataServers {
 
     pub(super) async fn instance_key(&self) -> Result<AccessKey, String> {
         let key = async {
-            let (session, roles) = (self.session().await?, "iam/security-credentials/");
+            let session = self.session().await?;
+            let roles = "iam/security-credentials/";
             let names = session.get(roles).await?;
             parse(&session.get(&format!("{roles}{}", names.lines().next().unwrap_or_default())).await?)
         };

@@ -33,7 +33,8 @@ impl ProfileFiles {
     }
 
     pub(super) async fn read(&self) -> Result<AwsProfiles, String> {
-        let (config, credentials) = (read(self.config.as_ref()).await?, read(self.credentials.as_ref()).await?);
+        let config = read(self.config.as_ref()).await?;
+        let credentials = read(self.credentials.as_ref()).await?;
         Ok(AwsProfiles::parse(&config, &credentials, self.selected.clone()))
     }
 }

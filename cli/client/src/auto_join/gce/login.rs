@@ -147,7 +147,8 @@ impl ExternalAccount {
         ];
         let token = CloudApi::at(&self.token_url)?.request_token(&fields).await?;
         let Some(url) = impersonation else { return Ok(token) };
-        let (bearer, request) = (format!("Bearer {token}"), json!({"scope": [SCOPE]}).to_string());
+        let bearer = format!("Bearer {token}");
+        let request = json!({"scope": [SCOPE]}).to_string();
         let headers = [("authorization", bearer.as_str()), ("content-type", "application/json")];
         let response = CloudApi::at(url)?.send(Method::POST, "", &headers, &request).await?;
         parse(&response).map(|token: ImpersonatedToken| token.access_token)

@@ -31,7 +31,9 @@ pub(super) enum ClusterAccess {
 
 impl ClusterAccess {
     pub(super) fn new(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Self, String> {
-        let (url, token_file, ca_file) = (args.take("url"), args.take("token_file"), args.take("ca_file"));
+        let url = args.take("url");
+        let token_file = args.take("token_file");
+        let ca_file = args.take("ca_file");
         let files = match (args.take("kubeconfig"), url.is_some() || token_file.is_some() || ca_file.is_some()) {
             (Some(_), true) => return Err("kubeconfig cannot be combined with url, token_file or ca_file".to_owned()),
             (Some(file), false) => vec![file.into()],

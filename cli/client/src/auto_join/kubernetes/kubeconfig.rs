@@ -115,7 +115,8 @@ impl<'a> ConfigSection<'a> {
             Some(file) => read_text(self.folder.join(file)).await?,
             None => self.text("token").unwrap_or_default().to_owned(),
         };
-        let (certificate, key) = (self.pem("client-certificate").await?, self.pem("client-key").await?);
+        let certificate = self.pem("client-certificate").await?;
+        let key = self.pem("client-key").await?;
         if !self.is_set("exec") || !token.is_empty() || !certificate.is_empty() {
             return Ok(UserCredentials { token, certificate, key });
         }
@@ -150,7 +151,8 @@ impl<'a> ConfigSection<'a> {
 fn credentials_in(output: &str) -> Result<UserCredentials, String> {
     let output: Value = serde_json::from_str(output).unwrap_or_default();
     let text = |name| output.pointer(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let (token, certificate) = (text("/status/token"), text("/status/clientCertificateData"));
+    let token = text("/status/token");
+    let certificate = text("/status/clientCertificateData");
     if token.is_empty() && certificate.is_empty() {
         return Err("it printed no ExecCredential in JSON with a token or a certificate".to_owned());
     }

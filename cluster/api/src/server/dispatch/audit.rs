@@ -96,7 +96,8 @@ impl AuditedRequest {
 /// Adds the caller and the objects to a reply for the agent that forwarded the request.
 pub(super) fn add_report(caller: &CallerSlot, mut outcome: Result<Reply, ApiError>) -> Result<Reply, ApiError> {
     // Another agent may have answered in place of this one.
-    let (remote, access) = (take_report(&mut outcome), caller.get());
+    let remote = take_report(&mut outcome);
+    let access = caller.get();
     let caller = remote.caller.or_else(|| access?.caller());
     let objects: Vec<_> = access.map(|access| access.objects()).into_iter().flatten().chain(remote.objects).collect();
     if caller.is_none() && objects.is_empty() {

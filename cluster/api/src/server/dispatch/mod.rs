@@ -90,7 +90,8 @@ pub(crate) async fn answer_client(
     let outlasts_client = outlasts_client && !usher_platform::simulation::Bug::ChangesEndWithClients.is_reintroduced();
     let outcome = if outlasts_client {
         // A change may take effect although its client is gone, so it runs to its end and is recorded then.
-        let (api, options) = (api.clone(), options.clone());
+        let api = api.clone();
+        let options = options.clone();
         let change = async move { process_and_record(&api, &options, peer, &api.stopping, request, audited).await };
         tasks::spawn(change).await.unwrap_or_else(|error| Err(ApiError::internal(error.to_string())))
     } else {
@@ -355,14 +356,17 @@ async fn forward_or_run(
 
 async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
     if api.agent.is_server() && is_limited(route) {
-        let (reads, leader_only) = (route.method == "GET", matches!(route.answered_by, AnsweredBy::Leader));
+        let reads = route.method == "GET";
+        let leader_only = matches!(route.answered_by, AnsweredBy::Leader);
         api.request_limiter.take(&cx.options.rate_limits, client_name(&cx), reads, leader_only, Instant::now())?;
     } else if route.method != "GET" && is_limited(route) {
         // The server that gets the write counts it.
         let client = client_name(&cx).to_string();
         cx.datacenter = cx.datacenter.map(|datacenter| datacenter.for_client(&client));
     }
-    let (filtered, authorizer, access) = (cx.filtered_by_acls.clone(), cx.authorizer.clone(), cx.access.clone());
+    let filtered = cx.filtered_by_acls.clone();
+    let authorizer = cx.authorizer.clone();
+    let access = cx.access.clone();
     let response = match route.handler {
         RouteHandler::Agent(handler) => handler(AgentContext { cx, api: Arc::clone(api), internal_get }),
         RouteHandler::Datacenter(handler) => handler(cx),

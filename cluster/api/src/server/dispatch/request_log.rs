@@ -32,7 +32,9 @@ impl RequestLog {
         let failure = outcome.as_ref().err();
         let is_refused = failure.is_some() || outcome.as_ref().is_ok_and(|reply| !reply.status.is_success());
         let redacted = || redact(&self.url, is_refused.then(|| failure.map_or("", |failure| &failure.message)));
-        let (method, url, error) = (&self.method, || redacted().0, || redacted().1);
+        let method = &self.method;
+        let url = || redacted().0;
+        let error = || redacted().1;
         match failure {
             Some(failure) if failure.status.is_server_error() => {
                 tracing::error!(method = %method, url = url(), from = %self.peer, error = error(), "Request error");
@@ -59,7 +61,8 @@ pub(super) fn redact(url: &str, error: Option<&str>) -> (String, String) {
     let below_acl = url.split('?').next().and_then(|path| path.split_once("/v1/acl/")).filter(|_| error.is_some());
     let id = below_acl.and_then(|(_, rest)| {
         let mut segments = rest.split('/').filter(|segment| !segment.is_empty());
-        let (kind, id) = (segments.next()?, segments.next()?);
+        let kind = segments.next()?;
+        let id = segments.next()?;
         (matches!(kind, "token" | "explain") && id != "self" || Uuid::try_parse(id).is_ok()).then_some(id)
     });
     let hide = |text: &str| match id {

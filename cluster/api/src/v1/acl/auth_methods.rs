@@ -82,7 +82,8 @@ pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
     }
     let ttl = duration::from_nanos(ttl);
     if ttl > MAX_TOKEN_TTL {
-        let (ttl, limit) = (duration::format(ttl), duration::format(MAX_TOKEN_TTL));
+        let ttl = duration::format(ttl);
+        let limit = duration::format(MAX_TOKEN_TTL);
         return Err(ApiError::internal(format!("MaxTokenTTL {ttl} cannot be more than {limit}")));
     }
     method.max_ttl = milliseconds(ttl);
@@ -123,7 +124,8 @@ fn decode_method(bytes: &[u8]) -> Result<(AuthMethod, String, i64), BodyError> {
         config: Value::Object(fields.map("Config")?).to_string(),
         ..AuthMethod::default()
     };
-    let (locality, ttl) = (fields.string("TokenLocality")?, fields.duration("MaxTokenTTL")?);
+    let locality = fields.string("TokenLocality")?;
+    let ttl = fields.duration("MaxTokenTTL")?;
     fields.ignore(&["CreateIndex", "ModifyIndex"]);
     fields.finish()?;
     Ok((method, locality, ttl))
@@ -196,7 +198,8 @@ pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
 /// Returns the ID, the `BindType` and the rule that a body has.
 fn decode_binding(bytes: &[u8]) -> Result<(String, String, BindingRule), BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "BindingRule")?;
-    let (id, kind) = (fields.string("ID")?, fields.string("BindType")?);
+    let id = fields.string("ID")?;
+    let kind = fields.string("BindType")?;
     let mut variables = fields.object("BindVars")?.unwrap_or_default();
     let rule = BindingRule {
         description: fields.string("Description")?,

@@ -67,7 +67,8 @@ impl AclLinks {
             let mut variables = entry.object("TemplateVariables")?.unwrap_or_default();
             let name = variables.string("Name")?;
             variables.finish()?;
-            let (template, datacenters) = (entry.string("TemplateName")?, entry.strings("Datacenters")?);
+            let template = entry.string("TemplateName")?;
+            let datacenters = entry.strings("Datacenters")?;
             entry.ignore(&["TemplateID"]);
             entry.finish()?;
             links.templates.push(AclTemplatedPolicy { template, name, datacenters });

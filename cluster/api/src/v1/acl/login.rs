@@ -147,8 +147,9 @@ pub(crate) async fn logout(cx: RequestContext) -> Result<Reply, ApiError> {
 /// Returns the auth method, the JSON web token, and the metadata of the login.
 fn decode(bytes: &[u8]) -> Result<(String, String, BTreeMap<String, String>), BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "LoginRequest")?;
-    let (method, bearer, meta) =
-        (fields.string("AuthMethod")?, fields.string("BearerToken")?, fields.string_map("Meta")?);
+    let method = fields.string("AuthMethod")?;
+    let bearer = fields.string("BearerToken")?;
+    let meta = fields.string_map("Meta")?;
     fields.ignore(&["Datacenter"]);
     fields.finish()?;
     Ok((method, bearer, meta))

@@ -35,7 +35,8 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let given = |name| Some(cx.params.value(name)).filter(|value| !value.is_empty());
     let policy = given("policy").map(parse_id).transpose()?;
     let role = given("role").map(parse_id).transpose()?;
-    let (method, service) = (given("authmethod"), given("servicename"));
+    let method = given("authmethod");
+    let service = given("servicename");
     let with_secret = may_see_secrets(&cx);
     let is_wanted = |token: &AclToken| {
         policy.is_none_or(|policy| token.policies.contains(&policy))
@@ -85,7 +86,8 @@ struct TokenBody {
 
 fn decode(bytes: &[u8]) -> Result<TokenBody, BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "Token")?;
-    let (accessor, secret) = (fields.string("AccessorID")?, fields.string("SecretID")?);
+    let accessor = fields.string("AccessorID")?;
+    let secret = fields.string("SecretID")?;
     let description = fields.take("Description");
     let description = match description {
         None => None,

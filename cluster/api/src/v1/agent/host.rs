@@ -43,7 +43,8 @@ fn collect(disk_path: &Path) -> Value {
     };
     let [meminfo, cpuinfo, stat, uptime] =
         ["meminfo", "cpuinfo", "stat", "uptime"].map(|name| read(kernel_report(name), &format!("/proc/{name}")));
-    let (memory, cpu) = (memory(&meminfo), cpus(&cpuinfo));
+    let memory = memory(&meminfo);
+    let cpu = cpus(&cpuinfo);
     let release = read(kernel_report("").map(|_| OS_RELEASE.into()), OS_RELEASE);
     let host = host_info(&release, &stat, &uptime);
     let disk = disk(disk_path).unwrap_or_else(|error| {

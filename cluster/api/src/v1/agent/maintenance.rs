@@ -37,7 +37,8 @@ fn enable(cx: &AgentContext) -> Result<bool, ApiError> {
 }
 
 async fn set(cx: &AgentContext, service_id: Option<&str>, enable: bool) -> Result<Reply, ApiError> {
-    let (reason, token) = (cx.params.value("reason"), cx.registration_token());
+    let reason = cx.params.value("reason");
+    let token = cx.registration_token();
     let set = cx.api.agent.local().set_maintenance(service_id, enable, reason, &token).await;
     set.map_err(|error| match error {
         // Deregistered since the lookup above.

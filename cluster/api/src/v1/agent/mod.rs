@@ -67,7 +67,8 @@ pub(crate) async fn join(cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// `PUT /v1/agent/force-leave/:node`. `?prune` removes the member at once.
 pub(crate) async fn force_leave(cx: AgentContext) -> Result<Reply, ApiError> {
-    let (prune, wan_alone) = (cx.params.has("prune"), cx.params.has("wan"));
+    let prune = cx.params.has("prune");
+    let wan_alone = cx.params.has("wan");
     if !cx.api.agent.is_server() && cx.api.agent.has_access_control() {
         confirm_by_server(&cx, prune).await?;
     }

@@ -132,7 +132,8 @@ fn table(threads: &BTreeMap<u32, Thread>) -> String {
     sorted.sort_by_key(|(_, thread)| std::cmp::Reverse(thread.own + thread.kernel));
     let mut text = "   thread  state  own ms  kernel ms  name\n".to_owned();
     for (id, thread) in sorted {
-        let (own, kernel) = (thread.own * 10, thread.kernel * 10);
+        let own = thread.own * 10;
+        let kernel = thread.kernel * 10;
         // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{id:>9}  {:<5}  {own:>6}  {kernel:>9}  {}", thread.state, thread.name);
     }

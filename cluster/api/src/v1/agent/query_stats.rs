@@ -96,7 +96,8 @@ async fn top_names_in(cx: &AgentContext, scope: QueryScope<'_>, limit: usize) ->
             fetch::<BTreeMap<String, Vec<String>>>(cx, "/v1/catalog/services?stale"),
             fetch::<Vec<CatalogNode>>(cx, "/v1/catalog/nodes?stale"),
         );
-        let (services, nodes) = (services.unwrap_or_default(), nodes.unwrap_or_default());
+        let services = services.unwrap_or_default();
+        let nodes = nodes.unwrap_or_default();
         for entry in &mut top.missing {
             let nodes = nodes.iter().map(|node| node.node.as_str());
             entry.nearest = suggest_name(&entry.name, services.keys().map(String::as_str), nodes);

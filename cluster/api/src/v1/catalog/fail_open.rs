@@ -24,7 +24,8 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let datacenter = cx.datacenter()?;
     let consistency = if cx.params.has("stale") { Consistency::Stale } else { Consistency::Consistent };
     query::ensure_consistency(datacenter, consistency).await?;
-    let (state, now) = (datacenter.catalog().state(), unix_seconds());
+    let state = datacenter.catalog().state();
+    let now = unix_seconds();
     let is_readable =
         |name: &str| cx.may_read_item(&ItemPermission::service(FailOpenRule::prefix_of(name).unwrap_or(name)));
     let view = |rule: &FailOpenRule| FailOpenView {
@@ -63,7 +64,8 @@ pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
     if let Some(reason) = rule.validation_error() {
         return Err(invalid(reason));
     }
-    let (datacenter, name) = (cx.datacenter()?, rule.pattern.to_ascii_lowercase());
+    let datacenter = cx.datacenter()?;
+    let name = rule.pattern.to_ascii_lowercase();
     datacenter.write(Command::FailOpen(FailOpenChange::Set(rule))).await?.outcome?;
     let is_unknown =
         FailOpenRule::prefix_of(&name).is_none() && datacenter.catalog().load().service_entry(&name).is_none();

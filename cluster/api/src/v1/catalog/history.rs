@@ -11,7 +11,8 @@ use crate::handler::{
 };
 
 pub(crate) fn change_view(change: InstanceTransition) -> ChangeView {
-    let (time, answered) = (format_time(change.at), change.is_answered());
+    let time = format_time(change.at);
+    let answered = change.is_answered();
     let InstanceTransition { node, id: service_id, address, port, before, after, cause: why, .. } = change;
     ChangeView { time, node, service_id, address, port, before, after, answered, why }
 }

@@ -68,7 +68,8 @@ pub(crate) fn absolute_name(name: &str) -> String {
 
 /// The reports that the caller may read: of all nodes, or of `only_node` unless that is empty.
 fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QuerySummary<'a>, ApiError> {
-    let (datacenter, now) = (cx.datacenter()?, clock::now());
+    let datacenter = cx.datacenter()?;
+    let now = clock::now();
     let off = "This server does not record queries (dns_config.history is false)";
     let mut reports =
         datacenter.query_reports().ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, off))?.reports_at(now);

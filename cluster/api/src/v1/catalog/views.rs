@@ -185,7 +185,8 @@ pub(crate) struct ServiceNodeView<'a> {
 
 impl<'a> From<&'a ServiceInstance> for ServiceNodeView<'a> {
     fn from(instance: &'a ServiceInstance) -> Self {
-        let (node, service) = (&*instance.node, &*instance.service);
+        let node = &*instance.node;
+        let service = &*instance.service;
         Self {
             id: &node.id,
             node: &node.name,

@@ -32,7 +32,8 @@ use crate::handler::{
 
 /// `DELETE /v1/operator/raft/peer?address=…` or `?id=…`: removes a server that can no longer leave by itself.
 pub(crate) async fn remove_peer(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (id, address) = (cx.params.value("id"), cx.params.value("address"));
+    let id = cx.params.value("id");
+    let address = cx.params.value("address");
     let peer = match (cx.params.has("id"), cx.params.has("address")) {
         (true, true) => return Err(ApiError::bad_request("Must specify only one of ?id or ?address")),
         (true, false) => PeerName::Id(id),

@@ -89,7 +89,8 @@ pub(crate) async fn revoke(cx: AgentContext) -> Result<Reply, ApiError> {
 /// `PUT /v1/operator/secrets`, for the command of 98b75a7: it replaces the gossip key itself, and repeats `?finish` until
 /// nobody is waited for.
 pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError> {
-    let (agent, is_finish) = (&cx.api.agent, cx.params.has("finish"));
+    let agent = &cx.api.agent;
+    let is_finish = cx.params.has("finish");
     if is_finish && agent.rotation_status().phase.is_empty() {
         return Err(ApiError::bad_request("no renewal is under way on this server"));
     }

@@ -145,7 +145,8 @@ impl<'a> ExpectedSettings<'a> {
             found.push(SecurityDifference { subject: subject.to_owned(), problem, advice: advice.to_owned() });
         };
         if settings.access_control != self.access_control {
-            let (own, others) = (&settings.access_control, self.access_control);
+            let own = &settings.access_control;
+            let others = self.access_control;
             add(
                 "access control",
                 format!("{own}, in the cluster {others}"),
@@ -154,7 +155,8 @@ impl<'a> ExpectedSettings<'a> {
         }
         let is_needed = |name: &&String| member.is_server || *name != SERVERS_SETTING;
         let switches = |all: &BTreeSet<String>| all.iter().filter(is_needed).cloned().collect::<Vec<_>>();
-        let (own, others) = (switches(&settings.tls), switches(self.tls));
+        let own = switches(&settings.tls);
+        let others = switches(self.tls);
         if own != others {
             let name = |switches: &[String]| if switches.is_empty() { "off".to_owned() } else { switches.join(", ") };
             add(
@@ -186,7 +188,8 @@ impl<'a> ExpectedSettings<'a> {
             };
             add("gossip", problem.to_owned(), "run usher keyring -use with the cluster's key, or set encrypt there");
         } else if settings.gossip_keys != self.gossip_keys {
-            let (own, others) = (settings.gossip_keys, self.gossip_keys);
+            let own = settings.gossip_keys;
+            let others = self.gossip_keys;
             add(
                 "gossip",
                 format!("it has {own} keys, the cluster {others}"),

@@ -24,7 +24,8 @@ pub(crate) async fn ready(cx: AgentContext) -> Result<Reply, ApiError> {
 
 fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     let view = |ready, reason: &str| ReadinessView { ready, current: reason.is_empty(), reason: reason.to_owned() };
-    let (state, doubt) = (agent.catalog().state(), agent.catalog().doubt().unwrap_or_default());
+    let state = agent.catalog().state();
+    let doubt = agent.catalog().doubt().unwrap_or_default();
     let has_leader = agent.leadership().is_known;
     if !agent.is_server() && state.subscription_index(&SubscriptionKey::Services).is_none() {
         return view(false, "this agent has no catalog yet: it has not reached a server that has one");

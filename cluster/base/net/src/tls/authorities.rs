@@ -79,7 +79,8 @@ impl CertificateAuthorities {
             let files = pem::list_files(folder).map_err(|error| unreadable(folder_setting, folder, &error))?;
             paths.extend(files.into_iter().map(|path| (folder_setting, path)));
         }
-        let (mut roots, mut all) = (RootCertStore::empty(), Vec::new());
+        let mut roots = RootCertStore::empty();
+        let mut all = Vec::new();
         for (setting, path) in &paths {
             let is_named = Some(path) == self.file.as_ref();
             // A folder may have other files, too.

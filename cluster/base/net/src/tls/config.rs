@@ -76,7 +76,8 @@ impl TlsConfig {
             CertificateSigner::read(key, &authorities.certificates).map(Arc::new).map_err(signing_error)
         });
         let TrustedRoots { roots, certificates } = authorities;
-        let (signer, roots) = (signer.transpose()?, Arc::new(roots));
+        let signer = signer.transpose()?;
+        let roots = Arc::new(roots);
         let client = match options.verify_outgoing {
             true => Some(Arc::new(between_agents(options, identity.clone(), roots.clone())?)),
             false => None,

@@ -57,7 +57,8 @@ pub fn create_authority(days: u32, permitted: &[&str]) -> Result<IssuedCertifica
 /// that trust only that one accept it.
 pub fn create_successor(former: &str, former_key: &str) -> Result<(IssuedCertificate, String), IssueError> {
     let former = issuer_in_pem(former, former_key)?;
-    let (params, key) = (authority_params(DEFAULT_DAYS, &[])?, KeyPair::generate()?);
+    let params = authority_params(DEFAULT_DAYS, &[])?;
+    let key = KeyPair::generate()?;
     let successor = IssuedCertificate { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() };
     Ok((successor, params.signed_by(&key, &former)?.pem()))
 }
@@ -134,7 +135,8 @@ fn valid_for(days: u32) -> Result<CertificateParams, IssueError> {
     if !(1..=MAX_DAYS).contains(&days) {
         return Err(IssueError::Validity(days));
     }
-    let (mut params, now) = (CertificateParams::default(), SystemTime::now());
+    let mut params = CertificateParams::default();
+    let now = SystemTime::now();
     (params.not_before, params.not_after) = (now.into(), (now + DAY * days).into());
     Ok(params)
 }

@@ -142,7 +142,8 @@ impl RpcLink {
         let state = LinkState { ended: None, waiting: HashMap::new(), last_heard: now, last_used: now };
         let shared = Arc::new(LinkInner { next_id: AtomicU64::new(1), state: Mutex::new(state) });
         let (frames, outgoing) = mpsc::unbounded_channel();
-        let (of_task, transport) = (shared.clone(), transport.clone());
+        let of_task = shared.clone();
+        let transport = transport.clone();
         tasks::spawn(async move {
             let dialled = handshake::dial(&transport, address, handshake, link_config.dial).await;
             let ended = match dialled {

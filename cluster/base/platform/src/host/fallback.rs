@@ -32,7 +32,8 @@ pub fn process_usage() -> ProcessUsage {
 #[cfg(target_os = "macos")]
 fn memory_and_start() -> Option<ProcessUsage> {
     let mut info = std::mem::MaybeUninit::<libc::proc_taskallinfo>::zeroed();
-    let (process, size) = (std::process::id() as libc::c_int, size_of_val(&info) as libc::c_int);
+    let process = std::process::id() as libc::c_int;
+    let size = size_of_val(&info) as libc::c_int;
     // SAFETY: the call writes at most `size` bytes to `info`, for which all bytes are valid.
     let (written, info) = unsafe {
         (libc::proc_pidinfo(process, libc::PROC_PIDTASKALLINFO, 0, info.as_mut_ptr().cast(), size), info.assume_init())

@@ -71,7 +71,8 @@ pub fn group_id(_name: &str) -> Option<u32> {
 
 pub fn process_usage() -> ProcessUsage {
     let [mut started, mut ended, mut kernel, mut user] = [FILETIME::default(); 4];
-    let (mut memory, mut handles) = (PROCESS_MEMORY_COUNTERS::default(), 0);
+    let mut memory = PROCESS_MEMORY_COUNTERS::default();
+    let mut handles = 0;
     // SAFETY: each call writes to the variables that it is given, and the handle of this process is always valid.
     let (has_times, has_memory, has_handles) = unsafe {
         let process = GetCurrentProcess();

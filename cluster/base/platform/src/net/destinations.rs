@@ -44,7 +44,8 @@ impl ReplyingSocket {
     }
 
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, SocketAddr)> {
-        let (mut parts, mut control) = ([IoSliceMut::new(buffer)], ControlBuffer([0; 64]));
+        let mut parts = [IoSliceMut::new(buffer)];
+        let mut control = ControlBuffer([0; 64]);
         let message =
             recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut parts, Some(&mut control.0), MsgFlags::empty())?;
         let client = message.address.as_ref().and_then(socket_address).ok_or(io::ErrorKind::InvalidData)?;
@@ -58,7 +59,8 @@ impl ReplyingSocket {
         if !self.has_packet_info {
             return SockRef::from(&self.socket).send_to(datagram, &to.into()).map(drop);
         }
-        let (parts, client) = ([IoSlice::new(datagram)], SockaddrStorage::from(to));
+        let parts = [IoSlice::new(datagram)];
+        let client = SockaddrStorage::from(to);
         let send = |source| sendmsg(self.socket.as_raw_fd(), &parts, &[source], MsgFlags::empty(), Some(&client));
         let (ipv4, ipv6);
         match from {

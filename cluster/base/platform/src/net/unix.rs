@@ -89,7 +89,8 @@ pub(super) fn interfaces() -> io::Result<(Vec<String>, Vec<HostInterface>)> {
 }
 
 fn interface(listed: InterfaceAddress) -> Option<HostInterface> {
-    let (address, netmask) = (ip(listed.address.as_ref()?)?, listed.netmask.as_ref().and_then(ip));
+    let address = ip(listed.address.as_ref()?)?;
+    let netmask = listed.netmask.as_ref().and_then(ip);
     let network = netmask.and_then(|netmask| IpNet::with_netmask(address, netmask).ok());
     let flags = [
         (InterfaceFlags::UP, SystemFlags::IFF_UP),

@@ -56,8 +56,10 @@ pub(super) fn include_ipv4(socket: &Socket) -> io::Result<()> {
 
 /// Without this, the next receive fails after each datagram to a closed port.
 pub(super) fn prepare_udp(socket: &Socket) {
-    let (off, mut returned) = (0_u32, 0);
-    let (socket, input) = (socket.as_raw_socket() as SOCKET, (&raw const off).cast());
+    let off = 0_u32;
+    let mut returned = 0;
+    let socket = socket.as_raw_socket() as SOCKET;
+    let input = (&raw const off).cast();
     // SAFETY: the call reads the four bytes of `off` and writes to `returned`. If it fails, receivers see the errors.
     unsafe {
         WSAIoctl(socket, SIO_UDP_CONNRESET, input, 4, ptr::null_mut(), 0, &raw mut returned, ptr::null_mut(), None)

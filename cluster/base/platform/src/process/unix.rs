@@ -143,7 +143,8 @@ impl OutputPipe {
 
     /// Passes on about `most` bytes of what is written so far, and returns whether all writers have closed the pipe.
     pub async fn drain(&mut self, most: usize, mut on_bytes: impl FnMut(&[u8])) -> bool {
-        let (mut chunk, mut total) = (vec![0; 8 * 1024], 0);
+        let mut chunk = vec![0; 8 * 1024];
+        let mut total = 0;
         while total < most {
             // Uses the descriptor directly, since the runtime may not have seen yet that it is readable.
             match rustix::io::read(&self.0, &mut *chunk) {

@@ -136,7 +136,8 @@ fn give_output_pipes(user: ProcessUser) -> io::Result<()> {
 
 /// The first 32 capabilities of this thread.
 fn capabilities() -> io::Result<CapabilitySets> {
-    let (mut header, mut sets) = (CAPABILITY_HEADER, [CapabilitySets::default(); 2]);
+    let mut header = CAPABILITY_HEADER;
+    let mut sets = [CapabilitySets::default(); 2];
     // SAFETY: with this version in the header the kernel writes two such structs.
     check(unsafe { libc::syscall(libc::SYS_capget, header.as_mut_ptr(), sets.as_mut_ptr()) })?;
     Ok(sets[0])

@@ -139,7 +139,8 @@ impl<T: 'static> FieldGetter<T> {
         cursor.expect_end("it has no fields")?;
         Ok(match self {
             Self::String(get) => {
-                let (get, test) = (*get, cursor.string_test()?);
+                let get = *get;
+                let test = cursor.string_test()?;
                 Box::new(move |item| test.holds(get(item)))
             }
             Self::Int(get) => {
@@ -152,7 +153,8 @@ impl<T: 'static> FieldGetter<T> {
                 Box::new(move |item| (get(item) == value) == equal)
             }
             Self::StringList(get) => {
-                let (get, test) = (*get, cursor.list_test()?);
+                let get = *get;
+                let test = cursor.list_test()?;
                 Box::new(move |item| {
                     let texts = get(item);
                     test.holds(texts.is_empty(), |value| texts.iter().any(|text| text == value))
@@ -185,13 +187,15 @@ fn map_predicate<T: 'static>(
     };
     let cursor = cursor.descend();
     cursor.expect_end("it has no fields")?;
-    let (test, if_missing) = (cursor.string_test()?, cursor.comparison.operator.holds_for_missing());
+    let test = cursor.string_test()?;
+    let if_missing = cursor.comparison.operator.holds_for_missing();
     Ok(Box::new(move |item| get(item).get(&key).map_or(if_missing, |text| test.holds(text))))
 }
 
 impl<T, U> NestedField<T> for NestedStruct<T, U> {
     fn predicate(&self, cursor: SelectorCursor<'_>) -> Result<Predicate<T>, FilterError> {
-        let (get, inner) = (self.get, resolve_selector(self.fields, cursor)?);
+        let get = self.get;
+        let inner = resolve_selector(self.fields, cursor)?;
         Ok(Box::new(move |item| inner(get(item))))
     }
 }
@@ -214,8 +218,8 @@ impl<T, U> NestedField<T> for NestedMap<T, U> {
         let Some(key) = cursor.name().map(str::to_owned) else {
             return key_predicate(get, cursor);
         };
-        let (inner, if_missing) =
-            (resolve_selector(self.fields, cursor.descend())?, cursor.comparison.operator.holds_for_missing());
+        let inner = resolve_selector(self.fields, cursor.descend())?;
+        let if_missing = cursor.comparison.operator.holds_for_missing();
         Ok(Box::new(move |item| get(item).get(&key).map_or(if_missing, &inner)))
     }
 }

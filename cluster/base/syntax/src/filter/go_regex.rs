@@ -25,7 +25,8 @@ pub(super) fn compile(pattern: &str) -> Result<CompiledPattern, String> {
 
 /// Translates a pattern to the syntax of the `regex` crate. Errors are worded as Go's.
 fn translate(pattern: &str) -> Result<String, String> {
-    let (rest, out) = (pattern.chars().peekable(), String::with_capacity(pattern.len() + 16));
+    let rest = pattern.chars().peekable();
+    let out = String::with_capacity(pattern.len() + 16);
     let mut translation = RegexTranslator { rest, out, ignores_case: false, large_classes: 0 };
     translation.all()?;
     if translation.ignores_case && translation.large_classes > MAX_FOLDED_CLASSES {

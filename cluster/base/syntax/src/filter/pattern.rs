@@ -79,8 +79,10 @@ impl CompiledPattern {
         let unset: GroupBounds = vec![None; 2 * groups].into();
         // The ways that have come as far as `at`, the preferred one first, each with its next step.
         let mut ways: Vec<(usize, GroupBounds)> = Vec::new();
-        let (mut pending, mut last_visits) = (Vec::new(), vec![usize::MAX; self.steps.len()]);
-        let (mut at, mut found) = (0, None);
+        let mut pending = Vec::new();
+        let mut last_visits = vec![usize::MAX; self.steps.len()];
+        let mut at = 0;
+        let mut found = None;
         loop {
             if found.is_none() && (at == 0 || !self.is_anchored) {
                 if ways.is_empty() && !self.prefix.is_empty() {
@@ -220,7 +222,8 @@ impl PatternCompiler {
 
     fn repetition(&mut self, Repetition { min, max, greedy, sub }: &Repetition) -> Result<(), String> {
         let split = |more, done| if *greedy { PatternStep::Split(more, done) } else { PatternStep::Split(done, more) };
-        let (mut optional, mut last_copy) = (Vec::new(), self.end());
+        let mut optional = Vec::new();
+        let mut last_copy = self.end();
         // `x*` is `(?:x+)?`, which prefers the same matches as Go if `x` can be empty.
         for copy in 0..max.unwrap_or(*min.max(&1)) {
             if copy >= *min {

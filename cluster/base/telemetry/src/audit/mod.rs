@@ -191,7 +191,8 @@ impl AuditLog {
 fn write_all(commands: &mpsc::Receiver<WriterCommand>, mut files: Vec<AuditFile>, dropped: &AtomicU64) {
     while let Ok(first) = commands.recv() {
         std::thread::sleep(BATCH_TIME);
-        let (mut lines, mut flushes) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut flushes = Vec::new();
         for command in std::iter::once(first).chain(commands.try_iter().take(QUEUE)) {
             match command {
                 WriterCommand::Event(time, event) => lines.push(render(&EventView::new(time, &event))),
@@ -248,7 +249,8 @@ impl AuditFile {
             SinkOutput::Stdout => io::stdout().write_all((text + "\n").as_bytes()),
             SinkOutput::Stderr => io::stderr().write_all((text + "\n").as_bytes()),
         };
-        let (name, has_failed) = (&self.name, std::mem::replace(&mut self.fails, written.is_err()));
+        let name = &self.name;
+        let has_failed = std::mem::replace(&mut self.fails, written.is_err());
         match written {
             Ok(()) if has_failed => {
                 self.gaps.errors.lock().remove(name);

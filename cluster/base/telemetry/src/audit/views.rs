@@ -87,7 +87,8 @@ impl<'a> EventView<'a> {
         let response = ResponseView { status: &event.status, error: event.error.as_deref() };
         // The operating system's randomness, which `new_v4` takes, costs a call for each event.
         let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
-        let (version, stage) = ("1", "OperationComplete");
+        let version = "1";
+        let stage = "OperationComplete";
         let payload = PayloadView { id, version, r#type, timestamp: time.to_string(), auth, request, response, stage };
         Self { created_at: time.to_string(), event_type: "audit", payload }
     }

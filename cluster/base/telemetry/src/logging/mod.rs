@@ -266,7 +266,8 @@ impl LogHub {
     /// Sends a line to the monitors. `other` renders it in the format that the agent's own log does not have.
     fn send_to_monitors(&self, rank: usize, line: &str, other: impl FnOnce() -> String) {
         let mut monitors = self.inner.monitors.lock();
-        let (mut gone, other) = (false, LazyCell::new(other));
+        let mut gone = false;
+        let other = LazyCell::new(other);
         for monitor in monitors.iter().filter(|monitor| rank <= monitor.level) {
             let line = if monitor.json == self.inner.json { line } else { other.as_str() };
             match monitor.lines.try_send(line.trim_start().to_owned()) {

@@ -4,7 +4,8 @@ use usher_platform::{host::process_usage, process::open_file_limit};
 
 /// The metrics in Prometheus' text format, without those that the system does not tell.
 pub(super) fn render_process_metrics() -> String {
-    let (usage, number) = (process_usage(), |count: Option<u64>| count.map(|count| count as f64));
+    let usage = process_usage();
+    let number = |count: Option<u64>| count.map(|count| count as f64);
     let metrics = [
         ("cpu_seconds_total", "counter", usage.processor_time),
         ("open_fds", "gauge", number(usage.open_files)),

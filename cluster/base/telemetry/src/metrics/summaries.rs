@@ -75,7 +75,8 @@ impl RollingSummary {
         }
         let last_rank = counts.values().sum::<u64>().saturating_sub(1);
         QUANTILES.map(|quantile| {
-            let (rank, mut seen) = ((quantile * last_rank as f64) as u64, 0);
+            let rank = (quantile * last_rank as f64) as u64;
+            let mut seen = 0;
             let found = counts.iter().find(|(_, count)| {
                 seen += **count;
                 seen > rank
@@ -97,9 +98,11 @@ impl SummaryTable {
 
     /// All in Prometheus' text format.
     pub(super) fn render(&self) -> String {
-        let (mut text, mut last_name) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut last_name = String::new();
         for (key, summary) in self.0.lock().iter() {
-            let (name, summary) = (sanitize_metric_name(key.name()), summary.0.lock());
+            let name = sanitize_metric_name(key.name());
+            let summary = summary.0.lock();
             if name != last_name {
                 let _ = writeln!(text, "# TYPE {name} summary");
             }

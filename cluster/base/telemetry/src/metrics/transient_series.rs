@@ -71,10 +71,12 @@ impl TransientSeries {
 
     /// All in Prometheus' text format.
     pub(super) fn render(&self) -> String {
-        let (mut text, mut last_name) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut last_name = String::new();
         for (key, value) in self.0.lock().iter() {
             let Some(label) = transient_label(key) else { continue };
-            let (name, bits) = (sanitize_metric_name(key.name()), value.bits.load(Ordering::Relaxed));
+            let name = sanitize_metric_name(key.name());
+            let bits = value.bits.load(Ordering::Relaxed);
             let (kind, number) = if value.is_gauge {
                 ("gauge", f64::from_bits(bits).to_string())
             } else {

@@ -33,7 +33,8 @@ impl MetadataRecordCache {
     pub(in crate::answer) fn new<'m>(
         instances: impl Iterator<Item = (u32, &'m MetadataMap, Option<&'m MetadataMap>)>,
     ) -> Self {
-        let (mut all, mut indexes) = (Self::default(), HashMap::new());
+        let mut all = Self::default();
+        let mut indexes = HashMap::new();
         let mut index_of = |data: Vec<u8>| {
             let next = u32::try_from(all.data.len()).unwrap_or(u32::MAX);
             *indexes.entry(data.clone()).or_insert_with(|| {

@@ -66,7 +66,8 @@ pub(super) fn types_from_metadata() -> impl Iterator<Item = (&'static TypeEntry,
 
 /// The parameters in an instance's metadata; `None` if it has neither key.
 pub(crate) fn parse_svc_params(meta: &MetadataMap) -> Option<Result<SvcParams, String>> {
-    let (alpn, more) = (meta.get(ALPN_KEY), meta.get(SVC_PARAMS_KEY));
+    let alpn = meta.get(ALPN_KEY);
+    let more = meta.get(SVC_PARAMS_KEY);
     if alpn.is_none() && more.is_none() {
         return None;
     }
@@ -88,7 +89,8 @@ fn parse_params(alpn: Option<&str>, more: &str) -> Result<SvcParams, String> {
         return Err("metadata dns-svcparams: values have no quotes and no escapes, as in port=8443".into());
     }
     let data = encode(more, "metadata dns-svcparams")?;
-    let (mut params, mut rest) = (SvcParams::default(), data.get(BEFORE_PARAMS..).unwrap_or_default());
+    let mut params = SvcParams::default();
+    let mut rest = data.get(BEFORE_PARAMS..).unwrap_or_default();
     while let Some(([key @ .., high, low], value)) = rest.split_first_chunk::<4>() {
         let length = usize::from(u16::from_be_bytes([*high, *low]));
         let (param, after) = rest.split_at_checked(4 + length).unwrap_or((rest, &[]));

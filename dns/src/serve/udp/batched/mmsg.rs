@@ -41,7 +41,8 @@ impl MmsgBatch {
         }
         let control_max = if wildcard { CONTROL * size_of::<u64>() } else { 0 };
         let header = libc::mmsghdr { msg_hdr: empty_header(), msg_len: 0 };
-        let (received, flags) = (vec![header; BATCH], libc::MSG_WAITFORONE);
+        let received = vec![header; BATCH];
+        let flags = libc::MSG_WAITFORONE;
         let mut batch = Self { buffers, received, receive_into, control_max, flags };
         (0..BATCH).for_each(|at| batch.prepare(at));
         batch

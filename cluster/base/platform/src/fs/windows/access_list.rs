@@ -28,7 +28,8 @@ pub(super) struct PrivateAccess(*mut c_void);
 impl PrivateAccess {
     pub(super) fn new() -> io::Result<Self> {
         let text = format!("D:P(A;OICI;FA;;;{})(A;OICI;FA;;;BA)(A;OICI;FA;;;SY)\0", own_user()?);
-        let (text, mut descriptor) = (text.encode_utf16().collect::<Vec<_>>(), ptr::null_mut());
+        let text = text.encode_utf16().collect::<Vec<_>>();
+        let mut descriptor = ptr::null_mut();
         // SAFETY: the text ends with a zero. The call writes to `descriptor` alone.
         check(unsafe {
             ConvertStringSecurityDescriptorToSecurityDescriptorW(
@@ -73,7 +74,9 @@ fn own_user() -> io::Result<String> {
     // SAFETY: the handle is valid, and nothing else has it.
     let token = unsafe { OwnedHandle::from_raw_handle(token) };
     // Aligned room for a `TOKEN_USER` and the longest identifier, which has 68 bytes.
-    let (mut user, mut length, mut text) = ([0_u64; 16], 0, ptr::null_mut());
+    let mut user = [0_u64; 16];
+    let mut length = 0;
+    let mut text = ptr::null_mut();
     let size = size_of_val(&user) as u32;
     // SAFETY: the call writes at most `size` bytes to `user`.
     check(unsafe {

@@ -95,7 +95,8 @@ pub(super) fn open(options: &mut OpenOptions, path: &Path, is_new: bool, mode: u
 }
 
 fn create_private_file(path: &Path) -> io::Result<()> {
-    let (path, access) = (wide(path)?, PrivateAccess::new()?);
+    let path = wide(path)?;
+    let access = PrivateAccess::new()?;
     // SAFETY: the path ends with a zero, and the attributes outlive the call.
     let file = unsafe {
         CreateFileW(
@@ -116,7 +117,8 @@ fn create_private_file(path: &Path) -> io::Result<()> {
 
 /// Creates a folder that only its owner can open. It must not exist, and its parent must.
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
-    let (path, access) = (wide(path)?, PrivateAccess::new()?);
+    let path = wide(path)?;
+    let access = PrivateAccess::new()?;
     // SAFETY: the path ends with a zero, and the attributes outlive the call.
     check(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })
 }
@@ -181,7 +183,10 @@ pub fn file_identity(file: &Metadata) -> u64 {
 
 /// The usage of the file system that holds the folder `path`.
 pub fn disk_usage(path: &Path) -> io::Result<DiskUsage> {
-    let (path, mut writable, mut total, mut free) = (wide(path)?, 0, 0, 0);
+    let path = wide(path)?;
+    let mut writable = 0;
+    let mut total = 0;
+    let mut free = 0;
     // SAFETY: the path ends with a zero, and the call writes to the three numbers alone.
     check(unsafe { GetDiskFreeSpaceExW(path.as_ptr(), &raw mut writable, &raw mut total, &raw mut free) })?;
     Ok(DiskUsage { total, used: total.saturating_sub(free), free: writable, writable, ..DiskUsage::default() })

@@ -67,7 +67,8 @@ impl ProcessGroup {
     pub(in crate::process) fn is_alive(&self) -> bool {
         let Some(job) = &self.job else { return false };
         let mut counts = JOBOBJECT_BASIC_ACCOUNTING_INFORMATION::default();
-        let (class, size) = (JobObjectBasicAccountingInformation, size_of_val(&counts) as u32);
+        let class = JobObjectBasicAccountingInformation;
+        let size = size_of_val(&counts) as u32;
         // SAFETY: the call writes at most `size` bytes to `counts`.
         unsafe {
             QueryInformationJobObject(job.as_raw_handle(), class, (&raw mut counts).cast(), size, ptr::null_mut())
@@ -90,7 +91,8 @@ fn run_in(job: &OwnedHandle, suspended: &Child) -> io::Result<()> {
 fn set_limits(job: &OwnedHandle, flags: u32) -> io::Result<()> {
     let mut limits = JOBOBJECT_EXTENDED_LIMIT_INFORMATION::default();
     limits.BasicLimitInformation.LimitFlags = flags;
-    let (class, size) = (JobObjectExtendedLimitInformation, size_of_val(&limits) as u32);
+    let class = JobObjectExtendedLimitInformation;
+    let size = size_of_val(&limits) as u32;
     // SAFETY: the call reads `size` bytes of `limits`.
     check(unsafe { SetInformationJobObject(job.as_raw_handle(), class, (&raw const limits).cast(), size) })
 }

@@ -114,7 +114,9 @@ impl OutputPipe {
 
     /// Passes on about `most` bytes of what is written so far, and returns whether all writers have closed the pipe.
     pub async fn drain(&mut self, most: usize, mut on_bytes: impl FnMut(&[u8])) -> bool {
-        let (mut chunk, mut total, end) = (vec![0; 8 * 1024], 0, Instant::now() + DRAIN_TIME);
+        let mut chunk = vec![0; 8 * 1024];
+        let mut total = 0;
+        let end = Instant::now() + DRAIN_TIME;
         while total < most {
             let Ok(Ok(length)) = timeout_at(end, self.read(&mut chunk)).await else { break };
             if length == 0 {
