@@ -1726,7 +1726,7 @@ paths:
     put:
       tags: [acl]
       operationId: bootstrapAcl
-      summary: Create the first token, which may do everything
+      summary: Bootstrap ACLs: create the first management token
       x-permission: none, once
       responses:
         '200':
@@ -2948,6 +2948,7 @@ components:
         Service: {type: string}
         Since: {type: string, description: Empty if the server records no changes.}
         Changes: {type: array, items: {$ref: '#/components/schemas/Change'}, description: The newest first.}
+        ChangesError: {type: string, description: Why the changes could not be fetched from a server.}
         Names: {type: array, items: {type: string}}
         Questions: {type: integer}
         Failed: {type: integer}

@@ -19,6 +19,13 @@ pub(super) struct JoinTargets {
     pub(super) own: SocketAddr,
 }
 
+/// Addresses at which there may be servers.
+pub(super) struct ServerCandidates {
+    pub(super) addresses: Vec<SocketAddr>,
+    /// Names and providers that gave no address, each with its error.
+    pub(super) problems: Vec<String>,
+}
+
 impl JoinTargets {
     pub(super) fn is_empty(&self) -> bool {
         self.options.is_empty()
@@ -49,18 +56,23 @@ impl JoinTargets {
 
     /// The RPC addresses `known`, and after them those of the targets, should they be servers: with the ports of the known
     /// ones, or else with `default_port`.
-    pub(super) async fn with_server_addresses(&self, mut known: Vec<SocketAddr>, default_port: u16) -> Vec<SocketAddr> {
+    pub(super) async fn with_server_addresses(
+        &self,
+        mut known: Vec<SocketAddr>,
+        default_port: u16,
+    ) -> ServerCandidates {
         let mut ports: BTreeSet<u16> = known.iter().map(SocketAddr::port).collect();
         ports.extend(ports.is_empty().then_some(default_port));
-        let (found, _) = self.discover().await;
+        let (found, mut problems) = self.discover().await;
         for target in self.options.addresses.iter().chain(&found) {
-            for address in join::resolve(target, default_port).await.unwrap_or_default() {
+            let resolved = join::resolve(target, default_port).await.map_err(|problem| problems.push(problem));
+            for address in resolved.into_iter().flatten() {
                 let candidates = ports.iter().map(|port| SocketAddr::new(address.ip(), *port));
                 let new: Vec<SocketAddr> = candidates.filter(|candidate| !known.contains(candidate)).collect();
                 known.extend(new);
             }
         }
-        known
+        ServerCandidates { addresses: known, problems }
     }
 
     /// Addresses from all providers, and the errors of those that failed.
@@ -123,5 +135,15 @@ mod tests {
         assert_eq!(found.into_iter().collect::<Vec<_>>(), ["10.0.0.1:9301", "10.0.0.2"]);
         assert_eq!(problems, ["Failed to find agents by a list: it is closed"]);
         assert_eq!(targets.names(), "a, a list, a list, a list");
+    }
+
+    #[tokio::test]
+    async fn a_target_without_an_address_is_reported() {
+        let addresses = vec!["10.0.0.2".to_owned(), "a:port".to_owned()];
+        let options = RetryJoinOptions { addresses, ..RetryJoinOptions::default() };
+        let targets = JoinTargets { options, own: "10.0.0.1:8301".parse().unwrap() };
+        let candidates = targets.with_server_addresses(Vec::new(), 8300).await;
+        assert_eq!(candidates.addresses, ["10.0.0.2:8300".parse().unwrap()]);
+        assert_eq!(candidates.problems, ["Failed to resolve a:port: invalid port \"port\""]);
     }
 }

@@ -93,8 +93,11 @@ impl Bootstrap {
             // Errors are ignored here: the retry-join task reports them.
             let joined = tokio::time::timeout(ASK_TIME, join_targets.join(gossip, *port));
             let asked = async {
-                self.is_cluster_among(join_targets.with_server_addresses(Vec::new(), *server_port).await, ASK_TIME)
-                    .await
+                self.is_cluster_among(
+                    join_targets.with_server_addresses(Vec::new(), *server_port).await.addresses,
+                    ASK_TIME,
+                )
+                .await
             };
             if let (_, Ok(true)) = tokio::join!(joined, tokio::time::timeout(ASK_TIME, asked)) {
                 return tracing::info!(target: "agent.server", "{WAITING_TO_BE_ADDED}");

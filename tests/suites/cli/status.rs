@@ -107,3 +107,13 @@ fn a_caller_without_rights_is_not_told_that_all_is_well() {
     assert!(anonymous.code == 1 && anonymous.err().contains("-token"), "{}{}", anonymous.out(), anonymous.err());
     assert_eq!(agent.cli(&["status", &format!("-token={secret}")]).code, 0);
 }
+
+#[test]
+fn the_history_of_a_name_says_why_its_changes_are_missing() {
+    let folder = tempfile::tempdir().unwrap();
+    let client = AgentBuilder::server(folder.path()).flag("-server=false").flag("-bootstrap-expect=0").spawn();
+    eventually("the reason", || match client.http().get("/v1/agent/dns/history?name=web") {
+        Ok(response) if response.status == 200 && response.json()["ChangesError"].is_string() => Ok(()),
+        other => Err(other),
+    });
+}

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use serde::Deserialize as _;
 use serde_json::Value;
+use usher_client::ClientError;
 use usher_client::request_target::RequestTarget;
 use usher_model::api::{PermissionExplanation, TokenSummary};
 
@@ -72,8 +73,11 @@ async fn find_accessor_id(acl: &AclClient, token: &str) -> Result<Option<String>
     if let Some(id) = TOKEN.resolve_alias(token).or((token == SELF_TOKEN).then_some(SELF_TOKEN)) {
         return Ok(Some(id.to_owned()));
     }
-    // A caller that may not list tokens can only have given a secret.
-    let tokens = acl.list(TOKEN).await.unwrap_or_default();
+    let tokens = match acl.list(TOKEN).await {
+        // A caller that may not list tokens can only have given a secret.
+        Err(ClientError::Status { code: 403, .. }) => return Ok(None),
+        listed => listed.context("Error listing tokens")?,
+    };
     let mut found = tokens.iter().map(|entry| TOKEN.id_of(entry)).filter(|id| id.starts_with(token));
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => {

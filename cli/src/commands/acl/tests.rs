@@ -162,6 +162,14 @@ fn a_secret_is_explained_without_being_shown() {
 }
 
 #[test]
+fn an_accessor_id_is_not_sent_as_a_secret_if_the_list_of_tokens_fails() {
+    let agent = FakeAgent::answering(&[("GET /v1/acl/tokens", json!("no list"))]);
+    let done = agent.runs(&["acl", "explain", WEB, "operator:read"]);
+    assert!(is_code(&done, 1) && done.err.contains("Error listing tokens"), "{done:?}");
+    assert_eq!(done.requests, ["GET /v1/acl/tokens"]);
+}
+
+#[test]
 fn refused_requests_are_a_table() {
     let refused = json!([{
         "AccessorID": WEB, "Description": "web", "Permission": "service:read", "Name": "db", "Times": 12,

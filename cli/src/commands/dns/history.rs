@@ -77,6 +77,9 @@ fn render_history(history: &NameHistoryView, limit: usize) -> StyledText {
 fn render_changes(history: &NameHistoryView) -> StyledText {
     match (history.service.as_str(), history.since.as_str()) {
         ("", _) => format!("{} is not the name of a service.", history.name).into(),
+        (service, _) if !history.changes_error.is_empty() => {
+            format!("The changes of {service} are not known: {}.", history.changes_error).into()
+        }
         (service, "") => {
             format!("The changes of {service} are not known: no server responds, or none records them.").into()
         }

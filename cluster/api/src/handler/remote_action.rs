@@ -162,7 +162,11 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
     // there.
     for (server, response) in cx.api.agent.query_each_server(request("/v1/internal/ui/followers/")).await {
         let Some(answers) = servers.get(&server) else { continue };
-        let subscribers = read_list::<SubscribedAgentView>(response).await.unwrap_or_default();
+        let Some(subscribers) = read_list::<SubscribedAgentView>(response).await else {
+            // Its client agents are unknown, so the lists are incomplete.
+            view.silent.push(server);
+            continue;
+        };
         for SubscribedAgentView { agent, current } in subscribers {
             view.list_for(*answers == current).push(agent);
         }

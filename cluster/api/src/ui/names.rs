@@ -191,6 +191,7 @@ fn last_hour(site: &Site<'_>, history: NameHistoryView) -> Markup {
     let NameHistoryView { questions, failed, minutes, failed_minutes, names, askers, clients, coverage, .. } = history;
     let clients = ClientsView { questions, failed, minutes, failed_minutes, names, askers, clients, coverage };
     let changes = html! {
+        @if !history.changes_error.is_empty() { p.notice { "The changes are not known: " (history.changes_error) "." } }
         (changes::table(site, &history.since, &history.changes))
         p { a href=(site.link(&["services", &history.service])) { "The page of " (history.service) } }
     };

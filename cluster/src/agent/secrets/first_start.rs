@@ -80,8 +80,10 @@ impl FirstStart<'_> {
         let mut pauses = PAUSES;
         let mut reported = None::<Instant>;
         loop {
-            let servers = targets.with_server_addresses(ticket.servers.clone(), Options::default().server_port).await;
-            let mut reasons = Vec::new();
+            let candidates =
+                targets.with_server_addresses(ticket.servers.clone(), Options::default().server_port).await;
+            let servers = candidates.addresses;
+            let mut reasons = candidates.problems;
             let probes = stream::iter(servers).map(|server| async move { (server, reach(transport, server).await) });
             let mut probes = probes.buffer_unordered(MAX_CONNECTIONS);
             while let Some((server, reached)) = probes.next().await {

@@ -58,7 +58,8 @@ async fn ask_servers(secrets: &HostSecrets, gossip: &Gossip, targets: &JoinTarge
     }
     let mut servers = gossip.server_addresses();
     if secrets.is_renewable() {
-        servers = targets.with_server_addresses(servers, node.options.server_port).await;
+        // The retry-join task logs the problems of these targets.
+        servers = targets.with_server_addresses(servers, node.options.server_port).await.addresses;
     }
     for server in servers {
         match secrets.refresh(server).await {

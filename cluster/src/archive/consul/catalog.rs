@@ -126,7 +126,7 @@ pub(super) fn session(fields: &RecordFields<'_>) -> Result<Session, String> {
         } else {
             SessionBehavior::Release
         },
-        ttl_time: parse_duration(&ttl),
+        ttl_time: parse_ttl(&ttl)?,
         ttl,
         node_checks,
         service_checks: fields.objects("ServiceChecks").map(|check| check.text("ID")).collect(),
@@ -167,7 +167,7 @@ pub(super) fn query(fields: &RecordFields<'_>) -> Result<PreparedQuery, String> 
             limit: 0,
             connect: service.flag("Connect"),
         },
-        ttl_time: parse_duration(&ttl),
+        ttl_time: parse_ttl(&ttl)?,
         ttl,
         create_index: fields.number("CreateIndex"),
         modify_index: fields.number("ModifyIndex"),
@@ -182,13 +182,18 @@ pub(super) fn query(fields: &RecordFields<'_>) -> Result<PreparedQuery, String> 
 pub(super) fn duration(fields: &RecordFields<'_>, name: &str) -> Duration {
     match fields.get(name).as_i64() {
         Some(nanoseconds) => duration::from_nanos(nanoseconds),
-        None => parse_duration(&fields.text(name)),
+        // Zero, the default of these fields, if it is missing.
+        None => duration::parse(&fields.text(name)).map_or(Duration::ZERO, duration::from_nanos),
     }
 }
 
-/// A duration as text (`10s`).
-fn parse_duration(text: &str) -> Duration {
-    duration::parse(text).map(duration::from_nanos).unwrap_or_default()
+/// A TTL such as `10s`. An invalid one is an error, because zero means that a session never expires.
+fn parse_ttl(text: &str) -> Result<Duration, String> {
+    match duration::parse(text) {
+        _ if text.is_empty() => Ok(Duration::ZERO),
+        Ok(nanoseconds) => Ok(duration::from_nanos(nanoseconds)),
+        Err(_) => Err(format!("with the TTL {text:?}, which is not a duration")),
+    }
 }
 
 pub(super) fn id(fields: &RecordFields<'_>, name: &str) -> Result<Uuid, String> {

@@ -152,6 +152,15 @@ fn keys_sessions_and_queries() {
 }
 
 #[test]
+fn a_session_with_an_invalid_ttl_is_skipped_and_reported() {
+    let id = Uuid::from_u128(1);
+    let session = json!({"ID": id.to_string(), "Node": "n1", "TTL": "soon"});
+    let (state, skipped) = converted(&[(0, json!({"Node": "n1"})), (3, session)]);
+    assert!(state.session(&id).value.is_none());
+    assert!(skipped.contains("with the TTL \"soon\""), "{skipped}");
+}
+
+#[test]
 fn truncated_records_are_an_error() {
     let whole = state(&[(2, json!({"Key": "a", "Value": "some value"}))]);
     for length in 12..whole.len() {

@@ -25,10 +25,11 @@ use super::{
 };
 
 /// Fields that only requests have, or that only a broken or overloaded cluster returns.
-const UNSEEN_FIELDS: [&str; 9] = [
+const UNSEEN_FIELDS: [&str; 10] = [
     "AnsweredQuery.Dropped",
     "FailoverTarget.Datacenter",
     "Keyring.Messages",
+    "NameHistory.ChangesError",
     "QueryFailover.Targets",
     "SecurityDifference.Advice",
     "SecurityDifference.Problem",

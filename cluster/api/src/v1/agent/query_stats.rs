@@ -119,17 +119,23 @@ async fn name_history_in(cx: &AgentContext, scope: QueryScope<'_>, given: &str) 
     let subject = if is_service { QuerySubject::Service(&service) } else { QuerySubject::Name(&name) };
     let changes = async {
         match service.as_str() {
-            "" => ServiceHistoryView::default(),
-            service => fetch(cx, &format!("/v1/catalog/history/{}", encoded(service))).await.unwrap_or_default(),
+            "" => Ok(ServiceHistoryView::default()),
+            service => fetch(cx, &format!("/v1/catalog/history/{}", encoded(service))).await,
         }
     };
-    let (ServiceHistoryView { since, changes }, queries) = tokio::join!(changes, clients_in(cx, scope, subject));
+    let (history, queries) = tokio::join!(changes, clients_in(cx, scope, subject));
+    // The agent's own queries are worth returning while no server responds.
+    let (ServiceHistoryView { since, changes }, changes_error) = match history {
+        Ok(history) => (history, String::new()),
+        Err(error) => (ServiceHistoryView::default(), error),
+    };
     let ClientsView { names, questions, failed, minutes, failed_minutes, askers, clients, coverage } = queries?;
     Ok(NameHistoryView {
         name,
         service,
         since,
         changes,
+        changes_error,
         names,
         questions,
         failed,

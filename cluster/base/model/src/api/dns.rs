@@ -194,6 +194,9 @@ api_types! {
         /// Start of the recorded changes; empty if none are recorded.
         since: String,
         changes: Vec<super::ChangeView>,
+        /// Why the changes could not be fetched from a server.
+        #[serde(skip_serializing_if = "String::is_empty")]
+        changes_error: String,
         names: Vec<String>,
         questions: u64,
         failed: u64,
