@@ -104,7 +104,7 @@ impl ChildProcess {
 
     /// Whether the program is in a group of its own, which a terminal's signals do not reach.
     pub fn has_own_group(&self) -> bool {
-        cfg!(unix) && self.group.is_some()
+        self.group.is_some()
     }
 
     /// Sends a signal to the program, and to its group if it leads one.
