@@ -1726,7 +1726,7 @@ paths:
     put:
       tags: [acl]
       operationId: bootstrapAcl
-      summary: Bootstrap ACLs: create the first management token
+      summary: Create the first management token
       x-permission: none, once
       responses:
         '200':

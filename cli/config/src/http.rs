@@ -66,7 +66,7 @@ fn dashboard(settings: &Settings, warnings: &mut Vec<Warning>) -> Option<String>
     None
 }
 
-/// Path of the web page, with a slash at both ends.
+/// URL path of the UI, with a slash at both ends.
 fn page_path(settings: &Settings) -> Result<String, ConfigError> {
     let given = settings.ui_config.content_path.as_ref().unwrap_or(&settings.ui_content_path);
     let parts: Vec<&str> = given.split('/').filter(|part| !part.is_empty()).collect();

@@ -34,7 +34,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 ///     usher follow -both http://consul.example:8500
 ///     usher follow -once -keys=app/ http://consul.example:8500
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher follow [OPTIONS] ADDRESS")]
 pub struct Args {
     /// Mirror the data of Usher into Consul as well.
     #[arg(long)]

@@ -17,7 +17,7 @@ use crate::output::Output;
 ///     usher force-leave -prune web-17
 ///     usher force-leave -wan server-1.dc2
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher force-leave [OPTIONS] NAME")]
 pub struct Args {
     /// Remove the member completely, so that it is not listed as left either.
     #[arg(long)]

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use super::CommandError;
 use crate::output::Output;
 
-/// Generate a random key for encrypting gossip
+/// Generate a gossip encryption key
 ///
 /// Prints 32 random bytes in base64, for the agent's -encrypt flag or its
 /// 'encrypt' setting. All agents of a cluster use the same key.

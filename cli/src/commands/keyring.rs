@@ -14,7 +14,7 @@ const PATH: &str = "/v1/operator/keyring";
 /// Valid relay factors.
 const RELAY_FACTORS: std::ops::RangeInclusive<i64> = 0..=5;
 
-/// List the keys of encrypted gossip, or change them in the whole cluster
+/// List or rotate gossip encryption keys
 ///
 /// A key is changed in three steps, without an interruption: install the new key,
 /// use it, remove the old one. The request goes to a server. The exit code is 1

@@ -42,7 +42,7 @@ const TERMINATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Exit code for a failed program with `-child-exit-code`.
 const CHILD_FAILED: u8 = 2;
 
-/// Run a program while a lock is held
+/// Run a command under a distributed lock
 ///
 /// Waits until the lock at the given prefix is free, and runs the program with
 /// the environment variable CONSUL_LOCK_HELD. If the lock is lost, the program

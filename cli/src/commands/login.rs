@@ -23,7 +23,7 @@ use super::{
 };
 use crate::output::Output;
 
-/// Log in with a token that another system has signed
+/// Exchange a JWT for an ACL token
 ///
 /// The agent returns an ACL token, which is written to a file that only its owner
 /// can read. Commands use it with -token-file or USHER_HTTP_TOKEN_FILE. 'usher

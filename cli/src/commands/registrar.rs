@@ -29,7 +29,7 @@ pub enum Command {
     Docker(Args),
 }
 
-/// Register the containers of this host as services, and remove those that have ended
+/// Register this host's running containers as services
 ///
 /// Each published port is a service, named after its image. Variables and labels
 /// of a container configure it: SERVICE_NAME, SERVICE_TAGS,

@@ -23,7 +23,7 @@ use crate::output::Output;
 ///     usher rtt web1 db1
 ///     usher rtt -wan s1.dc1 s1.dc2
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher rtt [OPTIONS] NODE [NODE]")]
 pub struct Args {
     /// Use servers of different datacenters, named NODE.DATACENTER.
     #[arg(long)]

@@ -9,7 +9,7 @@ use usher_config::{self as config, AgentFlags, SourceContent};
 use super::{CommandError, format::FormatFlags};
 use crate::output::{Output, style::counted};
 
-/// Check configuration files and folders
+/// Validate configuration files and directories
 ///
 /// Reads all of them together, as 'usher agent' would, and reports errors. Give
 /// all files and folders of the agent, because parts of a configuration are not

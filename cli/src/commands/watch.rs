@@ -17,7 +17,7 @@ use usher_platform::process::{Signal, SignalListener};
 use super::error::{CommandError, ErrorContext};
 use crate::output::Output;
 
-/// Run a command whenever something in the catalog, or a key, changes
+/// Run a command whenever the catalog or a KV key changes
 ///
 /// Without a command, prints the current data as JSON and exits. With one, runs
 /// it at once and after every change, with the JSON on its standard input and the

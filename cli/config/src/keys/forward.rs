@@ -8,9 +8,9 @@ settings! {
     /// Limits and times of forwarded connections.
     pub(crate) struct ForwardConfig {}
     connect_timeout: DurationNs => ForwardOptions.connect_timeout { reload: Now,
-        help: "Maximum time to connect to one instance before the next one is tried." }
+        help: "Connect timeout for one instance, before the next one is tried." }
     wait_timeout: DurationNs => ForwardOptions.wait_timeout { reload: Now,
-        help: "Time for which new connections wait if there is no instance. With 0 they are refused at once." }
+        help: "How long new connections wait if there is no instance. With 0 they are refused at once." }
     idle_timeout: DurationNs => ForwardOptions.idle_timeout { default_text: "`0s`", reload: Now,
         help: "Time without traffic after which a connection is closed. 0 for no limit." }
     udp_idle_timeout: DurationNs => ForwardOptions.udp_idle_timeout { reload: Now,
@@ -18,7 +18,7 @@ settings! {
     close_failed: bool => ForwardOptions.close_failed { reload: Now,
         help: "Close connections to an instance that fails or has left the name." }
     close_failed_after: DurationNs => ForwardOptions.close_failed_after { reload: Now,
-        help: "Time for which a failing instance keeps its connections although there is another one." }
+        help: "How long an unhealthy instance keeps its connections if another one is available." }
     max_connections: usize => ForwardOptions.max_connections { reload: Now, min: Some(1),
         help: "Maximum number of connections of all forwards." }
     max_connections_each: usize => ForwardOptions.max_connections_each { reload: Now,

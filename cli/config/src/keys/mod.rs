@@ -48,7 +48,7 @@ settings! {
         help: "Metadata of this node: up to 64 pairs, with keys of up to 128 and values of up to 512 bytes." }
     datacenter: String { default_of: default_of!(AgentOptions, datacenter), flags: &["datacenter"],
         help: "Datacenter of the agent." }
-    data_dir: String { flags: &["data-dir"], help: "Folder where the agent keeps its state. Required without `-dev`." }
+    data_dir: String { flags: &["data-dir"], help: "Directory in which the agent stores its state. Required without `-dev`." }
     server: bool { dev: "true", flags: &["server"], debug: "ServerMode",
         help: "Run as a server, which stores the catalog and takes part in Raft." }
     secure: Option<bool> { default_text: "`true` if `data_dir` is that of a secured agent", flags: &["secure"],
@@ -163,10 +163,10 @@ settings! {
     recursors: Vec<String> { reload: Now, flags: &["recursor"],
         help: "DNS servers for names outside the domains of this server." }
     zones: BTreeMap<String, String> { reload: Now,
-        help: "Additional [zone files](recursors.md#names-in-files) to serve: `\"corp.example\" = \"/etc/usher.d/corp.zone\"`." }
+        help: "Additional [zone files](recursors.md#zone-files) to serve: `\"corp.example\" = \"/etc/usher.d/corp.zone\"`." }
     dns_config: DnsConfig {}
     forward: BTreeMap<String, String> { reload: Now,
-        help: "[Places of this host from which connections go to a service](forward.md): `\"127.0.0.1:5432\" = \"db\"`." }
+        help: "[Local listen addresses, each forwarded to a service](forward.md): `\"127.0.0.1:5432\" = \"db\"`." }
     forward_config: ForwardConfig {}
     http_config: HttpConfig {}
     default_query_time: DurationNs => ApiOptions.default_query_time { reload: Now,
@@ -181,14 +181,14 @@ settings! {
         debug: "SessionTTLMin",
         help: "Minimum TTL of a session." }
     limits: Limits {}
-    ui: bool { dev: "true", reload: Now, flags: &["ui"], help: "Serve the [web page](web-page.md)." }
-    ui_content_path: String { default: "/ui/", reload: Now, flags: &["ui-content-path"], help: "Path of the web page." }
+    ui: bool { dev: "true", reload: Now, flags: &["ui"], help: "Serve the [UI](web-page.md)." }
+    ui_content_path: String { default: "/ui/", reload: Now, flags: &["ui-content-path"], help: "URL path of the UI." }
     ui_config: UiConfig {}
     log_level: String { default: "INFO", reload: Now, flags: &["log-level"],
         help: "Minimum level of log lines: `TRACE`, `DEBUG`, `INFO`, `WARN` or `ERR`." }
     log_json: bool { flags: &["log-json"], help: "Write the log as JSON." }
     log_file: String { flags: &["log-file"],
-        help: "Also write the log to this file. A path that ends in `/` is a folder, where the file is `usher.log`." }
+        help: "Also write the log to this file. A path that ends in `/` is a directory, where the file is `usher.log`." }
     log_rotate_bytes: i64 { default: "0", flags: &["log-rotate-bytes"],
         help: "Maximum size of a log file in bytes before a new one begins. 0 for no limit. Older files have a time in their names." }
     log_rotate_duration: DurationNs { default_of: Some(|| LOG_ROTATE_AGE.file_text()), flags: &["log-rotate-duration"],
@@ -203,7 +203,7 @@ settings! {
     key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
     ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
         help: "File with the certificates of trusted CAs." }
-    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted CAs. It counts only without `ca_file`." }
+    ca_path: String { reload: NotForChecks, help: "Directory with the certificates of trusted CAs. It counts only without `ca_file`." }
     verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
         help: "Require a certificate from a trusted CA from clients of the HTTP API, and from agents that connect to a server." }
     verify_incoming_https: Option<bool> { reload: Now, default_text: "`false`",
@@ -287,16 +287,16 @@ settings! {
         debug: "RaftMultiplier",
         help: "Multiplier for the timing of Raft elections, 1 to 10." }
     rpc_hold_timeout: DurationNs => AgentOptions.rpc_hold { debug: "RPCHoldTimeout",
-        help: "Maximum time for which a request waits for a leader." }
+        help: "Timeout for a request that waits for a leader." }
     leave_drain_time: DurationNs { default: "5s", debug: "LeaveDrainTime",
-        help: "Time for which an agent continues to answer after it has left the cluster." }
+        help: "How long an agent keeps answering after it has left the cluster." }
 }
 
 settings! {
     /// Hosts that fall silent together.
     pub(crate) struct HoldBack {}
     percent: usize => AgentOptions.hold_back.percent { min: Some(1), max: Some(100),
-        help: "Percentage of the hosts of client agents that have to fall silent at once for the leader to [hold back](outages.md#the-servers-lose-their-hosts)." }
+        help: "Percentage of the hosts of client agents that have to fall silent at once for the leader to [hold back](outages.md#network-partition-between-servers-and-hosts)." }
     min_hosts: usize => AgentOptions.hold_back.min_hosts { min: Some(1),
         help: "Number of hosts that have to be silent for that." }
     max_time: DurationNs => AgentOptions.hold_back.max_time {
@@ -317,7 +317,7 @@ settings! {
         help: "Minimum number of servers that remain when dead ones are removed." }
     server_stabilization_time: DurationNs => AgentOptions.autopilot.server_stabilization_time {
         debug: "AutopilotServerStabilizationTime",
-        help: "Time for which a new server must be healthy before it votes." }
+        help: "How long a new server must be healthy before it becomes a voter." }
 }
 
 settings! {
@@ -386,7 +386,7 @@ settings! {
     cookie_secret: String { secret: true, default_text: "random", reload: Now,
         help: "Secret of DNS cookies (RFC 9018): 32 hexadecimal digits, equal on servers behind one address." }
     keys: BTreeMap<String, String> { secret: true, reload: Now,
-        help: "TSIG keys with which clients [sign queries](encrypted-dns.md#signed-queries): `laptop = \"hmac-sha256:SECRET\"`." }
+        help: "TSIG keys with which clients [sign queries](encrypted-dns.md#tsig): `laptop = \"hmac-sha256:SECRET\"`." }
     dnssec: Dnssec {}
     updates: Vec<String> { reload: Now,
         help: "Clients that may [register by DNS](dns-updates.md): `key:NAME`, `cert:NAME`, and networks over TCP." }
@@ -416,7 +416,7 @@ settings! {
         help: "Order in which recursors are queried: `sequential` or `random`." }
     recursor_timeout: DurationNs => DnsPolicy.recursor_timeout { reload: Now,
         debug: "DNSRecursorTimeout",
-        help: "Maximum time to wait for a single recursor." }
+        help: "Timeout for a query to one recursor." }
     recursor_cache_size: Option<usize> { default_text: "`10000`", reload: Now,
         help: "Maximum number of responses of recursors in the cache, of 800 bytes on average. 0 for no cache." }
     recursor_stale_max: DurationNs => DnsPolicy.recursor_stale_max { reload: Now, debug: "DNSRecursorStaleMax",
@@ -428,7 +428,7 @@ settings! {
     pub(crate) struct Dnssec {}
     enabled: bool { help: "[Sign answers](dnssec.md). Enable it on every server before any other agent." }
     sign_transfers: bool {
-        help: "Also sign [zone transfers](zone-transfers.md#signed-copies), for secondary servers that answer validating resolvers." }
+        help: "Also sign [zone transfers](zone-transfers.md#signed-zone-transfers), for secondary servers that answer validating resolvers." }
     algorithm: String { default: "ecdsap256sha256",
         help: "Algorithm of the signing keys: `ecdsap256sha256` or `ed25519`." }
     zsk_lifetime: DurationNs { default: "720h",
@@ -441,7 +441,7 @@ settings! {
     /// Timers in the zone's SOA record.
     pub(crate) struct Soa {}
     min_ttl: u32 => DnsPolicy.soa.min_ttl {
-        reload: Now, help: "Time in seconds for which negative answers may be cached." }
+        reload: Now, help: "TTL of negative answers, in seconds." }
     refresh: u32 => DnsPolicy.soa.refresh { reload: Now,
         help: "Time in seconds between checks for changes by a secondary server." }
     retry: u32 => DnsPolicy.soa.retry { reload: Now,
@@ -458,17 +458,17 @@ settings! {
     block_endpoints: Vec<String> => ApiOptions.block_endpoints { reload: Now, debug: "HTTPBlockEndpoints",
         help: "Prefixes of paths that are refused." }
     host_names: Vec<String> => ApiOptions.host_names { reload: Now, debug: "HTTPHostNames",
-        help: "Public names under which [browsers](web-page.md#safety) may reach the agent." }
+        help: "Public names under which [browsers](web-page.md#security-and-reverse-proxies) may reach the agent." }
     idle_timeout: DurationNs => ApiOptions.idle_timeout { reload: Now, debug: "HTTPIdleTimeout",
-        help: "Maximum time for which a connection may be idle, or the head of a request may take. 0 for no limit." }
+        help: "Timeout for idle connections and for reading request headers. 0 for no limit." }
     max_header_bytes: usize => ApiOptions.max_header_bytes { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "HTTPMaxHeaderBytes",
         help: "Maximum size of a request's head in bytes, from 8,192 to 4 MiB." }
     read_timeout: DurationNs => ApiOptions.read_timeout { reload: Now, debug: "HTTPReadTimeout",
-        help: "Maximum time for the body of a request to arrive. 0 for no limit." }
+        help: "Timeout for reading a request body. 0 for no limit." }
     write_timeout: DurationNs => ApiOptions.write_timeout { reload: Now,
         debug: "HTTPWriteTimeout",
-        help: "Maximum time for which a client may leave a response unread, without the wait time of blocking queries. 0 for no limit." }
+        help: "Timeout for writing a response, not counting the wait time of blocking queries. 0 for no limit." }
     response_headers: BTreeMap<String, String> => ApiOptions.response_headers {
         reload: Now, debug: "HTTPResponseHeaders",
         help: "Additional headers of every response." }
@@ -477,8 +477,8 @@ settings! {
 settings! {
     /// Newer names of the web page's settings. They override the older ones.
     pub(crate) struct UiConfig { ineffective: unsupported::UI_CONFIG }
-    enabled: Option<bool> { default_text: "`ui`", reload: Now, help: "Serve the [web page](web-page.md)." }
-    content_path: Option<String> { default_text: "`ui_content_path`", reload: Now, help: "Path of the web page." }
+    enabled: Option<bool> { default_text: "`ui`", reload: Now, help: "Serve the [UI](web-page.md)." }
+    content_path: Option<String> { default_text: "`ui_content_path`", reload: Now, help: "URL path of the UI." }
     dashboard_url_templates: BTreeMap<String, String> { reload: Now,
         help: "`service`: URL of a service's dashboard, with the placeholders `{{Service.Name}}` and `{{Datacenter}}`." }
 }
@@ -494,7 +494,7 @@ settings! {
         help: "Maximum size of a request's body in bytes, up to 4 MiB. Values, transactions and snapshots have other limits." }
     https_handshake_timeout: DurationNs => ApiOptions.https_handshake_timeout { reload: Now,
         debug: "HTTPSHandshakeTimeout",
-        help: "Maximum time for the TLS handshake of an API client." }
+        help: "Timeout for the TLS handshake of an API client." }
     kv_max_value_size: usize => ApiOptions.kv_max_value_size { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "KVMaxValueSize",
         help: "Maximum size of a value in the key-value store in bytes, up to 4 MiB." }
@@ -550,7 +550,7 @@ settings! {
     key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
     ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
         help: "File with the certificates of trusted CAs." }
-    ca_path: String { reload: NotForChecks, help: "Folder with the certificates of trusted CAs. It counts only without `ca_file`." }
+    ca_path: String { reload: NotForChecks, help: "Directory with the certificates of trusted CAs. It counts only without `ca_file`." }
     verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
         help: "Require a certificate from a trusted CA from clients of the HTTP API, and from agents that connect to a server." }
     verify_outgoing: Option<bool> { reload: Now, default_text: "`false`", help: "Connect to servers over TLS only." }
@@ -564,7 +564,7 @@ settings! {
     /// Certificates that servers sign for client agents.
     pub(crate) struct AutoEncrypt { ineffective: unsupported::AUTO_ENCRYPT }
     tls: bool { debug: "AutoEncryptTLS",
-        help: "On a client agent: get a certificate [signed by a server](tls.md#client-agents-without-certificates)." }
+        help: "On a client agent: get a certificate [signed by a server](tls.md#auto-encrypt-for-client-agents)." }
     allow_tls: bool { reload: Now, debug: "AutoEncryptAllowTLS",
         help: "On a server: sign certificates of client agents." }
     require_token: bool { reload: Now,
@@ -583,7 +583,7 @@ settings! {
     ca_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
         help: "File with the certificates of CAs that are trusted for clients of the HTTP API." }
     ca_path: String { reload: Replaced, default_text: "that of `tls.defaults`",
-        help: "Folder with the certificates of CAs that are trusted for clients of the HTTP API." }
+        help: "Directory with the certificates of CAs that are trusted for clients of the HTTP API." }
     tls_min_version: String { reload: Replaced, default_text: "that of `tls.defaults`",
         help: "Minimum version of TLS for the HTTP API: `TLSv1_2` or `TLSv1_3`." }
     verify_incoming: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",
@@ -600,7 +600,7 @@ settings! {
     ca_file: String { reload: Replaced, default_text: "that of `tls.defaults`",
         help: "File with the certificates of CAs that are trusted between agents." }
     ca_path: String { reload: Replaced, default_text: "that of `tls.defaults`",
-        help: "Folder with the certificates of CAs that are trusted between agents." }
+        help: "Directory with the certificates of CAs that are trusted between agents." }
     tls_min_version: String { reload: Replaced, default_text: "that of `tls.defaults`",
         help: "Minimum version of TLS between agents: `TLSv1_2` or `TLSv1_3`." }
     verify_incoming: Option<bool> { reload: Now, default_text: "that of `tls.defaults`",

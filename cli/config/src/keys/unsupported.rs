@@ -29,7 +29,7 @@ pub(super) const AGENT: &[SettingKey] = &[
     used(
         "acl_datacenter",
         ValueType::String,
-        "Older name of `primary_datacenter`, which overrides it. Also enables access control.",
+        "Older name of `primary_datacenter`, which overrides it. Also enables ACLs.",
     ),
     used("acl_default_policy", ValueType::String, "Older name of `acl.default_policy`, which overrides it."),
     ignored("acl_disabled_ttl", ValueType::Duration),

@@ -60,7 +60,7 @@ static HTTP: KeyTable = KeyTable {
         used("path", ValueType::String, "URL of the request to send, for the handler type `http`."),
         SettingKey { default_text: "`POST`", ..used("method", ValueType::String, "Method of the request.") },
         used("header", ValueType::StringListMap, "Headers of the request."),
-        SettingKey { default_text: "`10s`", ..used("timeout", ValueType::Duration, "Maximum time of the request.") },
+        SettingKey { default_text: "`10s`", ..used("timeout", ValueType::Duration, "Timeout of the request.") },
         used("tls_skip_verify", ValueType::Bool, "Accept any certificate of the server."),
         SettingKey {
             default_text: "`4096`",

@@ -13,7 +13,7 @@ use crate::{
     output::Output,
 };
 
-/// Create the first token, which may do everything
+/// Bootstrap ACLs: create the first management token
 ///
 /// This works only once. The secret is generated, or read from a file (- for
 /// standard input), where it must be a UUID.
@@ -22,7 +22,7 @@ use crate::{
 ///     usher acl bootstrap
 ///     usher acl bootstrap secret.txt
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher acl bootstrap [OPTIONS] [FILE]")]
 pub struct Args {
     /// File with the secret.
     #[arg(value_name = "file")]

@@ -30,7 +30,7 @@ pub use self::client::{AclClient, AclFlags};
 use super::{CommandError, block_on};
 use crate::output::Output;
 
-/// Manage access control
+/// Manage ACLs
 ///
 /// Programs and people authenticate to agents with a token. Policies define what
 /// a token may do, and a role combines several policies. The first token comes

@@ -11,7 +11,7 @@ use crate::{
     output::{Output, columns::columns},
 };
 
-/// List requests that access control would have refused
+/// List requests that ACLs would deny if they were enforced
 ///
 /// With acl { enforce = false } agents refuse nothing, but record what they would
 /// have refused. Give the tokens in this list the missing permissions before

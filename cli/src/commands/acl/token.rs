@@ -28,7 +28,7 @@ use crate::{
 pub enum Command {
     Clone(CloneToken),
     Create(Box<CreateToken>),
-    /// Delete a token; its users are refused from then on
+    /// Delete a token, which revokes it immediately
     ///
     /// Examples:
     ///     usher acl token delete -accessor-id=4be56c77

@@ -20,7 +20,7 @@ use crate::{
 /// Maximum number of clients that are shown for each name.
 const MAX_CLIENTS: usize = 3;
 
-/// List the names that are queried most, and who asks for them
+/// List the most queried names and their clients
 ///
 /// Shows the queries of the last hour at all nodes of the datacenter. Names whose
 /// last query has failed come first. Names that do not exist are listed

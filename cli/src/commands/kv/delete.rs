@@ -19,7 +19,7 @@ use crate::{
 ///     usher kv delete config/web/port
 ///     usher kv delete -recurse config/
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher kv delete [OPTIONS] KEY")]
 pub struct Args {
     /// Delete all keys that begin with the given one.
     #[arg(long)]

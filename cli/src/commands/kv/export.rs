@@ -23,7 +23,7 @@ const AT_ONCE: usize = 64 * 1024;
 /// Examples:
 ///     usher kv export config/ > config.json
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher kv export [OPTIONS] [PREFIX]")]
 pub struct Args {
     /// Prefix of the keys.
     #[arg(value_name = "key")]

@@ -30,7 +30,7 @@ const GAP: usize = 6;
 ///     usher kv get -recurse config/
 ///     usher kv get -keys config/
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher kv get [OPTIONS] KEY")]
 pub struct Args {
     /// Show all keys that begin with the given one, with their values.
     #[arg(long)]

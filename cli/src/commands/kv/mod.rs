@@ -20,7 +20,7 @@ use crate::output::Output;
 /// API path of keys.
 const PATH: &str = "/v1/kv";
 
-/// Read and write keys
+/// Read and write the KV store
 ///
 /// The cluster stores values under keys such as config/web/port, for settings
 /// that programs share.

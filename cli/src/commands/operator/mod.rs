@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use super::CommandError;
 use crate::output::Output;
 
-/// Manage the cluster itself
+/// Manage Raft servers and autopilot
 ///
 /// Examples:
 ///     usher operator raft list-peers

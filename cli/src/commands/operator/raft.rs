@@ -42,7 +42,7 @@ pub struct ListPeers {
     cluster: ClusterFlags,
 }
 
-/// Remove a server that will not come back
+/// Remove a permanently failed server from Raft
 ///
 /// For a server that has gone without leaving and that autopilot does not remove.
 /// Stop a live server with 'usher leave' instead.

@@ -13,7 +13,7 @@ use crate::{
 /// Exit code if agents differ.
 const DIFFERENT: u8 = 2;
 
-/// Find agents that are secured differently from the cluster
+/// Find agents whose security settings differ from the cluster
 ///
 /// Compares access control, TLS, gossip keys and clocks of all agents, and prints each difference with
 /// the way to end it. So it does for members that are revoked or refused, expired certificates and a

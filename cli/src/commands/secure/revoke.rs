@@ -20,7 +20,7 @@ use crate::{
 /// Examples:
 ///     usher secure revoke db7
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher secure revoke [OPTIONS] NAME")]
 pub struct Args {
     /// Node name of the host.
     #[arg(value_name = "name")]

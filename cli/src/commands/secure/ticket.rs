@@ -12,7 +12,7 @@ use crate::{
     output::{Output, columns::columns},
 };
 
-/// Make a ticket with which a host joins a secured cluster
+/// Create a join ticket for a secured cluster
 ///
 /// Prints the string for USHER_JOIN, or for the file that secure_join_file names. The host's agent gets a
 /// token and certificates for its own node alone. The ticket is valid once, and for an hour.

@@ -15,7 +15,7 @@ use crate::{
 /// Path of the rules in the API.
 const PATH: &str = "/v1/catalog/fail-open";
 
-/// Let DNS return failing instances of a service
+/// Let DNS return unhealthy instances of a service
 ///
 /// When something that all instances depend on makes their checks fail, an empty
 /// name helps nobody. While fewer than a percentage of a name's instances are

@@ -15,7 +15,7 @@ use crate::{commands::CommandError, output::Output};
 /// Examples:
 ///     usher snapshot decode backup.snap | jq 'select(.Type == "KVS") | .Data.Key'
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher snapshot decode [OPTIONS] FILE")]
 pub struct Args {
     /// Snapshot file.
     #[arg(value_name = "file")]

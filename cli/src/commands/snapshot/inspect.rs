@@ -17,7 +17,7 @@ use crate::{
 /// Examples:
 ///     usher snapshot inspect backup.snap
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher snapshot inspect [OPTIONS] FILE")]
 pub struct Args {
     #[command(flatten)]
     format: FormatFlags,

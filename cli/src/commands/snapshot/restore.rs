@@ -26,7 +26,7 @@ const CHUNK: usize = 64 * 1024;
 /// Examples:
 ///     usher snapshot restore backup.snap
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher snapshot restore [OPTIONS] FILE")]
 pub struct Args {
     /// Snapshot file.
     #[arg(value_name = "file")]

@@ -30,7 +30,7 @@ use crate::{
 ///     usher snapshot save backup.snap
 ///     usher snapshot save -append-filename=version,dc backup.snap
 #[derive(clap::Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, override_usage = "usher snapshot save [OPTIONS] FILE")]
 pub struct Args {
     /// File to write.
     #[arg(value_name = "file")]

@@ -19,14 +19,15 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit of a request. An agent that reaches no server gives up sooner, so beyond it the agent itself hangs.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Say whether all is well, and what is wrong
+/// Show cluster health and current problems
 ///
 /// Shows the leader, the hosts and the services in summary, then each problem
 /// once, grouped by its cause, with the command to type next. It also works
 /// without a leader, and on an agent that reaches no server.
 ///
-/// The exit code is 0 if all is well, 2 if there are problems, and 1 if the agent
-/// cannot be asked. Maintenance is listed, but is no problem.
+/// The exit code is 0 if the cluster is healthy, 2 if there are problems, and 1 if
+/// the agent is unreachable. Maintenance is a problem only if it leaves a service
+/// without a healthy instance.
 ///
 /// Examples:
 ///     usher status

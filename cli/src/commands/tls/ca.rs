@@ -7,7 +7,7 @@ use usher_net::tls::issuing;
 use super::certificate_files::save;
 use crate::{commands::CommandError, output::Output};
 
-/// Create an authority that signs the certificates of agents
+/// Create a CA for agent certificates
 ///
 /// Writes the certificate DOMAIN-agent-ca.pem, which every agent needs, and the
 /// key DOMAIN-agent-ca-key.pem, which no agent needs: keep it safe. Existing

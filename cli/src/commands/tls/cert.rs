@@ -16,7 +16,7 @@ use usher_net::tls::{
 use super::certificate_files::save;
 use crate::{commands::CommandError, output::Output};
 
-/// Create a certificate signed by the authority
+/// Create a certificate signed by the CA
 ///
 /// Writes the certificate DC-KIND-DOMAIN-N.pem and the key
 /// DC-KIND-DOMAIN-N-key.pem, where N is the first free number. With a server

@@ -33,7 +33,7 @@ const NOT_FOUND: u8 = 2;
 /// Width of the column with the status.
 const STATUS_WIDTH: usize = 9;
 
-/// Check that programs on this host find services by their names
+/// Check that this host's resolver finds services
 ///
 /// Looks up a name at the agent, and then through the system's resolver, as curl
 /// and other programs do. If that fails, it says why, and prints the commands that

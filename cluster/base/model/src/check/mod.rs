@@ -70,7 +70,7 @@ check_settings! {
         /// Token with which the check is registered in the catalog.
         token: String = "Token", Every;
 
-        /// Maximum time between reports from the program.
+        /// Maximum time between heartbeats of the application.
         ttl: Option<Duration> = "TTL", Of(&[Ttl]);
 
         /// URL to request. The status 2xx is passing, 429 is a warning, anything else is critical.
@@ -111,12 +111,12 @@ check_settings! {
         /// Connect to the gRPC service over TLS.
         grpc_use_tls: bool = "GRPCUseTLS", Of(&[Grpc]);
 
-        /// Program to run, and each of its arguments on its own. Exit code 0 is passing, 1 a warning, any other critical.
+        /// Command to run, as a list of arguments. Exit code 0 is passing, 1 a warning, any other critical.
         args: Vec<String> = "ScriptArgs", Of(&[Script, Docker]);
         /// Service of the system to check: a unit of systemd, a label of launchd, or a service of Windows.
         #[serde(skip)]
         os_service: String = "OSService", Of(&[Script]);
-        /// Docker container to run the program in.
+        /// Docker container to run the command in.
         docker_container_id: String = "DockerContainerID", Of(&[Docker]);
         /// Shell in the Docker container.
         shell: String = "Shell", Of(&[Docker]);
@@ -133,7 +133,7 @@ check_settings! {
 
         /// Time between runs, at least 100 ms. TTL and alias checks have none.
         interval: Option<Duration> = "Interval", Polled, default: "required";
-        /// Maximum time of a run.
+        /// Timeout of a run.
         timeout: Option<Duration> = "Timeout", Polled, default: "`10s`, scripts `30s`";
         /// Number of passing runs in a row before the status becomes passing.
         success_before_passing: u32 = "SuccessBeforePassing", Polled, default: "`0`";
