@@ -2,6 +2,7 @@
 
 mod dashboards;
 mod eureka;
+mod guides;
 mod migration;
 mod podman;
 mod prometheus;

@@ -1,4 +1,4 @@
-//! Reads the configurations in `docs/resolvers.md` and `docs/zone-transfers.md`, with which the tests run the programs.
+//! Reads the configurations in the manual, with which the tests run the programs.
 
 use usher_tests::code_blocks;
 
@@ -20,7 +20,7 @@ pub(crate) fn secondary(begins: &str, port: u16, secret: &str) -> String {
     block_of("zone-transfers.md", begins).replace(PORT, &port.to_string()).replace("SECRET", secret)
 }
 
-fn block_of(page: &str, begins: &str) -> String {
+pub(crate) fn block_of(page: &str, begins: &str) -> String {
     let mut blocks = code_blocks::of_page(page).into_iter().map(|block| block.text);
     let found = blocks.find(|block| block.lines().any(|line| line.trim_start().starts_with(begins)));
     found.unwrap_or_else(|| panic!("docs/{page} has no {begins}"))

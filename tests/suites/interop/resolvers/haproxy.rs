@@ -31,7 +31,7 @@ const STATS: &str = "stats";
 /// HAProxy for the service `shop`, with the documented configuration, but with `scheme` before Usher's address and more
 /// frequent queries.
 fn haproxy(program: &Path, scheme: &str, usher: u16) -> DnsFrontend {
-    let own = documented_configs::block("nameserver usher")
+    let own = documented_configs::block_of("load-balancers.md", "nameserver usher")
         .replace("tcp@127.0.0.1:8600", &format!("{scheme}127.0.0.1:{usher}"))
         .replace("hold nx", "timeout resolve 100ms\nhold valid 100ms\nhold nx");
     let arrange = |place: &ProgramPlace<'_>| {

@@ -1,0 +1,164 @@
+//! The examples of `docs/applications.md` and `docs/load-balancers.md`, run with their own programs. Only the ports differ.
+
+use std::{fs, net::TcpListener, path::Path, process::Command};
+
+use serde_json::json;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    backends::http::{HttpBackend, HttpBehavior},
+    binary::usher,
+    code_blocks,
+    command::{RunOptions, run},
+    environment::{clean_command, run_in},
+    http::HttpClient,
+    nginx::start_nginx,
+    poll::eventually,
+    ports::free_port,
+    process::{ChildProcess, Signal},
+    programs::find_program,
+};
+
+/// A code block of a section, with the ports of `agent`, and `port` for that of the service.
+fn example(page: &str, (heading, index): (&str, usize), agent: &TestAgent, port: u16) -> String {
+    let text = code_blocks::of_section(page, heading).remove(index);
+    let ports = regex::Regex::new(r"\b8(500|600|080)\b").unwrap();
+    let replace = |found: &regex::Captures<'_>| match &found[1] {
+        "500" => agent.ports.http.to_string(),
+        "600" => agent.ports.dns.to_string(),
+        _ => port.to_string(),
+    };
+    ports.replace_all(&text, replace).into_owned()
+}
+
+fn command_in(folder: &Path, program: &str, arguments: &[&str]) -> Command {
+    let mut command = clean_command(find_program(program));
+    run_in(&mut command, folder).args(arguments).env("HOME", folder);
+    command
+}
+
+fn run_ok(command: &mut Command) {
+    let ended = run(command, &RunOptions::default()).unwrap();
+    assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
+}
+
+/// Writes the example into `file`, and runs it with the command that `prepare` returns.
+fn registers_watches_and_deregisters(heading: &str, file: &str, prepare: impl FnOnce(&Path) -> Command) {
+    let agent = AgentBuilder::dev().start();
+    let service = TcpListener::bind("127.0.0.1:0").unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let source = example("applications.md", (heading, 0), &agent, service.local_addr().unwrap().port());
+    fs::write(folder.path().join(file), source).unwrap();
+    let mut application = ChildProcess::spawn(&mut prepare(folder.path()), &folder.path().join("log")).unwrap();
+    let prints = |text: &str| {
+        eventually(text, || Some(application.output()).filter(|it| !it.contains(text)).map_or(Ok(()), Err))
+    };
+    prints("healthy instances: 1");
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": "other", "Port": 1}));
+    prints("healthy instances: 2");
+    application.signal(Signal::TERM);
+    eventually("it has deregistered", || match agent.get("/v1/agent/service/web").status {
+        404 => Ok(()),
+        _ => Err(application.output()),
+    });
+}
+
+#[test]
+#[ignore = "needs go"]
+fn go() {
+    registers_watches_and_deregisters("Go", "main.go", |folder| {
+        run_ok(command_in(folder, "go", &["build", "main.go"]).env("GOPROXY", "off"));
+        clean_command(folder.join("main"))
+    });
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn python() {
+    registers_watches_and_deregisters("Python", "main.py", |folder| command_in(folder, "python3", &["main.py"]));
+}
+
+#[test]
+#[ignore = "needs node"]
+fn node() {
+    registers_watches_and_deregisters("Node.js", "main.mjs", |folder| command_in(folder, "node", &["main.mjs"]));
+}
+
+#[test]
+#[ignore = "needs a JDK"]
+fn java() {
+    registers_watches_and_deregisters("Java", "Main.java", |folder| command_in(folder, "java", &["Main.java"]));
+}
+
+#[test]
+#[ignore = "needs Debian's python3-grpcio"]
+fn grpc() {
+    let agent = AgentBuilder::dev().start();
+    let port = free_port();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": port}));
+    let server = format!(
+        "import grpc, concurrent.futures as f\nserver = grpc.server(f.ThreadPoolExecutor())\n\
+         server.add_insecure_port('127.0.0.1:{port}')\nserver.start()\n"
+    );
+    let client = example("applications.md", ("gRPC", 0), &agent, port);
+    run_ok(clean_command("/usr/bin/python3").args(["-c", &format!("{server}{client}\nserver.stop(0)")]));
+}
+
+/// Starts a load balancer with the configuration of its section, and requests a page of the service through it.
+fn balances(heading: &str, start: impl FnOnce(&Path, &str) -> ChildProcess) {
+    let agent = AgentBuilder::dev().start();
+    let backend = HttpBackend::start();
+    backend.set_at("/page", HttpBehavior::Status(200, "of the shop".to_owned()));
+    let folder = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let config = example("load-balancers.md", (heading, 0), &agent, backend.acceptor().port());
+    let config = config.replace("listen 8000", &format!("listen 127.0.0.1:{port}"));
+    let balancer = start(folder.path(), &config.replace(":8000 {", &format!(":{port} {{\nbind 127.0.0.1")));
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "Port": backend.acceptor().port()}));
+    eventually("the page", || match HttpClient::local(port).get("/page") {
+        Ok(response) if response.text() == "of the shop" => Ok(()),
+        other => Err(format!("{other:?}\n{}", balancer.output())),
+    });
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx() {
+    balances("nginx", |folder, config| start_nginx(&find_program("nginx"), folder, config));
+}
+
+#[test]
+#[ignore = "needs caddy"]
+fn caddy() {
+    balances("Caddy", |folder, config| {
+        fs::write(folder.join("Caddyfile"), format!("{{\nadmin off\n}}\n{config}")).unwrap();
+        ChildProcess::spawn(&mut command_in(folder, "caddy", &["run"]), &folder.join("log")).unwrap()
+    });
+}
+
+#[test]
+#[ignore = "needs prometheus and jq"]
+fn prometheus_scrapes_an_agent_with_acls() {
+    let secret = "11111111-2222-4333-8444-555555555555";
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": secret}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).spawn();
+    eventually("the first token", || match agent.http().get(&format!("/v1/acl/token/self?token={secret}")) {
+        Ok(response) if response.status == 200 => Ok(()),
+        other => Err(other),
+    });
+    let folder = tempfile::tempdir().unwrap();
+    let block = |index| example("load-balancers.md", ("Prometheus", index), &agent, 0);
+    let script = format!("usher() {{ '{}' \"$@\"; }}\n{}", usher().display(), block(0));
+    let mut shell = command_in(folder.path(), "sh", &["-ec", &script]);
+    run_ok(shell.env("CONSUL_HTTP_ADDR", agent.http().to_string()).env("CONSUL_HTTP_TOKEN", secret));
+    fs::write(folder.path().join("prometheus.yml"), format!("global: {{scrape_interval: 1s}}\n{}", block(1))).unwrap();
+
+    let port = free_port();
+    let listen = format!("--web.listen-address=127.0.0.1:{port}");
+    let arguments = ["--config.file=prometheus.yml", "--storage.tsdb.path=series", &listen];
+    let mut command = command_in(folder.path(), "prometheus", &arguments);
+    let prometheus = ChildProcess::spawn(&mut command, &folder.path().join("log")).unwrap();
+    eventually("a scraped metric", || match HttpClient::local(port).get("/api/v1/query?query=consul_version") {
+        Ok(response) if response.text().contains("consul_version") => Ok(()),
+        other => Err(format!("{other:?}\n{}", prometheus.output())),
+    });
+}
