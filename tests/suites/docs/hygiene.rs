@@ -330,7 +330,7 @@ fn pages_that_sources_name_exist() {
 #[test]
 fn code_blocks_name_their_language() {
     // Scripts cut the configurations in these two sections out of their pages by the indentation.
-    let indented = ["Unbound", "Alerts and a dashboard"];
+    let indented = ["Unbound", "Alerts and monitoring"];
     for (document, text) in documents() {
         for block in code_blocks::parse(&text) {
             let place = format!("{}, {}", document.display(), block.heading);
