@@ -60,6 +60,8 @@ pub(crate) struct InstanceSelection {
     /// For each chunk of the service.
     matches: Vec<ChunkMatch>,
     instances: Vec<SelectedInstance>,
+    /// Sorted by chunk and members.
+    runs: Vec<InstanceRun>,
     classes: Vec<WeightClass>,
     /// Ranges of `classes`.
     tiers: Vec<Range<usize>>,
@@ -70,6 +72,30 @@ pub(crate) struct InstanceSelection {
 pub(super) struct SelectedInstance {
     pub(super) location: InstanceLocation,
     pub(super) rank: SrvRank,
+}
+
+/// Consecutive entries of `instances` with one chunk and rank. The next version copies them if it has the same run.
+#[derive(Clone, Copy, Debug)]
+struct InstanceRun {
+    chunk: u32,
+    members: u64,
+    rank: SrvRank,
+    start: usize,
+}
+
+/// The instances of the previous version.
+#[derive(Default)]
+struct FormerList {
+    instances: Vec<SelectedInstance>,
+    runs: Vec<InstanceRun>,
+}
+
+impl FormerList {
+    fn instances_of(&self, run: &InstanceRun) -> Option<&[SelectedInstance]> {
+        let index = self.runs.binary_search_by_key(&(run.chunk, run.members), |it| (it.chunk, it.members)).ok()?;
+        let former = self.runs.get(index).filter(|former| former.rank == run.rank)?;
+        self.instances.get(former.start..former.start + run.members.count_ones() as usize)
+    }
 }
 
 /// Instances of one tier whose weights differ by less than a factor of two.
@@ -121,6 +147,7 @@ struct PlacedGroup {
 #[derive(Default)]
 struct SelectionBuffers {
     former_matches: Vec<ChunkMatch>,
+    former_list: FormerList,
     groups: Vec<InstanceGroup>,
     placed: Vec<PlacedGroup>,
     localities: Vec<LocalityId>,
@@ -160,7 +187,7 @@ impl InstanceSelection {
         has_same_criteria: bool,
         buffers: &mut SelectionBuffers,
     ) {
-        let SelectionBuffers { former_matches, groups, placed, localities } = buffers;
+        let SelectionBuffers { former_matches, former_list, groups, placed, localities } = buffers;
         former_matches.clear();
         if has_same_criteria {
             former_matches.extend_from_slice(&self.matches);
@@ -177,7 +204,9 @@ impl InstanceSelection {
             self.place(group, service, inputs, placed);
         }
         placed.sort_unstable_by_key(|group| (group.pool, group.tier, group.class, group.chunk));
-        self.list_instances(placed, inputs.config.policy.is_rfc_mode());
+        former_list.instances.clone_from(&self.instances);
+        former_list.runs.clone_from(&self.runs);
+        self.list_instances(placed, former_list, inputs.config.policy.is_rfc_mode());
     }
 
     /// Adds the group, unless it is left out. Consul mode ignores priorities and weights, except that of the nearest.
@@ -207,8 +236,9 @@ impl InstanceSelection {
     }
 
     /// Lists the instances of sorted groups.
-    fn list_instances(&mut self, placed: &[PlacedGroup], has_weights: bool) {
+    fn list_instances(&mut self, placed: &[PlacedGroup], former: &FormerList, has_weights: bool) {
         self.instances.clear();
+        self.runs.clear();
         self.classes.clear();
         self.tiers.clear();
         self.pools.clear();
@@ -218,7 +248,7 @@ impl InstanceSelection {
             for tier in pool.chunk_by(|one, next| one.tier == next.tier) {
                 let first_class = self.classes.len();
                 for class in tier.chunk_by(|one, next| one.class == next.class) {
-                    self.add_class(class, has_weights);
+                    self.add_class(class, former, has_weights);
                 }
                 self.tiers.push(first_class..self.classes.len());
             }
@@ -229,18 +259,27 @@ impl InstanceSelection {
                 len: self.instances.len() - first_instance,
             });
         }
+        self.runs.sort_unstable_by_key(|run| (run.chunk, run.members));
     }
 
     /// Adds the instances in the catalog's order, so that a seed draws the same ones on every server.
-    fn add_class(&mut self, groups: &[PlacedGroup], has_weights: bool) {
+    fn add_class(&mut self, groups: &[PlacedGroup], former: &FormerList, has_weights: bool) {
         let start = self.instances.len();
+        let has_one_rank = groups.array_windows().all(|[one, next]| one.rank == next.rank);
         for equal in groups.chunk_by(|one, next| (one.chunk, one.rank) == (next.chunk, next.rank)) {
             let [PlacedGroup { chunk, rank, .. }, ..] = *equal else { continue };
-            let slots = set_members(equal.iter().fold(0, |members, group| members | group.members));
-            self.instances
-                .extend(slots.map(|slot| SelectedInstance { location: InstanceLocation::new(chunk, slot), rank }));
+            let members = equal.iter().fold(0, |members, group| members | group.members);
+            let run = InstanceRun { chunk, members, rank, start: self.instances.len() };
+            let select = |slot| SelectedInstance { location: InstanceLocation::new(chunk, slot), rank };
+            match former.instances_of(&run) {
+                Some(unchanged) => self.instances.extend_from_slice(unchanged),
+                None => self.instances.extend(set_members(members).map(select)),
+            }
+            // The sorting below breaks runs up, and single instances are not worth a search.
+            if has_one_rank && members.count_ones() > 1 {
+                self.runs.push(run);
+            }
         }
-        let has_one_rank = groups.array_windows().all(|[one, next]| one.rank == next.rank);
         if let Some(added) = self.instances.get_mut(start..).filter(|_| !has_one_rank) {
             added.sort_unstable_by_key(|instance| instance.location);
         }
@@ -258,7 +297,7 @@ impl InstanceSelection {
             list.capacity() * size_of::<T>()
         }
         let lists = bytes(&self.matches) + bytes(&self.instances) + bytes(&self.classes) + bytes(&self.tiers);
-        size_of::<Self>() + lists + bytes(&self.pools)
+        size_of::<Self>() + lists + bytes(&self.pools) + bytes(&self.runs)
     }
 }
 
