@@ -3,6 +3,7 @@
 mod client;
 mod document;
 mod generated_client;
+#[cfg(target_os = "linux")]
 mod replies;
 
 use std::{collections::BTreeSet, fs};
