@@ -332,6 +332,8 @@ fn results_change_no_definition_and_changes_of_others_disturb_none() {
     ]);
     let changes: Vec<_> = changes.iter().map(|changes| (changes.key.as_str(), changes.is_urgent)).collect();
     assert_eq!(changes, [("x", true), ("y", true)], "the first result says why");
+    let changes = records.set_results([result(&records, "y", HealthStatus::Critical, "another reason")]);
+    assert!(changes[0].is_urgent, "so does the second reason of a failure");
     let changes = records.set_results([result(&records, "y", HealthStatus::Critical, "still bad")]);
     assert!(!changes[0].is_urgent);
     assert!(records.specs().ptr_eq(&before));
