@@ -105,7 +105,7 @@ pub fn load_services(paths: &[PathBuf], to_register: bool) -> Result<ServiceFile
 /// The result of [`load_services`].
 pub struct ServiceFiles {
     pub services: Vec<ServiceDefinition>,
-    /// What each file defines.
+    /// The definitions of each file.
     pub contents: Vec<SourceContent>,
     pub warnings: Vec<Warning>,
 }

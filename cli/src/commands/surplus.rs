@@ -44,7 +44,7 @@ const CHANGING_FLAGS: [&str; 5] = ["disable", "enable", "install", "remove", "us
 /// Flags that name what a command acts on, the most likely first.
 const TARGET_FLAGS: [&str; 6] = ["service", "name", "node", "address", "method", "id"];
 
-/// What a tolerant command does with the words.
+/// A tolerant command's response to surplus words.
 pub(super) enum SurplusVerdict {
     Warn(String),
     /// The first word.

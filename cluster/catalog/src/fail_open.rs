@@ -44,7 +44,7 @@ pub(crate) struct FailOpenTable {
     by_prefix: OrdMap<FoldedName, FailOpenRule>,
 }
 
-/// What a rule reads of an instance, besides its health.
+/// The properties of an instance that a rule depends on, besides its health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailOpenFacts {
     /// Its SRV priority.

@@ -32,7 +32,7 @@ struct SharedCopy {
     sponsors: watch::Sender<Vec<Vec<Secret>>>,
 }
 
-/// What keeping a copy takes.
+/// The dependencies for keeping a copy up to date.
 pub(super) struct CopyContext<'c> {
     /// The catalog of the server's own datacenter, which has the tokens.
     pub(super) own: &'c Arc<Catalog>,

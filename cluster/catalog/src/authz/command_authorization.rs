@@ -132,7 +132,7 @@ impl Authorizer {
             return Ok(self.require(&permission)?);
         }
         if let Some(permission) = own_text_permission(node, &id) {
-            // Who may write the node of all TXT records may write this one, too.
+            // Write permission for the node of all TXT records covers this record, too.
             return Ok(self
                 .require(&permission)
                 .or_else(|denied| self.require_node_write(node).map_err(|_| denied))?);

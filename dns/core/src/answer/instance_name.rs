@@ -54,7 +54,7 @@ pub(super) trait InstanceName<'a> {
     );
 }
 
-/// What one datacenter has for a name.
+/// The result of looking up a name in one datacenter.
 pub(super) struct FoundService<'a, 'q> {
     pub(super) context: AnswerContext<'a>,
     /// The service's name in lower case.

@@ -1,4 +1,4 @@
-//! What a responder keeps between answers to select and order instances. Pure, but for its own random numbers.
+//! A responder's state for selecting and ordering instances. Pure, except for its random numbers.
 
 use std::{
     collections::HashSet,

@@ -82,7 +82,7 @@ pub(super) enum RenderedAddress {
     Invalid,
 }
 
-/// What an instance has for a query of one [`AddressFamily`].
+/// An instance's data for a query of one [`AddressFamily`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AddressKind {
     /// An IP address of that family.
