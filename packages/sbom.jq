@@ -1,13 +1,7 @@
-# Corrects the list of libraries that cargo-cyclonedx makes from Cargo's metadata. $version is Usher's, $glibc "glibc 2.36".
-
-# A crate of cluster/base/patches has the name and version of the crate that it stands in for, and none of its code.
-def rename_stand_in:
-  if ."bom-ref" | contains("cluster/base/patches/") then
-    .name = "usher-\(.name)" | .version = $version | del(.purl)
-  else . end;
+# Adds the C library to the list that cargo-cyclonedx makes from Cargo's metadata. $glibc is such as "glibc 2.36".
 
 ($glibc | ltrimstr("glibc ")) as $glibc
-| .components = [.components[]? | rename_stand_in] + [{
+| .components = [.components[]?] + [{
     type: "library",
     "bom-ref": "glibc",
     name: "glibc",

@@ -76,7 +76,7 @@ enum AgentError {
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
     #[error("cannot start the metrics: {0}")]
-    Metrics(String),
+    Metrics(#[from] usher_telemetry::metrics::RecorderInstalled),
 }
 
 /// Reason why a running agent keeps its configuration.

@@ -91,7 +91,7 @@ impl RunningAgent {
         let inherited = socket_handover::inherited_sockets()?;
         listeners::probe_dns(&config.dns.addrs, &config.dns.encrypted, &inherited)?;
         let metrics = AgentMetrics::new(config.http.metrics.clone());
-        metrics.install().map_err(AgentError::Metrics)?;
+        metrics.install()?;
 
         let options = Options { tls: certificates.internal_rpc.clone(), secure, ..config.agent.clone() };
         let (agent, server_port) = Agent::start(options).await?;

@@ -153,7 +153,7 @@ impl Consensus {
                     Err(BootstrapError::NotIncluded(self.raft_id))
                 }
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(BootstrapError::NotPristine),
-                Err(RaftError::Fatal(fatal)) => Err(BootstrapError::Stopped(fatal.to_string())),
+                Err(error) => Err(BootstrapError::Stopped(error.to_string())),
             }
         })
     }

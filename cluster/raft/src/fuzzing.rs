@@ -16,7 +16,7 @@ pub fn append_request(bytes: &[u8]) {
 /// Decodes a record as each of the other messages between servers.
 pub fn message(record: &[u8]) {
     pass_on(record, wire::decode_append_answer, wire::encode_append_answer);
-    pass_on(record, wire::decode_vote, wire::encode_vote);
+    pass_on(record, |bytes| wire::decode_vote(bytes, None), wire::encode_vote);
     pass_on(record, wire::decode_vote_answer, wire::encode_vote_answer);
     pass_on(record, wire::decode_transfer, wire::encode_transfer);
     pass_on(record, wire::decode_transfer_answer, wire::encode_transfer_answer);

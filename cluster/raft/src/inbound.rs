@@ -8,10 +8,7 @@ use std::{cmp::Ordering, io};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use openraft::{
-    RaftLogReader,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
-};
+use openraft::{RaftLogReader, raft::AppendEntriesRequest};
 use tokio::{
     io::{AsyncRead, BufReader},
     sync::mpsc,
@@ -28,7 +25,7 @@ use super::{
     codec::CodecError,
     configuration_change::duplicate_id::duplicate_id_reason,
     log_store::LogStore,
-    types::{LogId, TypeConfig, term_of},
+    types::{LogId, TypeConfig, Vote, term_of},
     wire,
 };
 
@@ -79,8 +76,9 @@ impl Consensus {
                 return Err(reason);
             }
             drop_foreign_commit(&mut request);
-            let answer = raft.append_entries(request).await.map_err(refusal)?;
-            if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            let span = wire::AppendSpan::of(&request);
+            let answer = span.answer(raft.append_entries(request).await.map_err(refusal)?);
+            if !matches!(answer, wire::AppendAnswer::HigherVote(_)) {
                 contact.renew();
             }
             wire::encode_append_answer(&answer).map_err(refusal)
@@ -113,7 +111,7 @@ impl Consensus {
                     self.failure.report(&duplicate_id_reason(self.raft_id, &String::from_utf8_lossy(&body)));
                     async { Ok(Bytes::new()) }.boxed()
                 }
-                wire::VOTE => vote(self.raft.clone(), &body),
+                wire::VOTE => vote(self.raft.clone(), &body, self.log.cache().lock().vote),
                 wire::PRE_VOTE => pre_vote(self.raft.clone(), &body),
                 wire::TRANSFER => transfer(self.raft.clone(), &body),
                 kind => {
@@ -202,8 +200,8 @@ fn conflicts_with(entry: &LogId, committed: &LogId) -> bool {
     }
 }
 
-fn vote(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
-    let request = match wire::decode_vote(body) {
+fn vote(raft: Raft, body: &[u8], own_vote: Option<Vote>) -> BoxFuture<'static, Result<Bytes, String>> {
+    let request = match wire::decode_vote(body, own_vote) {
         Ok(request) => request,
         Err(error) => return refused(&error),
     };
@@ -211,7 +209,7 @@ fn vote(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
 }
 
 fn pre_vote(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
-    let request = match wire::decode_vote(body) {
+    let request = match wire::decode_vote(body, None) {
         Ok(request) => request,
         Err(error) => return refused(&error),
     };

@@ -9,7 +9,7 @@
 //!                  └──────► snapshot (state at one entry; the log before it is purged)
 //! ```
 //!
-//! - `types`: the types openraft is instantiated with. `codec`: records on disk. `openraft_config`, `tick_gate`:
+//! - `types`: the types openraft is instantiated with. `codec`: records on disk. `openraft_config`, `heartbeat_gate`:
 //!   timing. `proposal_queue`: batches of writes.
 //! - `directory`, `commit_mark`, `segment`, `disk_space`, `entry_locations`, `wal`: the log on disk.
 //! - `log_store`, `wal_writer`, `shared_log`, `log_cache`: the log as openraft sees it.
@@ -34,6 +34,7 @@ mod entry_locations;
 mod failure;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod heartbeat_gate;
 mod inbound;
 mod leader_contact;
 mod leadership;
@@ -54,7 +55,6 @@ mod snapshot_transfer;
 mod start;
 mod state_machine;
 mod telemetry;
-mod tick_gate;
 mod types;
 mod wal;
 mod wal_writer;

@@ -18,12 +18,11 @@ use futures_util::{Stream, StreamExt, future::BoxFuture, stream, stream::BoxStre
 use openraft::{
     RaftNetworkFactory, RaftNetworkV2,
     alias::{SnapshotOf, VoteOf},
-    entry::RaftEntry as _,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{Backoff, RPCOption, RPCTypes},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
@@ -42,8 +41,8 @@ use super::{
     server_lookup::ServerLookup,
     snapshot::SnapshotData,
     snapshot_transfer,
-    types::{LogId, RaftNode, TypeConfig},
-    wire,
+    types::{RaftNode, TypeConfig},
+    wire::{self, AppendSpan},
 };
 
 /// Timeouts of the connections. A silent peer is dialled again soon, so that a healed network is used at once and not
@@ -137,7 +136,7 @@ pub(super) struct PeerClient {
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendOutcome = RpcResult<AppendResult<TypeConfig>>;
 
 impl PeerClient {
     fn address(&self) -> Result<SocketAddr, Unreachable<TypeConfig>> {
@@ -194,16 +193,17 @@ fn damaged(error: &CodecError) -> RPCError<TypeConfig> {
     NetworkError::new(error).into()
 }
 
+fn append_result(span: AppendSpan, body: &[u8]) -> AppendOutcome {
+    let answer = wire::decode_append_answer(body).map_err(|error| damaged(&error))?;
+    span.result(answer).ok_or_else(|| NetworkError::from_string("a conflict without a previous entry").into())
+}
+
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> AppendOutcome {
         let answer = self.call(wire::APPEND, wire::encode_append(&request), option, RPCTypes::AppendEntries).await?;
-        wire::decode_append_answer(&answer).map_err(|error| damaged(&error))
+        append_result(AppendSpan::of(&request), &answer)
     }
 
     /// Sends requests as they come. Responses have no deadline of their own, since a follower may be writing to disk; a
@@ -212,7 +212,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, AppendResult>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, AppendOutcome>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -291,13 +291,12 @@ struct AppendPipeline<'s, S> {
 /// A request in flight.
 struct InflightAppend {
     pending: PendingReply,
-    prev: Option<LogId>,
-    last: Option<LogId>,
+    span: AppendSpan,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<'_, S> {
     /// The next response, with the pipeline unless the response ends the stream.
-    async fn next(mut self) -> Option<(AppendResult, Option<Self>)> {
+    async fn next(mut self) -> Option<(AppendOutcome, Option<Self>)> {
         loop {
             let may_send = self.has_more && self.inflight.len() < MAX_INFLIGHT;
             let is_waiting = !self.inflight.is_empty();
@@ -311,20 +310,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
                     None => self.has_more = false,
                 },
                 answer = first_answer(&mut self.inflight), if is_waiting => {
-                    let InflightAppend { prev, last, .. } = self.inflight.pop_front()?;
-                    let read = self.peer.read(answer).and_then(|frame| {
-                        wire::decode_append_answer(&frame.body).map_err(|error| damaged(&error))
-                    });
-                    let answer = match read {
-                        // Without a previous entry there can be no conflict: the response is invalid.
-                        Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
-                            return Some((Err(NetworkError::from_string("a conflict with nothing").into()), None));
-                        }
-                        Ok(answer) => answer,
-                        Err(error) => return Some((Err(error), None)),
-                    };
-                    let is_whole = matches!(answer, AppendEntriesResponse::Success);
-                    return Some((Ok(answer.into_stream_result(prev, last)), is_whole.then_some(self)));
+                    let InflightAppend { span, .. } = self.inflight.pop_front()?;
+                    let outcome = self.peer.read(answer).and_then(|frame| append_result(span, &frame.body));
+                    let is_whole = matches!(outcome, Ok(Ok(accepted)) if accepted == span.last);
+                    return Some((outcome, is_whole.then_some(self)));
                 },
                 // All requests are sent and have their responses. openraft opens another stream for more.
                 else => return None,
@@ -334,9 +323,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
 
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
         let body = wire::encode_append(request).map_err(|error| damaged(&error))?;
-        let last = request.entries.last().map(|entry| entry.log_id()).or(request.prev_log_id);
         let pending = self.link.request(wire::APPEND, body);
-        self.inflight.push_back(InflightAppend { pending, prev: request.prev_log_id, last });
+        self.inflight.push_back(InflightAppend { pending, span: AppendSpan::of(request) });
         Ok(())
     }
 }

@@ -43,12 +43,6 @@ pub(super) fn leader_lease(config: &Config) -> Duration {
     Duration::from_millis(2 * config.election_timeout_max)
 }
 
-/// Time after a contact with the leader during which no election can be due: the leader's lease, to which openraft adds
-/// an election timeout.
-pub(super) fn election_holdoff(config: &Config) -> Duration {
-    Duration::from_millis(config.election_timeout_max)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

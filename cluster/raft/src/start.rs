@@ -19,7 +19,7 @@ use super::{
     configuration_change::duplicate_id,
     directory::{DirectoryContents, RaftDirectory},
     failure::FailureReport,
-    inbound, latest_metrics,
+    heartbeat_gate, inbound, latest_metrics,
     leader_contact::LeaderContact,
     log_store::LogStore,
     network::RaftNetwork,
@@ -30,7 +30,6 @@ use super::{
     snapshot::SnapshotStore,
     snapshot_transfer::SnapshotReceiver,
     state_machine::StateMachine,
-    tick_gate,
     types::{LogId, Membership, RaftNode, SnapshotMeta, TypeConfig},
     wait_until_stopped,
     wal::{RecoveredLog, Wal},
@@ -54,8 +53,6 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
     let config = Config { enable_elect: false, ..openraft_config::config(&options) };
     let config = config.validate().map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     let lease = openraft_config::leader_lease(&config);
-    let contact = LeaderContact::default();
-    let holdoff = openraft_config::election_holdoff(&config);
     let last = log.cache().last();
     let addresses = ServerLookup::default();
     let access_control = watch::Sender::new(false);
@@ -63,7 +60,7 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
     let transport = options.transport.clone();
     let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone());
     let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine).await;
-    let raft = raft.map_err(|fatal| stopped(&fatal))?;
+    let raft = raft.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
     let configuration = effective_configuration(&raft).await?;
     if let Some(reason) = duplicate_id::copy_refusal(&transport, raft_id, &own_node, &configuration).await {
@@ -74,7 +71,7 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
     tasks::spawn(report_stop(raft.clone(), failure.clone()));
     tasks::spawn(track_configuration(raft.clone(), addresses.clone()));
     tasks::spawn(compaction::run(raft.clone(), log.shared().clone()));
-    tasks::spawn(tick_gate::run(raft.clone(), contact.clone(), holdoff));
+    tasks::spawn(heartbeat_gate::run(raft.clone()));
 
     if options.bootstrap && last.is_none() && log.clone().read_vote().await.is_ok_and(|vote| vote.is_none()) {
         let members = BTreeMap::from([(raft_id, own_node.clone())]);
@@ -95,7 +92,7 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
         failure,
         bootstrap_votes,
         change_lock: Arc::default(),
-        leader_contact: contact,
+        leader_contact: LeaderContact::default(),
         lease,
         access_control: access_control.subscribe(),
         inbound: inbound::budget(),

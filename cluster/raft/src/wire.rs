@@ -10,14 +10,14 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     codec::{self, CodecError, RecordKind, SnapshotHeader, StoredLogId, StoredVote},
-    types::{LogId, TypeConfig},
+    types::{LogId, TypeConfig, Vote},
 };
 
 /// Frame kind: AppendEntries, with entries or as a heartbeat.
@@ -103,33 +103,57 @@ fn split(bytes: &[u8]) -> Result<(&[u8], &[u8]), CodecError> {
     rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or(CodecError::Short(rest.len()))
 }
 
-#[derive(Serialize, Deserialize)]
-enum AppendAnswer {
+/// A follower's response to AppendEntries. It refers to the [`AppendSpan`] of the request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum AppendAnswer {
     Success,
+    /// The follower has accepted the entries up to this one.
     Partial(Option<StoredLogId>),
     Conflict,
     HigherVote(StoredVote),
 }
 
-/// Encodes a follower's response to AppendEntries.
-pub(super) fn encode_append_answer(answer: &AppendEntriesResponse<TypeConfig>) -> Result<Bytes, CodecError> {
-    let answer = match answer {
-        AppendEntriesResponse::Success => AppendAnswer::Success,
-        AppendEntriesResponse::PartialSuccess(last) => AppendAnswer::Partial(last.map(StoredLogId::from)),
-        AppendEntriesResponse::Conflict => AppendAnswer::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => AppendAnswer::HigherVote(StoredVote::from(vote)),
-    };
-    Ok(codec::encode(RecordKind::AppendAnswer, &answer)?.into())
+/// The part of the log that an AppendEntries request covers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AppendSpan {
+    prev: Option<LogId>,
+    /// The last entry, or `prev` in a heartbeat.
+    pub(super) last: Option<LogId>,
 }
 
-/// Decodes a follower's response to AppendEntries.
-pub(super) fn decode_append_answer(bytes: &[u8]) -> Result<AppendEntriesResponse<TypeConfig>, CodecError> {
-    Ok(match codec::decode(RecordKind::AppendAnswer, bytes)? {
-        AppendAnswer::Success => AppendEntriesResponse::Success,
-        AppendAnswer::Partial(last) => AppendEntriesResponse::PartialSuccess(last.map(LogId::from)),
-        AppendAnswer::Conflict => AppendEntriesResponse::Conflict,
-        AppendAnswer::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
-    })
+impl AppendSpan {
+    pub(super) fn of(request: &AppendEntriesRequest<TypeConfig>) -> Self {
+        let prev = request.prev_log_id;
+        Self { prev, last: request.entries.last().map(|entry| entry.log_id).or(prev) }
+    }
+
+    /// The response that carries a follower's result. It has no conflict hint, so the leader bisects the log.
+    pub(super) fn answer(self, result: AppendResult<TypeConfig>) -> AppendAnswer {
+        match result {
+            Ok(accepted) if accepted == self.last => AppendAnswer::Success,
+            Ok(accepted) => AppendAnswer::Partial(accepted.map(StoredLogId::from)),
+            Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(StoredVote::from(&vote)),
+        }
+    }
+
+    /// The result that a response carries. `None` if it is invalid: a conflict needs a previous entry.
+    pub(super) fn result(self, answer: AppendAnswer) -> Option<AppendResult<TypeConfig>> {
+        Some(match answer {
+            AppendAnswer::Success => Ok(self.last),
+            AppendAnswer::Partial(accepted) => Ok(accepted.map(LogId::from)),
+            AppendAnswer::Conflict => Err(AppendError::Conflict { log_id: self.prev?, hint: None }),
+            AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
+        })
+    }
+}
+
+pub(super) fn encode_append_answer(answer: &AppendAnswer) -> Result<Bytes, CodecError> {
+    Ok(codec::encode(RecordKind::AppendAnswer, answer)?.into())
+}
+
+pub(super) fn decode_append_answer(bytes: &[u8]) -> Result<AppendAnswer, CodecError> {
+    codec::decode(RecordKind::AppendAnswer, bytes)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,15 +168,21 @@ pub(super) fn encode_vote(request: &VoteRequest<TypeConfig>) -> Result<Bytes, Co
     let body = VoteRequestBody {
         vote: StoredVote::from(&request.vote),
         last: request.last_log_id.map(StoredLogId::from),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     };
     Ok(codec::encode(RecordKind::VoteRequest, &body)?.into())
 }
 
-/// Decodes a candidate's RequestVote.
-pub(super) fn decode_vote(bytes: &[u8]) -> Result<VoteRequest<TypeConfig>, CodecError> {
+/// Decodes a candidate's RequestVote. `own_vote` is the receiver's.
+///
+/// The message says only whether a leader has asked for the election. That was the leader of the term before, so the
+/// request overrides the lease of the receiver's leader only if it is that one.
+pub(super) fn decode_vote(bytes: &[u8], own_vote: Option<Vote>) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let VoteRequestBody { vote, last, transfer } = codec::decode(RecordKind::VoteRequest, bytes)?;
-    Ok(VoteRequest { vote: vote.into(), last_log_id: last.map(LogId::from), leadership_transfer: transfer })
+    let vote = Vote::from(vote);
+    let is_of_term_before = |own: &Vote| own.leader_id.term.checked_add(1) == Some(vote.leader_id.term);
+    let leadership_transfer_from = own_vote.filter(|own| transfer && own.committed && is_of_term_before(own));
+    Ok(VoteRequest { vote, last_log_id: last.map(LogId::from), leadership_transfer_from })
 }
 
 #[derive(Serialize, Deserialize)]
@@ -262,7 +292,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{LogEntry, Vote, log_id};
+    use crate::types::{LogEntry, log_id};
 
     fn append(entries: u64) -> AppendEntriesRequest<TypeConfig> {
         let blank = |index| LogEntry { log_id: log_id(3, index), payload: EntryPayload::Blank };
@@ -308,19 +338,25 @@ mod tests {
     #[test]
     fn votes_and_answers_arrive_as_they_were_sent() {
         for transfer in [true, false] {
-            let sent =
-                VoteRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 5)), leadership_transfer: transfer };
-            assert_eq!(decode_vote(&encode_vote(&sent).unwrap()).unwrap(), sent);
+            let leader = Some(Vote::new_committed(3, 9));
+            let leadership_transfer_from = leader.filter(|_| transfer);
+            let sent = VoteRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 5)), leadership_transfer_from };
+            let bytes = encode_vote(&sent).unwrap();
+            assert_eq!(decode_vote(&bytes, leader).unwrap(), sent);
+            let at_later_leader = decode_vote(&bytes, Some(Vote::new_committed(4, 7))).unwrap();
+            assert_eq!(at_later_leader.leadership_transfer_from, None);
             let answer = VoteResponse { vote: sent.vote, vote_granted: transfer, last_log_id: None };
             assert_eq!(decode_vote_answer(&encode_vote_answer(&answer).unwrap()).unwrap(), answer);
         }
+        let span = AppendSpan::of(&append(2));
         for sent in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(Vote::new_committed(8, 1)),
+            Ok(Some(log_id(3, 9))),
+            Ok(Some(log_id(3, 8))),
+            Err(AppendError::Conflict { log_id: log_id(2, 7), hint: None }),
+            Err(AppendError::HigherVote(Vote::new_committed(8, 1))),
         ] {
-            assert_eq!(decode_append_answer(&encode_append_answer(&sent).unwrap()).unwrap(), sent);
+            let answer = decode_append_answer(&encode_append_answer(&span.answer(sent.clone())).unwrap()).unwrap();
+            assert_eq!(span.result(answer), Some(sent));
         }
         let sent = TransferLeaderRequest::new(Vote::new_committed(4, 2), 7, Some(log_id(3, 5)));
         assert_eq!(decode_transfer(&encode_transfer(&sent).unwrap()).unwrap(), sent);

@@ -12,12 +12,11 @@ use usher_tests::{
 use super::scripts::{buildah, output_of, package, static_build, stripped};
 
 /// Writes a list where and as the real tool does. Installing that one takes minutes.
-const LISTS_TWO_LIBRARIES: &str = r#"#!/bin/sh
+const LISTS_A_LIBRARY: &str = r#"#!/bin/sh
 for manifest; do :; done
 cat >"${manifest%Cargo.toml}usher.cdx.json" <<END
 {"bomFormat": "CycloneDX", "components": [
-  {"bom-ref": "registry+https://github.com/rust-lang/crates.io-index#foca@2.0.0", "name": "foca", "version": "2.0.0"},
-  {"bom-ref": "path+file://${manifest%cli/Cargo.toml}cluster/base/patches/quanta#0.12.6", "name": "quanta", "version": "0.12.6"}
+  {"bom-ref": "registry+https://github.com/rust-lang/crates.io-index#foca@2.0.0", "name": "foca", "version": "2.0.0"}
 ]}
 END
 "#;
@@ -81,7 +80,7 @@ fn a_release_has_all_files_with_their_checksums_and_licenses() {
     let podman = Podman::new(folder.path());
     let tools = folder.path().join("tools");
     fs::create_dir(&tools).unwrap();
-    write_script(&tools.join("cargo-cyclonedx"), LISTS_TWO_LIBRARIES);
+    write_script(&tools.join("cargo-cyclonedx"), LISTS_A_LIBRARY);
     // An installed one is used.
     let path = env::join_paths(env::split_paths(&env::var_os("PATH").unwrap()).chain([tools])).unwrap();
     let files = folder.path().join("release");
@@ -104,8 +103,8 @@ fn a_release_has_all_files_with_their_checksums_and_licenses() {
 
     let list: Value = serde_json::from_slice(&fs::read(files.join(list)).unwrap()).unwrap();
     let libraries = list["components"].as_array().unwrap();
-    assert_eq!(libraries.iter().map(|library| &library["name"]).collect::<Vec<_>>(), ["foca", "usher-quanta", "glibc"]);
-    assert_eq!((&libraries[0]["version"], &libraries[1]["version"]), (&json!("2.0.0"), &json!(version)));
+    assert_eq!(libraries.iter().map(|library| &library["name"]).collect::<Vec<_>>(), ["foca", "glibc"]);
+    assert_eq!(libraries[0]["version"], json!("2.0.0"));
 
     // Rendering each manual page would double its time.
     let flags = ["--allow-root", "--fail-on=error", "--dont-check-part=documentation/manual"];

@@ -5,10 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use openraft::{
     EntryPayload,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
-    },
+    raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use usher_catalog::{SnapshotRecord, command::Command};
@@ -25,7 +22,7 @@ fn check<T: PartialEq + std::fmt::Debug>(
     name: &str,
     messages: impl IntoIterator<Item = T>,
     write: fn(&T) -> Result<Bytes, CodecError>,
-    read: fn(&[u8]) -> Result<T, CodecError>,
+    read: impl Fn(&[u8]) -> Result<T, CodecError>,
 ) {
     recorded.values(name, messages, |message| write(message).unwrap().to_vec(), |bytes| read(bytes).unwrap());
 }
@@ -58,19 +55,23 @@ fn check_append(recorded: &mut RecordedMessages) {
         |bytes| wire::decode_append(bytes).map(|it| (it.vote, it.prev_log_id, it.entries, it.leader_commit)),
     );
     let answers = [
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(Vote::new_committed(8, 1)),
+        wire::AppendAnswer::Success,
+        wire::AppendAnswer::Partial(Some(log_id(1, 2).into())),
+        wire::AppendAnswer::Conflict,
+        wire::AppendAnswer::HigherVote((&Vote::new_committed(8, 1)).into()),
     ];
     check(recorded, "append answer", answers, wire::encode_append_answer, wire::decode_append_answer);
 }
 
 fn check_elections(recorded: &mut RecordedMessages) {
     let (vote, cases) = (Vote::new(4, 2), [(true, Some(log_id(3, 5))), (false, None)]);
-    let requests =
-        cases.map(|(leadership_transfer, last_log_id)| VoteRequest { vote, last_log_id, leadership_transfer });
-    check(recorded, "vote", requests, wire::encode_vote, wire::decode_vote);
+    let leader = Some(Vote::new_committed(3, 9));
+    let requests = cases.map(|(is_transfer, last_log_id)| VoteRequest {
+        vote,
+        last_log_id,
+        leadership_transfer_from: leader.filter(|_| is_transfer),
+    });
+    check(recorded, "vote", requests, wire::encode_vote, |bytes| wire::decode_vote(bytes, leader));
     let answers = cases.map(|(vote_granted, last_log_id)| VoteResponse { vote, vote_granted, last_log_id });
     check(recorded, "vote answer", answers, wire::encode_vote_answer, wire::decode_vote_answer);
     let transfer = TransferLeaderRequest::new(Vote::new_committed(4, 2), 7, Some(log_id(3, 5)));

@@ -1,7 +1,7 @@
 //! The agent's metrics, recorded through the `metrics` crate and served by `/v1/agent/metrics`.
 //!
 //! ```text
-//!   counter! gauge! histogram! ─► Recorder ─┬─► exporter, summaries, transient series ─► ?format=prometheus
+//!   counter! gauge! histogram! ─► Recorder ─┬─► totals and summaries ─► ?format=prometheus
 //!                                           └─► series of ten seconds ─► JSON as in go-metrics, StatsD
 //! ```
 //!
@@ -10,11 +10,11 @@
 
 mod filter;
 mod process;
+mod prometheus;
 mod recorder;
 mod series;
 mod statsd;
 mod summaries;
-mod transient_series;
 
 use std::{
     collections::HashMap,
@@ -24,7 +24,6 @@ use std::{
 
 use jiff::Timestamp;
 use metrics::{Histogram, Key, Label, Level, Metadata, Recorder as _};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, formatting::sanitize_metric_name};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -33,8 +32,9 @@ pub use self::{
     statsd::{MetricsSinks, SEND_INTERVAL},
 };
 use self::{
-    recorder::FanoutRecorder,
-    series::{CounterView, GaugeView, SampleView, SeriesRegistry},
+    prometheus::PrometheusText,
+    recorder::MetricsRecorder,
+    series::{CounterView, GaugeView, SampleView},
 };
 
 /// Interval of [`AgentMetrics::upkeep`].
@@ -49,12 +49,15 @@ pub struct AgentMetrics {
 }
 
 struct Inner {
-    recorder: FanoutRecorder,
-    prometheus: PrometheusHandle,
-    registry: Arc<SeriesRegistry>,
+    recorder: Arc<MetricsRecorder>,
     /// Durations of requests by method and path.
     requests: Mutex<HashMap<(String, &'static str), [Histogram; 2]>>,
 }
+
+/// The process has a metrics recorder already.
+#[derive(Debug, thiserror::Error)]
+#[error("a metrics recorder is already installed")]
+pub struct RecorderInstalled;
 
 impl Default for AgentMetrics {
     fn default() -> Self {
@@ -65,22 +68,19 @@ impl Default for AgentMetrics {
 impl AgentMetrics {
     /// Creates separate metrics. Other code records to them only after [`AgentMetrics::install`].
     pub fn new(filter: MetricsFilter) -> Self {
-        let exporter = PrometheusBuilder::new().build_recorder();
-        let prometheus = exporter.handle();
-        let registry = Arc::new(SeriesRegistry::default());
-        let recorder = FanoutRecorder::new(filter, exporter, Arc::clone(&registry));
-        Self { inner: Arc::new(Inner { recorder, prometheus, registry, requests: Mutex::default() }) }
+        let recorder = Arc::new(MetricsRecorder::new(filter));
+        Self { inner: Arc::new(Inner { recorder, requests: Mutex::default() }) }
     }
 
-    /// Installs these as the metrics of the whole process. Fails if there are some already.
-    pub fn install(&self) -> Result<(), String> {
-        metrics::set_global_recorder(recorder::GlobalRecorder(self.clone())).map_err(|error| error.to_string())
+    /// Installs these as the metrics of the whole process.
+    pub fn install(&self) -> Result<(), RecorderInstalled> {
+        metrics::set_global_recorder(self.inner.recorder.clone()).map_err(|_| RecorderInstalled)
     }
 
     /// Drops old values from the quantiles, and ends the series of services and forwards that are gone.
     pub fn upkeep(&self) {
         self.inner.recorder.summaries.end_round();
-        self.inner.recorder.transient.remove_unused().iter().for_each(|key| self.inner.registry.remove(key));
+        self.inner.recorder.series.remove_unused();
     }
 
     /// Records the duration of a request. `pattern` is its route, which keeps the number of series small.
@@ -112,27 +112,27 @@ impl AgentMetrics {
     pub fn summary(&self) -> MetricsSummary {
         self.update_process_gauges();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let (interval, gauges, counters, samples) = self.inner.registry.snapshot(series::interval_at(now));
+        let (interval, gauges, counters, samples) = self.inner.recorder.series.snapshot(series::interval_at(now));
         MetricsSummary { timestamp: timestamp(interval), gauges, points: Vec::new(), counters, samples }
     }
 
     /// The metrics in Prometheus' text format.
     pub fn render_prometheus(&self) -> String {
         self.update_process_gauges();
-        self.inner.prometheus.render()
-            + &self.inner.recorder.summaries.render()
-            + &self.inner.recorder.transient.render()
-            + &process::render_process_metrics()
+        let mut text = PrometheusText::default();
+        self.inner.recorder.series.render(&mut text);
+        self.inner.recorder.summaries.render(&mut text);
+        text.finish() + &process::render_process_metrics()
     }
 
     /// A gauge in Prometheus' text format that is 1 for each of these values of a label. Its series are not stored, so each
     /// ends with the last scrape that has it.
     pub fn render_flags<'v>(&self, name: &str, label: &str, values: impl Iterator<Item = &'v str>) -> String {
-        let Some(name) = self.inner.recorder.filter().full_name(name) else { return String::new() };
-        let name = sanitize_metric_name(&name);
-        let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        let series: String = values.map(|value| format!("{name}{{{label}=\"{}\"}} 1\n", escape(value))).collect();
-        if series.is_empty() { series } else { format!("# TYPE {name} gauge\n{series}") }
+        let Some(name) = self.inner.recorder.filter.full_name(name) else { return String::new() };
+        let key = Key::from_name(name);
+        let mut text = PrometheusText::default();
+        values.for_each(|value| text.add_part("gauge", &key, "", Some((label, value)), 1));
+        text.finish()
     }
 }
 
@@ -182,20 +182,20 @@ mod tests {
 
     use super::{AgentMetrics, dotted, timestamp};
 
-    #[test]
-    fn requests_are_told_to_prometheus() {
+    #[tokio::test]
+    async fn requests_are_exported_to_prometheus() {
         let metrics = AgentMetrics::default();
         metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(2));
         metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(4));
         metrics.upkeep();
-        let text = metrics.inner.recorder.summaries.render();
+        let text = metrics.render_prometheus();
         assert!(text.contains("consul_http_GET_v1_agent_self_count 2"), "{text}");
         assert!(text.contains("consul_http_GET_v1_agent_self{quantile=\"0.99\"}"), "{text}");
         assert!(text.contains("consul_api_http_count{method=\"GET\",path=\"v1_agent_self\"} 2"), "{text}");
     }
 
-    #[test]
-    fn the_counter_of_a_service_ends_when_it_is_not_used() {
+    #[tokio::test]
+    async fn the_counter_of_a_service_ends_when_it_is_not_used() {
         let metrics = AgentMetrics::default();
         let count = |service: &'static str, number| {
             let counter = || metrics::counter!("queries", "service" => service).increment(number);
@@ -207,8 +207,9 @@ mod tests {
             metrics.upkeep();
             count("a \"b\"", 0);
         }
-        let text = metrics.inner.recorder.transient.render();
-        assert_eq!(text, "# TYPE consul_queries counter\nconsul_queries{service=\"a \\\"b\\\"\"} 2\n");
+        let text = metrics.render_prometheus();
+        let expected = "# TYPE consul_queries counter\nconsul_queries{service=\"a \\\"b\\\"\"} 2\n#";
+        assert!(text.contains(expected), "{text}");
     }
 
     #[tokio::test]

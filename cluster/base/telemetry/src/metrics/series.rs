@@ -1,4 +1,4 @@
-//! Series of ten-second intervals, as go-metrics keeps them for its JSON.
+//! Counters, gauges and samples: their totals for Prometheus, and ten-second intervals as go-metrics keeps them for its JSON.
 //!
 //! The interval is an argument, so the arithmetic is pure. Each series keeps the current interval and the one before,
 //! so memory does not grow with time.
@@ -13,8 +13,15 @@ use metrics::{CounterFn, GaugeFn, HistogramFn, Key};
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use super::prometheus::PrometheusText;
+
 /// Limit of distinct metrics; further ones are not recorded.
 const MAX_SERIES: usize = 4096;
+
+/// A counter or gauge that has only one of these labels is transient: it ends with its service or forward.
+const TRANSIENT_LABELS: [&str; 2] = ["service", "forward"];
+/// Number of calls of [`SeriesRegistry::remove_unused`] that an unused transient series outlasts.
+const MAX_IDLE_ROUNDS: u8 = 4;
 
 /// Length of an interval in seconds.
 pub(super) const INTERVAL_SECONDS: u64 = 10;
@@ -68,6 +75,8 @@ impl Aggregate {
 struct Series {
     current: Aggregate,
     previous: Aggregate,
+    /// The value of a counter since the start.
+    total: u64,
 }
 
 impl Series {
@@ -90,25 +99,22 @@ impl Series {
 #[derive(Default)]
 pub(super) struct SharedSeries(Mutex<Series>);
 
-impl SharedSeries {
-    fn add(&self, value: f64) {
-        self.0.lock().add(interval_now(), value);
-    }
-}
-
 impl CounterFn for SharedSeries {
     fn increment(&self, value: u64) {
-        self.add(value as f64);
+        let mut series = self.0.lock();
+        series.add(interval_now(), value as f64);
+        series.total = series.total.wrapping_add(value);
     }
 
-    fn absolute(&self, _value: u64) {
-        // An absolute total has no rate within an interval. Prometheus gets it.
+    /// Sets the total alone: an absolute value has no rate within an interval.
+    fn absolute(&self, value: u64) {
+        self.0.lock().total = value;
     }
 }
 
 impl HistogramFn for SharedSeries {
     fn record(&self, value: f64) {
-        self.add(value);
+        self.0.lock().add(interval_now(), value);
     }
 }
 
@@ -138,64 +144,81 @@ pub(super) struct SeriesRegistry {
 
 #[derive(Default)]
 struct SeriesTables {
-    counters: HashMap<Key, Arc<SharedSeries>>,
-    samples: HashMap<Key, Arc<SharedSeries>>,
-    gauges: HashMap<Key, Arc<GaugeValue>>,
+    counters: SeriesTable<SharedSeries>,
+    samples: SeriesTable<SharedSeries>,
+    gauges: SeriesTable<GaugeValue>,
 }
 
-impl SeriesTables {
-    /// Whether the limit permits another series.
-    fn has_room(&self) -> bool {
-        self.counters.len() + self.samples.len() + self.gauges.len() < MAX_SERIES
+type SeriesTable<T> = HashMap<Key, RegisteredSeries<T>>;
+
+#[derive(Default)]
+struct RegisteredSeries<T> {
+    /// Shared with the handles.
+    value: Arc<T>,
+    /// Rounds since the last handle was dropped.
+    idle_rounds: u8,
+}
+
+impl<T> RegisteredSeries<T> {
+    /// Counts a round, and returns whether the series stays.
+    fn outlasts_round(&mut self, key: &Key) -> bool {
+        let has_handle = Arc::strong_count(&self.value) > 1;
+        self.idle_rounds = if has_handle { 0 } else { self.idle_rounds.saturating_add(1) };
+        let is_transient = matches!(key.labels().as_slice(), [label] if TRANSIENT_LABELS.contains(&label.key()));
+        !is_transient || self.idle_rounds <= MAX_IDLE_ROUNDS
     }
 }
 
 impl SeriesRegistry {
     pub(super) fn counter(&self, key: &Key) -> Option<Arc<SharedSeries>> {
-        let mut tables = self.tables.lock();
-        if let Some(found) = tables.counters.get(key) {
-            return Some(Arc::clone(found));
-        }
-        let created = tables.has_room().then(Arc::<SharedSeries>::default)?;
-        tables.counters.insert(key.clone(), Arc::clone(&created));
-        Some(created)
-    }
-
-    /// Removes a counter or gauge.
-    pub(super) fn remove(&self, key: &Key) {
-        let mut tables = self.tables.lock();
-        tables.counters.remove(key);
-        tables.gauges.remove(key);
+        self.register(key, |tables| &mut tables.counters)
     }
 
     pub(super) fn sample(&self, key: &Key) -> Option<Arc<SharedSeries>> {
-        let mut tables = self.tables.lock();
-        if let Some(found) = tables.samples.get(key) {
-            return Some(Arc::clone(found));
-        }
-        let created = tables.has_room().then(Arc::<SharedSeries>::default)?;
-        tables.samples.insert(key.clone(), Arc::clone(&created));
-        Some(created)
+        self.register(key, |tables| &mut tables.samples)
     }
 
     pub(super) fn gauge(&self, key: &Key) -> Option<Arc<GaugeValue>> {
+        self.register(key, |tables| &mut tables.gauges)
+    }
+
+    /// Finds or creates a series. `None` if it would exceed [`MAX_SERIES`].
+    fn register<T: Default>(&self, key: &Key, table: fn(&mut SeriesTables) -> &mut SeriesTable<T>) -> Option<Arc<T>> {
         let mut tables = self.tables.lock();
-        if let Some(found) = tables.gauges.get(key) {
-            return Some(Arc::clone(found));
+        if let Some(found) = table(&mut tables).get_mut(key) {
+            found.idle_rounds = 0;
+            return Some(Arc::clone(&found.value));
         }
-        let created = tables.has_room().then(Arc::<GaugeValue>::default)?;
-        tables.gauges.insert(key.clone(), Arc::clone(&created));
-        Some(created)
+        let has_room = tables.counters.len() + tables.samples.len() + tables.gauges.len() < MAX_SERIES;
+        has_room.then(|| Arc::clone(&table(&mut tables).entry(key.clone()).or_default().value))
+    }
+
+    /// Ends a round. Removes the transient series that have had no handle and no value, not even a zero, for some rounds.
+    pub(super) fn remove_unused(&self) {
+        let mut tables = self.tables.lock();
+        tables.counters.retain(|key, series| series.outlasts_round(key));
+        tables.gauges.retain(|key, series| series.outlasts_round(key));
+    }
+
+    /// Adds all counters and gauges to a scrape.
+    pub(super) fn render(&self, text: &mut PrometheusText) {
+        let tables = self.tables.lock();
+        for (key, counter) in BTreeMap::from_iter(&tables.counters) {
+            text.add("counter", key, counter.value.0.lock().total);
+        }
+        for (key, gauge) in BTreeMap::from_iter(&tables.gauges) {
+            text.add("gauge", key, *gauge.value.0.lock());
+        }
     }
 
     /// Returns the interval before `now` with its values, each list sorted by name.
     pub(super) fn snapshot(&self, now: u64) -> (u64, Vec<GaugeView>, Vec<CounterView>, Vec<SampleView>) {
         let interval = now.saturating_sub(1);
         let tables = self.tables.lock();
-        let aggregates = |series: &HashMap<Key, Arc<SharedSeries>>| {
+        let aggregates = |series: &SeriesTable<SharedSeries>| {
             let mut views: Vec<SampleView> = series
                 .iter()
-                .filter_map(|(key, recorded)| Some(SampleView::new(key, recorded.0.lock().aggregate_of(interval)?)))
+                .filter_map(|(key, it)| Some(SampleView::new(key, it.value.0.lock().aggregate_of(interval)?)))
                 .collect();
             views.sort_by(|a, b| a.name.cmp(&b.name));
             views
@@ -203,7 +226,7 @@ impl SeriesRegistry {
         let mut gauges: Vec<GaugeView> = tables
             .gauges
             .iter()
-            .map(|(key, set)| GaugeView { name: key.name().to_owned(), value: *set.0.lock(), labels: labels(key) })
+            .map(|(key, it)| GaugeView { name: key.name().to_owned(), value: *it.value.0.lock(), labels: labels(key) })
             .collect();
         gauges.sort_by(|a, b| a.name.cmp(&b.name));
         (interval, gauges, aggregates(&tables.counters), aggregates(&tables.samples))

@@ -1,13 +1,14 @@
 //! Summaries for Prometheus: the quantiles of the last minute, with the sum and count of all values.
 //!
 //! Values are counted by their rounded size, so a summary takes a few bytes for each size that has occurred, and none once
-//! the minute is over. The exporter's own summaries take 100 KiB and more for each route, and keep them.
+//! the minute is over.
 
-use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use metrics::{Histogram, HistogramFn, Key};
-use metrics_exporter_prometheus::formatting::{sanitize_label_value, sanitize_metric_name};
 use parking_lot::Mutex;
+
+use super::prometheus::PrometheusText;
 
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 /// The minute has this many windows, of which the oldest is dropped as a whole.
@@ -96,27 +97,16 @@ impl SummaryTable {
         self.0.lock().values().for_each(|summary| summary.0.lock().end_round());
     }
 
-    /// All in Prometheus' text format.
-    pub(super) fn render(&self) -> String {
-        let mut text = String::new();
-        let mut last_name = String::new();
+    /// Adds all summaries to a scrape.
+    pub(super) fn render(&self, text: &mut PrometheusText) {
         for (key, summary) in self.0.lock().iter() {
-            let name = sanitize_metric_name(key.name());
             let summary = summary.0.lock();
-            if name != last_name {
-                let _ = writeln!(text, "# TYPE {name} summary");
-            }
-            let labels =
-                key.labels().map(|label| format!("{}=\"{}\",", label.key(), sanitize_label_value(label.value())));
-            let labels: String = labels.collect();
             for (quantile, value) in QUANTILES.into_iter().zip(summary.quantiles()) {
-                let _ = writeln!(text, "{name}{{{labels}quantile=\"{quantile}\"}} {value}");
+                text.add_part("summary", key, "", Some(("quantile", &quantile.to_string())), value);
             }
-            let labels = labels.strip_suffix(',').map(|labels| format!("{{{labels}}}")).unwrap_or_default();
-            let _ = writeln!(text, "{name}_sum{labels} {}\n{name}_count{labels} {}", summary.sum, summary.count);
-            last_name = name;
+            text.add_part("summary", key, "_sum", None, summary.sum);
+            text.add_part("summary", key, "_count", None, summary.count);
         }
-        text
     }
 }
 
@@ -135,17 +125,22 @@ mod tests {
                  a_time{{path=\"x\",quantile=\"0.99\"}} {p99}\na_time_sum{{path=\"x\"}} 5050\na_time_count{{path=\"x\"}} 100\n"
             )
         };
+        let render = || {
+            let mut text = PrometheusText::default();
+            table.render(&mut text);
+            text.finish()
+        };
         (51..=100).for_each(|value| histogram.record(f64::from(value)));
         for second in (0..80).step_by(UPKEEP_INTERVAL.as_secs() as usize) {
             match second {
                 20 => (1..=50).for_each(|value| histogram.record(f64::from(value))),
-                55 => assert_eq!(table.render(), expected([50, 90, 99])),
-                60 => assert_eq!(table.render(), expected([25, 45, 49])),
+                55 => assert_eq!(render(), expected([50, 90, 99])),
+                60 => assert_eq!(render(), expected([25, 45, 49])),
                 _ => {}
             }
             table.end_round();
         }
-        assert_eq!(table.render(), expected([0; 3]));
+        assert_eq!(render(), expected([0; 3]));
     }
 
     #[test]
