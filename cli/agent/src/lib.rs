@@ -246,9 +246,13 @@ fn run_with(
 ) -> Result<AgentEnd, AgentError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(async { Ok(start.await?.until_end().await) });
-    log.flush();
+    let _unwritten_events = log.audit_log().and_then(|audit| {
+        let error = audit.flush().err()?;
+        tracing::warn!(target: "agent", %error, "The audit log may lack its last events");
+        Some(audit.begin_change())
+    });
     if let Err(error) = audit_gaps.close() {
-        tracing::warn!(target: "agent", %error, "The next start will tell of a gap in the audit log");
+        tracing::warn!(target: "agent", %error, "The next start will report a gap in the audit log");
     }
     // All parts have stopped. Threads that still wait, for example for a file system, are abandoned.
     runtime.shutdown_background();

@@ -404,9 +404,9 @@ async fn reopen_audit_log(
     gaps: Arc<AuditGaps>,
 ) -> Result<Option<AuditLog>, ReloadError> {
     let reopen = move || {
-        // The events so far come first in a file that stays.
-        if let Some(audit) = log.audit_log() {
-            audit.flush();
+        // Flush first, to keep events in order if the same file is reopened.
+        if let Some(Err(error)) = log.audit_log().map(|audit| audit.flush()) {
+            warn!(target: "agent", %error, "Reopening the audit log before its last events are written");
         }
         options.as_ref().map(|options| AuditLog::open(options, &gaps)).transpose()
     };

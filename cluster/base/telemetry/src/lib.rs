@@ -6,6 +6,9 @@
 #![forbid(unsafe_code)]
 
 pub mod audit;
+mod flush;
 pub mod logging;
 pub mod metrics;
 mod rotating_file;
+
+pub use self::flush::FlushTimeout;

@@ -17,6 +17,9 @@ const LOG_MODE: u32 = 0o640;
 /// Names tried for a rotated file before giving up; each is one nanosecond later.
 const NAME_ATTEMPTS: u128 = 1_000;
 
+/// Pause after a rotation has failed. Lines are appended to the current file meanwhile.
+const ROTATION_RETRY: Duration = Duration::from_secs(60);
+
 /// Path and rotation of the log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRotation {
@@ -36,7 +39,10 @@ pub(crate) struct RotatingFile {
     mode: u32,
     file: File,
     written: u64,
+    /// Creation time of the file.
     begun: SystemTime,
+    /// Time of the last rotation, if it failed.
+    failed_rotation: Option<SystemTime>,
     /// The last line may be incomplete.
     is_torn: bool,
 }
@@ -59,25 +65,31 @@ impl RotatingFile {
 
     fn open_with_mode(rotation: LogRotation, mode: u32, now: SystemTime) -> io::Result<Self> {
         let file = rotation.open(mode)?;
-        let written = file.metadata()?.len();
+        let metadata = file.metadata()?;
+        let written = metadata.len();
+        // Not every file system records the creation time.
+        let begun = metadata.created().ok().filter(|created| written > 0 && *created < now).unwrap_or(now);
         let mut last = [b'\n'];
         if let Some(at) = written.checked_sub(1) {
             file.read_exact_at(&mut last, at)?;
         }
-        Ok(Self { rotation, mode, file, written, begun: now, is_torn: last != [b'\n'] })
+        Ok(Self { rotation, mode, file, written, begun, failed_rotation: None, is_torn: last != [b'\n'] })
     }
 
     /// Writes a line, after a rotation if one is due. An error does not prevent writing the next line.
     pub(crate) fn write_line(&mut self, line: &str, now: SystemTime) -> io::Result<()> {
         let too_large = self.rotation.max_bytes > 0 && self.written >= self.rotation.max_bytes;
         let too_old = now.duration_since(self.begun).is_ok_and(|age| age >= self.rotation.max_age);
-        if too_large || too_old {
-            self.rotation.archive_current(now)?;
-            self.file = self.rotation.open(self.mode)?;
-            self.written = 0;
-            self.begun = now;
-            self.is_torn = false;
-            self.rotation.prune()?;
+        let has_just_failed = |at| now.duration_since(at).is_ok_and(|ago| ago < ROTATION_RETRY);
+        if (too_large || too_old) && !self.failed_rotation.is_some_and(has_just_failed) {
+            let rotated = self.rotate(now);
+            if let Err(error) = &rotated
+                && self.failed_rotation.is_none()
+            {
+                let path = &self.rotation.path;
+                tracing::error!(target: "agent", path, %error, "Cannot rotate a log file: it keeps growing");
+            }
+            self.failed_rotation = rotated.is_err().then_some(now);
         }
         let line = format!("{}{line}\n", if self.is_torn { "\n" } else { "" });
         self.is_torn = true;
@@ -85,6 +97,15 @@ impl RotatingFile {
         self.is_torn = false;
         self.written += line.len() as u64;
         Ok(())
+    }
+
+    fn rotate(&mut self, now: SystemTime) -> io::Result<()> {
+        self.rotation.archive_current(now)?;
+        self.file = self.rotation.open(self.mode)?;
+        self.written = 0;
+        self.begun = now;
+        self.is_torn = false;
+        self.rotation.prune()
     }
 }
 
@@ -220,6 +241,29 @@ mod tests {
         linked.write_line("0123456789", at(4)).unwrap();
         linked.write_line("five", at(5)).unwrap();
         assert_eq!(names(folder.path()), ["a.txt", "link"]);
+    }
+
+    #[test]
+    fn writing_goes_on_if_the_file_cannot_be_renamed() {
+        let folder = tempfile::tempdir().unwrap();
+        // With a timestamp the name is too long.
+        let path = folder.path().join("a".repeat(250));
+        let mut file = RotatingFile::open(rotation(path.display().to_string()), at(1)).unwrap();
+        for second in [2, 3, 100] {
+            file.write_line("0123456789", at(second)).unwrap();
+        }
+        assert_eq!(fs::read_to_string(&path).unwrap().lines().count(), 3);
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn reopening_keeps_the_age_of_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.log");
+        fs::write(&path, "old\n").unwrap();
+        let later = SystemTime::now() + Duration::from_secs(61);
+        RotatingFile::open(rotation(path.display().to_string()), later).unwrap().write_line("new", later).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "new\n");
     }
 
     #[test]

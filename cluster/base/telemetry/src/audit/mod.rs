@@ -30,7 +30,10 @@ use self::{
     gaps::AuditGap,
     views::{EventView, GapView, render},
 };
-use crate::rotating_file::{LogRotation, RotatingFile};
+use crate::{
+    flush::{FlushTimeout, flush_queue},
+    rotating_file::{LogRotation, RotatingFile},
+};
 
 /// Limit of events waiting for the writer.
 const QUEUE: usize = 8_192;
@@ -124,7 +127,7 @@ pub struct AuditLog {
     gaps: Arc<AuditGaps>,
 }
 
-/// Stands for a change that is under way. If the agent ends before this is dropped, the next one tells of a gap.
+/// Guard of a change in progress. If the agent exits before this is dropped, the next start reports a gap.
 pub struct UnrecordedChange(Arc<AuditGaps>);
 
 impl Drop for UnrecordedChange {
@@ -153,10 +156,11 @@ impl AuditLog {
         Ok(Self { records_reads: options.reads, queue, dropped, sinks, gaps: gaps.clone() })
     }
 
-    /// Tells the gaps that the process before has left, and keeps those of this one in the same file. Blocks.
+    /// Reports the gaps that the previous process left in `file`, and stores those of this process there. Blocks.
     pub fn keep_gaps_in(&self, file: &Path) -> io::Result<()> {
         let resumed = self.gaps.resume(file, self.sinks.iter().map(String::as_str));
-        self.flush();
+        // A blocked sink gets the report of its gaps with its next events.
+        let _blocked = self.flush();
         resumed
     }
 
@@ -177,13 +181,9 @@ impl AuditLog {
         }
     }
 
-    /// Waits until everything recorded so far is written.
-    pub fn flush(&self) {
-        let (done, wait) = mpsc::sync_channel(1);
-        if self.queue.send(WriterCommand::Flush(done)).is_ok() {
-            // An error means that the writer has ended; that ends the wait, too.
-            let _gone = wait.recv();
-        }
+    /// Waits until everything recorded so far is written, for two seconds at most.
+    pub fn flush(&self) -> Result<(), FlushTimeout> {
+        flush_queue(&self.queue, WriterCommand::Flush)
     }
 }
 
@@ -318,7 +318,7 @@ mod tests {
             error: Some("Permission denied".to_owned()),
             ..AuditEvent::default()
         });
-        log.flush();
+        log.flush().unwrap();
         let mut event = lines(&path).remove(0);
         let time = event["created_at"].take();
         assert_eq!(event["payload"]["timestamp"].take(), time);
@@ -351,7 +351,7 @@ mod tests {
             let log = AuditLog::open(&options(sink), gaps).unwrap();
             log.keep_gaps_in(&stored).unwrap();
             (0..events).for_each(|_| log.record(AuditEvent::default()));
-            log.flush();
+            log.flush().unwrap();
             log
         };
         let [first, second, killed, busy, last] = [(); 5].map(|()| Arc::default());

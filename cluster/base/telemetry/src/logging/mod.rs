@@ -35,7 +35,7 @@ use tracing_subscriber::{
 use self::record::LogRecord;
 pub use self::syslog::SyslogTarget;
 pub use crate::rotating_file::LogRotation;
-use crate::{audit::AuditLog, rotating_file::RotatingFile};
+use crate::{audit::AuditLog, flush::flush_queue, rotating_file::RotatingFile};
 
 /// Limit of lines waiting for the writer, and of lines buffered before the banner.
 const WRITER_QUEUE: usize = 4_096;
@@ -180,16 +180,10 @@ impl LogHub {
         self.send_to_writer(WriterCommand::Print(line.into()));
     }
 
-    /// Waits until everything logged so far is written, and the audit log, too.
+    /// Waits until everything logged so far is written, or until the output has been blocked for two seconds.
     pub fn flush(&self) {
-        if let Some(audit) = self.audit_log() {
-            audit.flush();
-        }
-        let (done, wait) = std_mpsc::sync_channel(1);
-        if self.inner.writer.send(WriterCommand::Flush(done)).is_ok() {
-            // An error means that the writer has ended; that ends the wait, too.
-            let _gone = wait.recv();
-        }
+        // A blocked log has no other place to report that.
+        let _blocked = flush_queue(&self.inner.writer, WriterCommand::Flush);
     }
 
     /// Changes the level of standard output and file.
