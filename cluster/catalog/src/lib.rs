@@ -66,6 +66,8 @@ mod remote_datacenters;
 pub mod restore;
 mod revision_feed;
 pub mod rotation;
+mod rule_groups;
+mod rule_set;
 mod rules;
 mod secret;
 mod service_names;

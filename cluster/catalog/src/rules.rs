@@ -3,20 +3,24 @@
 //! default policy applies.
 
 use std::{
-    borrow::Cow,
     collections::{BTreeSet, HashMap},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
 use uuid::Uuid;
 
-use crate::folded_name::fold_case;
+use crate::{
+    folded_name::fold_case,
+    rule_groups::{RuleGroup, RuleGroups},
+    rule_set::{MatchingRule, ResourceRules},
+};
 
 /// The rules of a token with their sources. Agents send this to each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +29,7 @@ pub struct TokenRules {
     pub accessor: Uuid,
     pub description: String,
     /// The rules of its policies, roles and identities.
-    pub rules: Vec<SourcedRule>,
+    pub rules: RuleGroups,
     /// Creation time, in milliseconds since 1970; 0 if it is not known.
     #[serde(skip_serializing_if = "is_zero")]
     pub created: u64,
@@ -39,21 +43,13 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// A rule and where it comes from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourcedRule {
-    pub rule: AclRule,
-    /// Its source, for people: `policy "ops"`.
-    pub source: String,
-    /// Datacenters it applies in; empty for all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub datacenters: Vec<String>,
-}
-
-impl SourcedRule {
-    fn applies_in(&self, datacenter: &str) -> bool {
-        self.datacenters.is_empty() || self.datacenters.iter().any(|it| it.eq_ignore_ascii_case(datacenter))
-    }
+/// The nodes and services that a token may read. Tokens with equal values get the same results, and can share them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ReadClass {
+    Everything,
+    /// The SHA-256 of the rules that decide.
+    Rules([u8; 32]),
+    UnknownToken,
 }
 
 /// Maximum number of other datacenters whose rules [`CompiledRules`] keeps. Beyond it they are compiled for each use.
@@ -69,26 +65,15 @@ pub struct CompiledRules {
     id: u64,
     /// Applies where no rule matches.
     default: AccessLevel,
-    by_resource: HashMap<Resource, ResourceRules>,
+    by_resource: HashMap<Resource, RuleLayers>,
+    read_class: OnceLock<ReadClass>,
     may_read_all_nodes: bool,
     may_read_all_services: bool,
 }
 
-/// The rules for one kind of resource.
+/// The rules for one kind of resource, with a layer for each policy or identity that has any.
 #[derive(Debug, Default)]
-struct ResourceRules {
-    exact: HashMap<Box<str>, AccessLevel>,
-    /// Prefix rules by the length of their prefix, the longest first.
-    prefixes: Vec<(usize, HashMap<Box<str>, AccessLevel>)>,
-}
-
-/// The rule that decides about a permission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct DecidingRule<'a> {
-    name: &'a str,
-    prefix: bool,
-    access: AccessLevel,
-}
+struct RuleLayers(Vec<Arc<ResourceRules>>);
 
 /// Result of an authorization, with its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,52 +84,27 @@ pub struct AccessDecision {
     pub sources: Vec<String>,
 }
 
-impl ResourceRules {
-    fn add(&mut self, name: Cow<'_, str>, prefix: bool, access: AccessLevel) {
-        let rules = match prefix {
-            false => &mut self.exact,
-            true => {
-                let position = self.prefixes.binary_search_by(|(length, _)| name.len().cmp(length));
-                let position = position.unwrap_or_else(|position| {
-                    self.prefixes.insert(position, (name.len(), HashMap::new()));
-                    position
-                });
-                let Some((_, rules)) = self.prefixes.get_mut(position) else { return };
-                rules
-            }
-        };
-        let known = rules.entry(name.into()).or_insert(access);
-        *known = if [*known, access].contains(&AccessLevel::Deny) { AccessLevel::Deny } else { access.max(*known) };
+impl RuleLayers {
+    fn deciding_rule(&self, name: &str) -> Option<MatchingRule<'_>> {
+        self.0.iter().filter_map(|rules| rules.best_match(name)).reduce(MatchingRule::or_more_specific)
     }
 
-    fn deciding_rule(&self, name: &str) -> Option<DecidingRule<'_>> {
-        if let Some((name, access)) = self.exact.get_key_value(name) {
-            return Some(DecidingRule { name, prefix: false, access: *access });
-        }
-        self.deciding_prefix_rule(name)
-    }
-
-    fn deciding_prefix_rule(&self, name: &str) -> Option<DecidingRule<'_>> {
-        self.prefixes.iter().find_map(|(length, rules)| {
-            let (name, access) = rules.get_key_value(name.get(..*length)?)?;
-            Some(DecidingRule { name, prefix: true, access: *access })
-        })
+    fn deciding_prefix_rule(&self, name: &str) -> Option<MatchingRule<'_>> {
+        self.0.iter().filter_map(|rules| rules.longest_prefix(name)).reduce(MatchingRule::or_more_specific)
     }
 
     /// The rule that decides about all names with a prefix: any rule within the prefix that does not allow writing,
     /// else the rule for the prefix itself.
-    fn deciding_rule_below(&self, prefix: &str) -> Option<DecidingRule<'_>> {
+    fn deciding_rule_below(&self, prefix: &str) -> Option<MatchingRule<'_>> {
         let base = self.deciding_prefix_rule(prefix);
-        let refuses = |rule: &DecidingRule<'_>| rule.access != AccessLevel::Write;
-        let exact = self.exact.iter().map(|(name, access)| DecidingRule { name, prefix: false, access: *access });
-        let prefixes = self.prefixes.iter().flat_map(|(_, rules)| rules);
-        let prefixes = prefixes.map(|(name, access)| DecidingRule { name, prefix: true, access: *access });
-        let refusing = exact.chain(prefixes).filter(|rule| rule.name.starts_with(prefix)).find(refuses);
-        base.filter(refuses).or(refusing).or(base)
-    }
-
-    fn access_levels(&self) -> impl Iterator<Item = AccessLevel> + '_ {
-        self.exact.values().chain(self.prefixes.iter().flat_map(|(_, rules)| rules.values())).copied()
+        let refuses = |rule: &MatchingRule<'_>| rule.access != AccessLevel::Write;
+        // Another layer may have a rule for the same name.
+        let merged = |rule: MatchingRule<'_>| match rule.prefix {
+            true => self.deciding_prefix_rule(rule.name),
+            false => self.deciding_rule(rule.name),
+        };
+        let within = self.0.iter().flat_map(|rules| rules.rules_within(prefix));
+        base.filter(refuses).or_else(|| within.filter(refuses).filter_map(merged).find(refuses)).or(base)
     }
 }
 
@@ -152,20 +112,16 @@ impl CompiledRules {
     /// Compiles a token's rules for a datacenter. `default` applies where no rule matches.
     pub fn new(token_rules: Arc<TokenRules>, datacenter: &str, default: AccessLevel) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(1);
-        let mut by_resource: HashMap<Resource, ResourceRules> = HashMap::new();
-        for SourcedRule { rule, .. } in token_rules.rules.iter().filter(|sourced| sourced.applies_in(datacenter)) {
-            let name = if rule.resource.is_case_insensitive() {
-                fold_case(&rule.name)
-            } else {
-                Cow::Borrowed(rule.name.as_str())
-            };
-            let prefix = rule.prefix || !rule.resource.is_named();
-            by_resource.entry(rule.resource).or_default().add(name, prefix, rule.access);
+        let mut by_resource: HashMap<Resource, RuleLayers> = HashMap::new();
+        for group in token_rules.rules.distinct().filter(|group| group.applies_in(datacenter)) {
+            for (resource, rules) in group.set.index() {
+                by_resource.entry(*resource).or_default().0.push(rules.clone());
+            }
         }
         let reads_all = |resource: Resource| {
             let Some(rules) = by_resource.get(&resource) else { return default >= AccessLevel::Read };
             let all = rules.deciding_prefix_rule("").map_or(default, |rule| rule.access);
-            all >= AccessLevel::Read && rules.access_levels().all(|access| access >= AccessLevel::Read)
+            all >= AccessLevel::Read && !rules.0.iter().any(|layer| layer.has_read_denial)
         };
         let may_read_all_nodes = reads_all(Resource::Node);
         let may_read_all_services = reads_all(Resource::Service);
@@ -177,6 +133,7 @@ impl CompiledRules {
             id,
             default,
             by_resource,
+            read_class: OnceLock::new(),
             may_read_all_nodes,
             may_read_all_services,
         }
@@ -202,9 +159,9 @@ impl CompiledRules {
     /// the same, whatever the default policy.
     pub fn catalog_read_rules(&self) -> BTreeSet<AclRule> {
         let mut reading = BTreeSet::new();
+        let groups = Vec::from_iter(self.token_rules.rules.distinct().filter(|it| it.applies_in(&self.datacenter)));
         for resource in [Resource::Node, Resource::Service] {
-            let sourced = self.token_rules.rules.iter().filter(|sourced| sourced.applies_in(&self.datacenter));
-            let rules = sourced.map(|sourced| &sourced.rule).filter(|rule| rule.resource == resource);
+            let rules = groups.iter().flat_map(|group| &group.set.rules).filter(|rule| rule.resource == resource);
             let is_denial = |rule: &AclRule| rule.access == AccessLevel::Deny;
             let is_for_all = |rule: &AclRule| rule.prefix && rule.name.is_empty();
             let reads_all = rules.clone().any(is_for_all) && !rules.clone().any(is_denial);
@@ -214,6 +171,17 @@ impl CompiledRules {
             }));
         }
         reading
+    }
+
+    /// The class of the tokens that read the same nodes and services at this agent.
+    pub(crate) fn read_class(&self) -> ReadClass {
+        if self.may_read_all_nodes && self.may_read_all_services {
+            return ReadClass::Everything;
+        }
+        *self.read_class.get_or_init(|| {
+            let rules = format!("{:?} {:?}", self.default, self.catalog_read_rules());
+            ReadClass::Rules(Sha256::digest(rules).into())
+        })
     }
 
     /// The token and its uncompiled rules.
@@ -238,10 +206,8 @@ impl CompiledRules {
 
     /// Whether a rule names some of the keys with this prefix, and not all. Otherwise the same rule decides about all.
     pub(crate) fn has_key_rules_below(&self, prefix: &str) -> bool {
-        self.by_resource.get(&Resource::Key).is_some_and(|rules| {
-            let longer = rules.prefixes.iter().take_while(|(length, _)| *length > prefix.len());
-            rules.exact.keys().chain(longer.flat_map(|(_, rules)| rules.keys())).any(|name| name.starts_with(prefix))
-        })
+        let layers = self.by_resource.get(&Resource::Key).into_iter().flat_map(|layers| &layers.0);
+        layers.flat_map(|rules| rules.rules_within(prefix)).any(|rule| !rule.prefix || rule.name.len() > prefix.len())
     }
 
     /// Whether the rules give a permission.
@@ -253,30 +219,27 @@ impl CompiledRules {
     /// Whether the rules give a permission, and the rule that decides.
     pub fn explain(&self, permission: &Permission<'_>) -> AccessDecision {
         let allowed = self.allows(permission);
-        let Some(DecidingRule { name, prefix, access }) = self.deciding_rule(permission) else {
+        let Some(MatchingRule { name, prefix, access }) = self.deciding_rule(permission) else {
             return AccessDecision { allowed, rule: None, sources: Vec::new() };
         };
         let resource = permission.resource;
-        let is_deciding = |sourced: &&SourcedRule| {
-            let SourcedRule { rule, .. } = sourced;
-            if !sourced.applies_in(&self.datacenter) {
-                return false;
-            }
+        let is_deciding = |rule: &AclRule| {
             let same =
                 if resource.is_case_insensitive() { rule.name.eq_ignore_ascii_case(name) } else { rule.name == name };
             let is_unnamed = !resource.is_named();
             rule.resource == resource && rule.access == access && (is_unnamed || same && rule.prefix == prefix)
         };
         let mut sources: Vec<String> = Vec::new();
-        for sourced in self.token_rules.rules.iter().filter(is_deciding) {
-            if !sources.contains(&sourced.source) {
-                sources.push(sourced.source.clone());
+        let applies = |group: &&RuleGroup| group.applies_in(&self.datacenter);
+        for group in self.token_rules.rules.all().iter().filter(applies) {
+            if !sources.contains(&group.source) && group.set.rules.iter().any(is_deciding) {
+                sources.push(group.source.clone());
             }
         }
         AccessDecision { allowed, rule: Some(AclRule { resource, name: name.to_owned(), prefix, access }), sources }
     }
 
-    fn deciding_rule(&self, permission: &Permission<'_>) -> Option<DecidingRule<'_>> {
+    fn deciding_rule(&self, permission: &Permission<'_>) -> Option<MatchingRule<'_>> {
         let rules = self.by_resource.get(&permission.resource)?;
         if permission.is_prefix {
             return rules.deciding_rule_below(permission.name);

@@ -1,6 +1,9 @@
 //! Parts of the catalog that agents subscribe to, and the tables that hold them.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
 
 use imbl::HashMap;
 use serde::{Deserialize, Serialize};
@@ -10,7 +13,7 @@ use usher_model::{
 };
 
 use super::{
-    acl::{AclRecord, RulesCache, Secret},
+    acl::{AclRecord, Secret},
     entry::{InstanceList, ItemChange, NodeEntry, ServiceInstance},
     fail_open::FailOpenRule,
     folded_name::{FoldedName, fold_case},
@@ -92,7 +95,7 @@ impl SubscriptionKey {
             Self::NearNode { service, .. } | Self::NearAddress { service, .. } => {
                 vec![Topic::Coordinates, Topic::Service(Arc::from(service.as_str()))]
             }
-            Self::Rights(secret) => vec![Topic::AclToken(secret.digest()), Topic::AclRules],
+            Self::Rights(secret) => vec![Topic::AclToken(secret.digest())],
             Self::Access => vec![Topic::Acl],
             Self::Services => vec![Topic::Services],
             Self::Signing => vec![Topic::Signing],
@@ -275,7 +278,7 @@ pub(crate) type SubscribedTokens = HashMap<Secret, (SubscriptionMeta, Option<Arc
 #[derive(Debug)]
 pub(crate) struct CachedTokenRules {
     pub(crate) token_rules: Arc<TokenRules>,
-    pub(crate) rules_cache: RulesCache,
+    pub(crate) compiled: OnceLock<Arc<CompiledRules>>,
 }
 
 impl PartialEq for CachedTokenRules {
@@ -295,7 +298,7 @@ impl SubscribedTables {
             Some((meta, known)) => {
                 meta.usage.touch();
                 known.as_ref().map_or(TokenLookup::NotFound, |it| {
-                    TokenLookup::Rules(it.rules_cache.get_or_compile_subscribed(&it.token_rules, make))
+                    TokenLookup::Rules(it.compiled.get_or_init(|| Arc::new(make(it.token_rules.clone()))).clone())
                 })
             }
         }

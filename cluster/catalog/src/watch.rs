@@ -81,7 +81,6 @@ pub enum Topic {
     Leases,
     /// Any data of access control.
     Acl,
-    AclRules,
     /// Permissions of the token with this secret, whether it exists or not.
     AclToken(SecretDigest),
     Signing,

@@ -26,7 +26,7 @@ pub(crate) struct SubscriberAcl {
     /// Those of the secrets that can be resolved: none before this server's catalog is loaded.
     authorizers: Vec<Authorizer>,
     rules: Vec<Option<Arc<TokenRules>>>,
-    /// One for each token, and one for the rules: their changes may change the permissions.
+    /// One for each token. It fires when the token or one of its policies or roles changes.
     watches: Vec<TopicWatch>,
     /// The last result with the present permissions.
     filtered: FilteredInstances,
@@ -58,9 +58,7 @@ impl SubscriberAcl {
             return Self::default();
         }
         let secrets: Vec<Secret> = tokens.iter().cloned().chain([AclToken::ANONYMOUS_SECRET.into()]).collect();
-        let mut watches: Vec<TopicWatch> =
-            secrets.iter().map(|secret| catalog.watch(Topic::AclToken(secret.digest()))).collect();
-        watches.push(catalog.watch(Topic::AclRules));
+        let watches = secrets.iter().map(|secret| catalog.watch(Topic::AclToken(secret.digest()))).collect();
         let acl_resolver = Some(acl_resolver.clone());
         let mut acl = Self { acl_resolver, datacenter, secrets, watches, ..Self::default() };
         acl.refresh(&catalog.state());

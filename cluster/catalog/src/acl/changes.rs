@@ -1,10 +1,12 @@
 //! Applies changes of access control. Clients of Consul match the texts of refusals.
 
 use std::{
+    collections::HashSet,
     ops::{Deref, DerefMut},
     sync::Arc,
 };
 
+use imbl::{OrdMap, ordmap::DiffItem};
 use uuid::Uuid;
 
 use super::{
@@ -28,17 +30,17 @@ pub(crate) fn apply(
     let before = tables.clone();
     let mut writer = AclWriter { acl: AclTables::clone(&before), changed_secrets: Vec::new() };
     apply_change(&mut writer, index, change)?;
+    // Unchanged tables are shared with the previous version, so comparing the pointers is enough.
+    let rules_changed = !Arc::ptr_eq(&writer.policy_set, &before.policy_set);
+    if rules_changed {
+        writer.invalidate_tokens(&before.policy_set);
+    }
     let AclWriter { mut acl, changed_secrets } = writer;
-    // Unchanged tables are shared with the previous version, so the pointer tells.
-    let rules_changed = !Arc::ptr_eq(&acl.policy_set, &before.policy_set);
     let other_data = |acl: &AclTables| {
         (acl.auth_methods.clone(), acl.binding_rules.clone(), acl.server_secret.clone(), acl.bootstrap_index)
     };
     if changed_secrets.is_empty() && !rules_changed && other_data(&acl) == other_data(&before) {
         return Ok(());
-    }
-    if rules_changed {
-        changes.add(Topic::AclRules);
     }
     changed_secrets.into_iter().for_each(|secret| changes.add(Topic::AclToken(secret)));
     changes.add(Topic::Acl);
@@ -70,6 +72,26 @@ impl AclWriter {
             record => self.acl.put_record(record),
         }
     }
+
+    /// Drops the compiled rules of the tokens whose policies or roles differ from those `before`.
+    fn invalidate_tokens(&mut self, before: &PolicySet) {
+        let policies = changed_ids(&before.policies, &self.policy_set.policies);
+        let mut roles = changed_ids(&before.roles, &self.policy_set.roles);
+        let has_changed_policy = |links: &[Uuid]| links.iter().any(|id| policies.contains(id));
+        let holders = self.policy_set.roles.values().filter(|role| has_changed_policy(&role.policies));
+        roles.extend(holders.map(|role| role.id));
+        let is_affected =
+            |token: &AclToken| has_changed_policy(&token.policies) || token.roles.iter().any(|id| roles.contains(id));
+        update_tokens(self, is_affected, |_| {});
+    }
+}
+
+/// The IDs of the entries that were added, changed or removed.
+fn changed_ids<T: PartialEq>(before: &OrdMap<Uuid, T>, after: &OrdMap<Uuid, T>) -> HashSet<Uuid> {
+    let id = |change: DiffItem<'_, '_, Uuid, T>| match change {
+        DiffItem::Add(id, _) | DiffItem::Remove(id, _) | DiffItem::Update { new: (id, _), .. } => *id,
+    };
+    before.diff(after).map(id).collect()
 }
 
 impl Deref for AclWriter {
@@ -115,7 +137,7 @@ fn apply_change(acl: &mut AclWriter, index: u64, change: AclChange) -> Result<()
         AclChange::DeletePolicy(id) => {
             if acl.policy_set.policies.contains_key(&id) {
                 let policy_set = Arc::make_mut(&mut acl.policy_set);
-                policy_set.policies.remove(&id);
+                policy_set.remove_policy(&id);
                 let holders: Vec<_> =
                     policy_set.roles.values().filter(|role| role.policies.contains(&id)).cloned().collect();
                 for role in holders {
@@ -173,7 +195,7 @@ fn invalid(text: &str) -> CommandRefusal {
 
 /// Applies `change` to every token that `matches` accepts.
 fn update_tokens(acl: &mut AclWriter, matches: impl Fn(&AclToken) -> bool, change: impl Fn(&mut AclToken)) {
-    let found: Vec<_> = acl.tokens.values().map(|entry| entry.token.clone()).filter(|token| matches(token)).collect();
+    let found = Vec::from_iter(acl.tokens.values().map(|entry| &entry.token).filter(|token| matches(token)).cloned());
     for token in found {
         let mut token = AclToken::clone(&token);
         change(&mut token);
@@ -186,7 +208,7 @@ fn ensure_defaults(acl: &mut AclWriter, index: u64, defaults: AclDefaults) {
     let AclDefaults { now, server_secret, tokens } = defaults;
     if !acl.policy_set.policies.contains_key(&AclPolicy::MANAGEMENT) {
         let policy = AclPolicy { create_index: index, modify_index: index, ..management_policy() };
-        Arc::make_mut(&mut acl.policy_set).policies.insert(policy.id, Arc::new(policy));
+        Arc::make_mut(&mut acl.policy_set).put_policy(Arc::new(policy));
     }
     if acl.server_secret.is_empty() {
         acl.server_secret = server_secret;
@@ -284,7 +306,7 @@ fn put_policy(acl: &mut AclWriter, index: u64, mut policy: AclPolicy) -> Result<
     }
     policy.create_index = known.map_or(index, |known| known.create_index);
     policy.modify_index = index;
-    Arc::make_mut(&mut acl.policy_set).policies.insert(policy.id, Arc::new(policy));
+    Arc::make_mut(&mut acl.policy_set).put_policy(Arc::new(policy));
     Ok(())
 }
 
@@ -312,7 +334,7 @@ fn mirror(acl: &mut AclWriter, put: Vec<AclRecord>, gone: &[Uuid]) {
     for id in gone.iter().filter(|id| **id != AclPolicy::MANAGEMENT) {
         if acl.policy_set.policies.contains_key(id) || acl.policy_set.roles.contains_key(id) {
             let policy_set = Arc::make_mut(&mut acl.policy_set);
-            policy_set.policies.remove(id);
+            policy_set.remove_policy(id);
             policy_set.roles.remove(id);
         }
         if acl.tokens.get(id).is_some_and(|entry| !entry.token.local) && *id != AclToken::ANONYMOUS {

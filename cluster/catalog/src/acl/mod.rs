@@ -26,7 +26,6 @@ pub use self::{
         AclChange, AclDefaults, AclPolicy, AclRecord, AclRole, AclTemplatedPolicy, AclToken, AuthMethod, BindType,
         BindingRule, NodeIdentity, ServiceIdentity,
     },
-    table::RulesCache,
     token_rules::template_rules,
 };
 pub use crate::secret::{Secret, SecretDigest};

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwapOption;
 use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
@@ -10,7 +9,7 @@ use super::{
     AclPolicy, AclRecord, AclRole, AclToken, AuthMethod, BindingRule, Secret, SecretDigest,
     built_in_policies::{management_policy, read_only_policy},
 };
-use crate::rules::{CompiledRules, TokenRules};
+use crate::{rule_set::RuleSet, rules::CompiledRules};
 
 /// All data of access control. A clone shares all of it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,7 +20,6 @@ pub(crate) struct AclTables {
     pub(crate) by_secret: OrdSet<(SecretDigest, Uuid)>,
     /// Accessor ids of the tokens, tickets and revocations of hosts, by the host's name in lower case.
     by_host: OrdSet<(String, Uuid)>,
-    /// Policies and roles. A change replaces the `Arc`, which invalidates rules compiled from the old one.
     pub(crate) policy_set: Arc<PolicySet>,
     pub(crate) auth_methods: OrdMap<String, Arc<AuthMethod>>,
     pub(crate) binding_rules: OrdMap<Uuid, Arc<BindingRule>>,
@@ -37,45 +35,16 @@ pub(crate) struct AclTables {
 pub(crate) struct PolicySet {
     pub(crate) policies: OrdMap<Uuid, Arc<AclPolicy>>,
     pub(crate) roles: OrdMap<Uuid, Arc<AclRole>>,
+    /// The rules of each policy, which all its tokens share.
+    rule_sets: OrdMap<Uuid, Arc<RuleSet>>,
 }
 
 /// A token with its compiled rules.
 #[derive(Debug, Default)]
 pub(crate) struct TokenEntry {
     pub(crate) token: Arc<AclToken>,
-    pub(crate) rules_cache: RulesCache,
-}
-
-/// Caches the compiled rules of one token, with the policies they were compiled from.
-#[derive(Debug, Default)]
-pub struct RulesCache(ArcSwapOption<(Arc<PolicySet>, Arc<CompiledRules>)>);
-
-impl RulesCache {
-    /// The cached rules, or those that `make` compiles if `policy_set` was replaced since.
-    pub(crate) fn get_or_compile(
-        &self,
-        policy_set: &Arc<PolicySet>,
-        make: impl FnOnce() -> CompiledRules,
-    ) -> Arc<CompiledRules> {
-        if let Some(known) = &*self.0.load()
-            && Arc::ptr_eq(&known.0, policy_set)
-        {
-            return known.1.clone();
-        }
-        let rules = Arc::new(make());
-        self.0.store(Some(Arc::new((policy_set.clone(), rules.clone()))));
-        rules
-    }
-
-    /// The compiled rules of a token received from a server, which do not depend on local policies.
-    pub(crate) fn get_or_compile_subscribed(
-        &self,
-        token_rules: &Arc<TokenRules>,
-        make: impl Fn(Arc<TokenRules>) -> CompiledRules,
-    ) -> Arc<CompiledRules> {
-        static NO_POLICIES: OnceLock<Arc<PolicySet>> = OnceLock::new();
-        self.get_or_compile(NO_POLICIES.get_or_init(Arc::default), || make(token_rules.clone()))
-    }
+    /// Compiled on first use. The entry is replaced when one of the token's policies or roles changes.
+    pub(crate) compiled: OnceLock<Arc<CompiledRules>>,
 }
 
 /// Ignores the cache.
@@ -86,6 +55,21 @@ impl PartialEq for TokenEntry {
 }
 
 impl PolicySet {
+    pub(crate) fn put_policy(&mut self, policy: Arc<AclPolicy>) {
+        self.rule_sets.insert(policy.id, RuleSet::new(policy.rules.clone()));
+        self.policies.insert(policy.id, policy);
+    }
+
+    pub(crate) fn remove_policy(&mut self, id: &Uuid) {
+        self.rule_sets.remove(id);
+        self.policies.remove(id);
+    }
+
+    /// The rules of a policy. Those of a built-in policy that is not stored are not shared.
+    pub(crate) fn rule_set(&self, policy: &AclPolicy) -> Arc<RuleSet> {
+        self.rule_sets.get(&policy.id).cloned().unwrap_or_else(|| RuleSet::new(policy.rules.clone()))
+    }
+
     /// The policy with that id. The two built-in ones always exist.
     pub(crate) fn policy(&self, id: &Uuid) -> Option<Arc<AclPolicy>> {
         let built_in = || match *id {
@@ -114,10 +98,7 @@ impl AclTables {
         self.remove_token(&token.accessor);
         self.by_secret.insert((token.secret.digest(), token.accessor));
         self.by_host.extend(token.named_host().map(|host| (host.to_ascii_lowercase(), token.accessor)));
-        self.tokens.insert(
-            token.accessor,
-            Arc::new(TokenEntry { token: Arc::new(token), rules_cache: RulesCache::default() }),
-        );
+        self.tokens.insert(token.accessor, Arc::new(TokenEntry { token: Arc::new(token), compiled: OnceLock::new() }));
     }
 
     pub(crate) fn remove_token(&mut self, accessor: &Uuid) -> Option<Arc<TokenEntry>> {
@@ -187,7 +168,7 @@ impl AclTables {
     /// Adds an entry, or replaces the existing one.
     pub(crate) fn put_record(&mut self, record: AclRecord) {
         match record {
-            AclRecord::Policy(policy) => _ = Arc::make_mut(&mut self.policy_set).policies.insert(policy.id, policy),
+            AclRecord::Policy(policy) => Arc::make_mut(&mut self.policy_set).put_policy(policy),
             AclRecord::Role(role) => _ = Arc::make_mut(&mut self.policy_set).roles.insert(role.id, role),
             AclRecord::Token(token) => self.put_token(AclToken::clone(&token)),
             AclRecord::Method(method) => _ = self.auth_methods.insert(method.name.clone(), method),

@@ -48,6 +48,44 @@ fn bootstrap_works_once_and_again_with_the_reset_index() {
 }
 
 #[test]
+fn a_policy_is_compiled_once_and_its_change_concerns_only_its_tokens() {
+    use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
+
+    use crate::rules::CompiledRules;
+
+    let mut state = state_with_defaults();
+    let [policy, role] = [20, 21].map(Uuid::from_u128);
+    let put_policy = |access| {
+        let rules = vec![AclRule::exact(Resource::Service, "web", access)];
+        AclChange::PutPolicy(Box::new(AclPolicy { id: policy, name: "p".into(), rules, ..AclPolicy::default() }))
+    };
+    apply(&mut state, 2, put_policy(AccessLevel::Read)).0.unwrap();
+    let put = AclRole { id: role, name: "r".into(), policies: vec![policy], ..AclRole::default() };
+    apply(&mut state, 3, AclChange::PutRole(Box::new(put))).0.unwrap();
+    let tokens =
+        [AclToken { policies: vec![policy], ..token(30) }, AclToken { roles: vec![role], ..token(31) }, token(32)];
+    for token in &tokens {
+        apply(&mut state, 4, AclChange::CreateToken(Box::new(token.clone()))).0.unwrap();
+    }
+    let compile = |state: &CatalogState| {
+        let make = |rules| CompiledRules::new(rules, "dc1", AccessLevel::Deny);
+        tokens.each_ref().map(|token| state.acl.compiled_rules(&token.secret, make).unwrap())
+    };
+    let [direct, by_role, unrelated] = compile(&state);
+    let rule_set = |rules: &CompiledRules| std::sync::Arc::as_ptr(&rules.token_rules().rules.all()[0].set);
+    assert_eq!(rule_set(&direct), rule_set(&by_role));
+    assert_eq!(direct.read_class(), by_role.read_class());
+    assert_ne!(direct.read_class(), unrelated.read_class());
+
+    let (_, changes) = apply(&mut state, 5, put_policy(AccessLevel::Deny));
+    let is_woken = tokens.each_ref().map(|token| changes.contains(&Topic::AclToken(token.secret.digest())));
+    assert_eq!(is_woken, [true, true, false]);
+    let after = compile(&state);
+    assert!(after.iter().all(|rules| !rules.allows(&Permission::read(Resource::Service, "web"))));
+    assert_eq!(after[2].id(), unrelated.id());
+}
+
+#[test]
 fn deleted_policies_and_roles_leave_their_tokens() {
     let mut state = state_with_defaults();
     let (policy, role) = (Uuid::from_u128(20), Uuid::from_u128(21));
@@ -61,7 +99,7 @@ fn deleted_policies_and_roles_leave_their_tokens() {
     let current = |state: &CatalogState| state.token(&Uuid::from_u128(30)).value.unwrap();
     assert_eq!((current(&state).policies.as_slice(), current(&state).roles.as_slice()), (&[policy][..], &[role][..]));
     let (_, changes) = apply(&mut state, 5, AclChange::DeletePolicy(policy));
-    assert!(changes.contains(&Topic::AclRules) && changes.contains(&Topic::AclToken(current(&state).secret.digest())));
+    assert!(changes.contains(&Topic::AclToken(current(&state).secret.digest())));
     assert!(current(&state).policies.is_empty() && state.role(&role).value.unwrap().policies.is_empty());
     apply(&mut state, 6, AclChange::DeleteRole(role)).0.unwrap();
     assert!(current(&state).roles.is_empty());

@@ -10,7 +10,11 @@ use super::{
     membership,
     table::{AclTables, PolicySet},
 };
-use crate::rules::{CompiledRules, SourcedRule, TokenRules};
+use crate::{
+    rule_groups::{RuleGroup, RuleGroups, SourcedRule},
+    rule_set::RuleSet,
+    rules::{CompiledRules, TokenRules},
+};
 
 /// Rules for service discovery.
 fn discovery_rules() -> [AclRule; 2] {
@@ -66,7 +70,7 @@ pub fn template_rules(template: &str, name: &str) -> Option<Vec<AclRule>> {
 impl AclToken {
     /// The token's rules with their sources.
     fn token_rules(&self, policy_set: &PolicySet) -> TokenRules {
-        let mut rules = Vec::new();
+        let mut rules = RuleGroups::default();
         let no_owner = String::new();
         // The links of a ticket are for the token that it is exchanged for.
         let token = if self.as_ticket().is_some() { &Self::default() } else { self };
@@ -107,15 +111,16 @@ impl<'a> RuleSources<'a> {
 }
 
 /// Appends the rules of a token or role. `owner` is added to the name of each source.
-fn add_rules(policy_set: &PolicySet, into: &mut Vec<SourcedRule>, owner: &str, holder: RuleSources<'_>) {
-    let mut add = |rules: Vec<AclRule>, name: String, datacenters: &[String]| {
-        let source = format!("{name}{owner}");
-        let sourced = |rule| SourcedRule { rule, source: source.clone(), datacenters: datacenters.to_vec() };
-        into.extend(rules.into_iter().map(sourced));
+fn add_rules(policy_set: &PolicySet, into: &mut RuleGroups, owner: &str, holder: RuleSources<'_>) {
+    let mut add_set = |set: Arc<RuleSet>, name: String, datacenters: &[String]| {
+        into.add(RuleGroup { set, source: format!("{name}{owner}"), datacenters: datacenters.to_vec() });
     };
     for policy in holder.policies.iter().filter_map(|id| policy_set.policy(id)) {
-        add(policy.rules.clone(), format!("policy {:?}", policy.name), &policy.datacenters);
+        add_set(policy_set.rule_set(&policy), format!("policy {:?}", policy.name), &policy.datacenters);
     }
+    let mut add = |rules: Vec<AclRule>, name: String, datacenters: &[String]| {
+        add_set(RuleSet::new(rules), name, datacenters);
+    };
     for ServiceIdentity { name, datacenters } in holder.services {
         add(service_rules(name), format!("service identity {name:?}"), datacenters);
     }
@@ -151,11 +156,8 @@ impl AclTables {
         /// Servers have all permissions in every datacenter, so one value serves all states.
         static SERVERS: OnceLock<Arc<CompiledRules>> = OnceLock::new();
         if let Some(entry) = self.by_secret(secret) {
-            return Some(
-                entry
-                    .rules_cache
-                    .get_or_compile(&self.policy_set, || make(Arc::new(entry.token.token_rules(&self.policy_set)))),
-            );
+            let compile = || Arc::new(make(Arc::new(entry.token.token_rules(&self.policy_set))));
+            return Some(entry.compiled.get_or_init(compile).clone());
         }
         let is_server = !self.server_secret.is_empty() && self.server_secret.digest() == secret.digest();
         is_server.then(|| SERVERS.get_or_init(|| Arc::new(make(server_rules()))).clone())

@@ -4,10 +4,10 @@
 //! be added, updated and removed by itself. Lists of everything cannot be read from it. The data of a subscription is that
 //! at one log index (`applied_index`), and older data never replaces it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::{
-    acl::{RulesCache, Secret},
+    acl::Secret,
     entry::{NodeEntry, ServiceEntry},
     fail_open::FailOpenRule,
     folded_name::{FoldedName, folded_name},
@@ -199,8 +199,9 @@ impl CatalogState {
         // Equal rules keep what was compiled from them.
         let known = match (old, token_rules) {
             (Some(old), Some(token_rules)) if old.token_rules == token_rules => Some(old),
-            (_, token_rules) => token_rules
-                .map(|token_rules| Arc::new(CachedTokenRules { token_rules, rules_cache: RulesCache::default() })),
+            (_, token_rules) => {
+                token_rules.map(|token_rules| Arc::new(CachedTokenRules { token_rules, compiled: OnceLock::new() }))
+            }
         };
         self.subscribed_mut().tokens.insert(secret.clone(), (meta, known));
     }

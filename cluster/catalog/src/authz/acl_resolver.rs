@@ -19,7 +19,8 @@ use super::{
 };
 use crate::{
     acl::{AclToken, Secret},
-    rules::{AccessDecision, CompiledRules, SourcedRule, TokenRules},
+    rule_groups::SourcedRule,
+    rules::{AccessDecision, CompiledRules, ReadClass, TokenRules},
     state::CatalogState,
     subscription::{SubscriptionKey, TokenLookup},
 };
@@ -452,6 +453,15 @@ impl Authorizer {
         match &**self.0.status.load() {
             TokenStatus::Known(rules) => Some(rules.clone()),
             _ => None,
+        }
+    }
+
+    /// The class of the callers that read the same nodes and services.
+    pub fn read_class(&self) -> ReadClass {
+        match &**self.0.status.load() {
+            TokenStatus::Unrestricted => ReadClass::Everything,
+            TokenStatus::Known(rules) => rules.read_class(),
+            TokenStatus::Unknown(_) => ReadClass::UnknownToken,
         }
     }
 

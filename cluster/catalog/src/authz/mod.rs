@@ -29,4 +29,7 @@ pub use self::{
     dns_clients::DnsClientMatcher,
     entry_point::EntryPoint,
 };
-pub use super::rules::{AccessDecision, CompiledRules, SourcedRule, TokenRules};
+pub use super::{
+    rule_groups::{RuleGroups, SourcedRule},
+    rules::{AccessDecision, CompiledRules, ReadClass, TokenRules},
+};
