@@ -41,7 +41,7 @@ fn audit_file(host: Host, process: usize) -> PathBuf {
 
 /// The payloads of the lines that the audit log of a process has.
 pub(super) fn read_audit_log(host: Host, process: usize, log: &AuditLog) -> Vec<Value> {
-    log.flush();
+    log.flush().unwrap();
     let text = fs::read_to_string(audit_file(host, process)).unwrap();
     text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["payload"].take()).collect()
 }
@@ -103,7 +103,7 @@ impl AuditedApi {
         self.state.stopping.cancel();
         self.serving.await.unwrap();
         self.state.agent.shutdown().await;
-        self.state.log.audit_log().unwrap().flush();
+        self.state.log.audit_log().unwrap().flush().unwrap();
         self.gaps.close().unwrap();
     }
 }

@@ -163,7 +163,7 @@ mod tests {
             server.ask("PUT", "/v1/kv/a?token=secret", "x").await;
             server.ask("GET", "/v1/kv/a", "").await;
             server.ask("GET", "/v1/agent/self", "").await;
-            server.api.log.flush();
+            server.api.log.audit_log().unwrap().flush().unwrap();
             let text = std::fs::read_to_string(&path).unwrap();
             let events = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
             let events: Vec<String> = events
