@@ -1,4 +1,4 @@
-//! The difference between two snapshots of a subscription to a service or a node, which a server sends in place of the later.
+//! The difference between two snapshots of a service, a node or the service names. A server sends it instead of the later.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     entry::{InstanceList, ItemChange, NodeEntry},
+    service_names::{NameChange, ServiceNames},
     subscription::SubscriptionSnapshot,
 };
 
@@ -22,12 +23,15 @@ pub struct RemovedItems {
     /// Ids of a node's checks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     checks: Vec<String>,
+    /// Names of services.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    names: Vec<String>,
 }
 
 impl SubscriptionSnapshot {
-    /// Whether the next snapshot may be sent as its changes: this one has a service or a node.
+    /// Whether the next snapshot may be sent as its changes: this one has a service, a node or service names.
     pub fn is_base_for_changes(&self) -> bool {
-        matches!(self, Self::Service { .. } | Self::Node { .. }) && !self.is_absent()
+        matches!(self, Self::Service { .. } | Self::Node { .. } | Self::Services(_)) && !self.is_absent()
     }
 
     /// This snapshot with only the items that are new or changed since `earlier`, and the items that are gone. `None` for
@@ -58,6 +62,16 @@ impl SubscriptionSnapshot {
                 let node = Some(Box::new(NodeEntry::new(new.node.clone(), services, checks)));
                 Self::Node { node, index, checks_index, below }
             }
+            (Self::Services(names), Self::Services(old)) => {
+                let mut added = ServiceNames::default();
+                for change in names.changes_since(old) {
+                    match change {
+                        NameChange::Put(name) => _ = added.put(name),
+                        NameChange::Removed(name) => removed.names.push(name.to_owned()),
+                    }
+                }
+                Self::Services(added)
+            }
             _ => return None,
         };
         Some((changed, removed))
@@ -81,6 +95,11 @@ impl SubscriptionSnapshot {
                     entry.replace_check(old.as_deref(), new);
                 }
                 *changed = entry;
+            }
+            (Self::Services(changed), Self::Services(mut names)) => {
+                removed.names.iter().for_each(|name| _ = names.remove(name));
+                changed.iter().for_each(|name| _ = names.put(name));
+                *changed = names;
             }
             _ => return None,
         }

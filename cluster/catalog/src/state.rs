@@ -21,6 +21,7 @@ use super::{
     node_coordinates::SegmentCoordinates,
     prepared_query::PreparedQueryTable,
     rotation::RotationTable,
+    service_names::ServiceNames,
     session::SessionTable,
     signing_keys::SigningKeys,
     staged_restore::{RestoreProgress, StagedRestore},
@@ -34,6 +35,8 @@ use super::{
 pub struct CatalogState {
     pub(super) nodes: HashMap<FoldedName, Arc<NodeEntry>>,
     pub(super) services: HashMap<FoldedName, Arc<ServiceEntry>>,
+    /// The names of `services`, for subscribers. Empty in a partial state.
+    pub(super) service_names: ServiceNames,
     pub(super) node_ids: OrdMap<FoldedName, FoldedName>,
     /// The names above those of nodes.
     pub(super) node_ancestors: NameAncestors,

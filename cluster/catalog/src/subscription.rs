@@ -11,6 +11,7 @@ use usher_model::{
     Node, Service,
     permission::{Permission, Resource},
 };
+use uuid::Uuid;
 
 use super::{
     acl::{AclRecord, Secret},
@@ -20,7 +21,7 @@ use super::{
     node_coordinates::{DistanceRanks, Origin},
     prepared_query::PreparedQuery,
     rules::{CompiledRules, TokenRules},
-    service_names::ServiceNames,
+    service_names::{NameChange, ServiceNames},
     signing_keys::SigningKeys,
     subscription_usage::SubscriptionUsage,
     watch::Topic,
@@ -91,7 +92,11 @@ impl SubscriptionKey {
                 vec![Topic::Node(name.clone()), Topic::NodesBelow(name)]
             }
             Self::Address(address) => vec![Topic::Address(*address)],
-            Self::Query(_) => vec![Topic::Queries],
+            Self::Query(name) => {
+                // An id has several spellings.
+                let id = Uuid::try_parse(name).map(|id| Topic::Query(id.to_string().into()));
+                [Topic::Query(name.as_str().into()), Topic::QueryTemplates].into_iter().chain(id).collect()
+            }
             Self::NearNode { service, .. } | Self::NearAddress { service, .. } => {
                 vec![Topic::Coordinates, Topic::Service(Arc::from(service.as_str()))]
             }
@@ -150,8 +155,7 @@ pub enum SubscriptionSnapshot {
     Rights(Option<Arc<TokenRules>>),
     /// All of access control, with its index; `None` for subscribers without permission.
     Access(Option<(u64, Vec<AclRecord>)>),
-    /// Names of services, in order.
-    Services(Vec<String>),
+    Services(ServiceNames),
     /// The DNSSEC keys; `None` for subscribers without permission.
     Signing(Option<Arc<SigningKeys>>),
 }
@@ -178,7 +182,8 @@ impl SubscriptionSnapshot {
             Self::Service { instances, .. } => instances.len(),
             Self::Node { node, .. } => node.as_ref().map_or(0, |it| it.services.len() + it.checks.len()),
             Self::Address { .. } | Self::Query { .. } | Self::Rights(_) => 1,
-            Self::Near(names) | Self::Services(names) => names.len(),
+            Self::Near(nodes) => nodes.len(),
+            Self::Services(names) => names.len(),
             Self::Access(found) => found.as_ref().map_or(0, |(_, records)| records.len()),
             Self::Signing(found) => found.as_ref().map_or(0, |found| found.keys.len()),
         }
@@ -186,12 +191,12 @@ impl SubscriptionSnapshot {
 
     /// The data that `may` allows to read. The rest looks as if it did not exist. `last` belongs to this `may`.
     #[must_use]
-    pub fn filter_by_acl(mut self, may: &dyn Fn(&Permission<'_>) -> bool, last: &mut FilteredInstances) -> Self {
+    pub fn filter_by_acl(mut self, may: &dyn Fn(&Permission<'_>) -> bool, last: &mut FilteredItems) -> Self {
         let node = |name: &str| may(&Permission::read(Resource::Node, name));
         let service = |name: &str| may(&Permission::read(Resource::Service, name));
         match &mut self {
             Self::Service { instances, fail_open, .. } => {
-                *instances = last.update(instances, |it| service(&it.service.name) && node(&it.node.name));
+                *instances = last.update_instances(instances, |it| service(&it.service.name) && node(&it.node.name));
                 fail_open.retain(|_| !instances.is_empty());
             }
             Self::Node { node: found, .. } => {
@@ -212,7 +217,7 @@ impl SubscriptionSnapshot {
                 Arc::make_mut(query).token = Secret::default();
             }
             Self::Near(nodes) => nodes.retain(|name| node(name)),
-            Self::Services(names) => names.retain(|name| service(name)),
+            Self::Services(names) => *names = last.update_names(names, service),
             Self::Access(found) => {
                 found.take_if(|_| !may(&Permission::read(Resource::Acl, "")));
                 if let Some((_, records)) = found {
@@ -227,15 +232,29 @@ impl SubscriptionSnapshot {
     }
 }
 
-/// The instances that were filtered last, with the result. Of the next version only the changes are judged.
+/// The instances or service names that were filtered last, with the result. Of another version only the differences are
+/// checked.
 #[derive(Default)]
-pub struct FilteredInstances {
+pub struct FilteredItems {
     all: InstanceList,
     visible: InstanceList,
+    all_names: ServiceNames,
+    visible_names: ServiceNames,
 }
 
-impl FilteredInstances {
-    fn update(&mut self, all: &InstanceList, is_visible: impl Fn(&ServiceInstance) -> bool) -> InstanceList {
+impl FilteredItems {
+    fn update_names(&mut self, all: &ServiceNames, is_visible: impl Fn(&str) -> bool) -> ServiceNames {
+        for change in all.changes_since(&self.all_names) {
+            match change {
+                NameChange::Put(name) if is_visible(name) => self.visible_names.put(name),
+                NameChange::Put(name) | NameChange::Removed(name) => self.visible_names.remove(name),
+            };
+        }
+        self.all_names = all.clone();
+        self.visible_names.clone()
+    }
+
+    fn update_instances(&mut self, all: &InstanceList, is_visible: impl Fn(&ServiceInstance) -> bool) -> InstanceList {
         for change in all.changes_since(&self.all) {
             match change {
                 ItemChange::Added(new) | ItemChange::Replaced { new, .. } if is_visible(new) => {
@@ -262,7 +281,7 @@ pub(crate) struct SubscribedTables {
     pub(crate) near: HashMap<SubscriptionKey, (SubscriptionMeta, Arc<DistanceRanks>)>,
     pub(crate) tokens: SubscribedTokens,
     pub(crate) acl: Option<(SubscriptionMeta, SubscribedAcl)>,
-    pub(crate) service_names: Option<(SubscriptionMeta, Arc<ServiceNames>)>,
+    pub(crate) service_names: Option<(SubscriptionMeta, ServiceNames)>,
     /// The rules of the services that have any.
     pub(crate) fail_open: HashMap<FoldedName, Arc<[FailOpenRule]>>,
     pub(crate) signing_keys: Option<(SubscriptionMeta, Option<Arc<SigningKeys>>)>,

@@ -51,7 +51,7 @@ pub enum Topic {
     NodeChecks(Arc<str>),
     /// Whether names of nodes end in a dot and this name.
     NodesBelow(Arc<str>),
-    /// The list of service names and their tags, which client agents subscribe to.
+    /// The list of service names, which client agents subscribe to.
     Services,
     /// Any instance, or the node of one, but not their checks.
     Instances,
@@ -63,7 +63,12 @@ pub enum Topic {
     ServicesBelow(Arc<str>),
     /// The names of the nodes and instances with an address.
     Address(IpAddr),
+    /// Any prepared query.
     Queries,
+    /// The prepared query with this name or id, and whether names of queries end in a dot and this name.
+    Query(Arc<str>),
+    /// Any template of prepared queries.
+    QueryTemplates,
     /// Network coordinates of any node.
     Coordinates,
     /// Any check, and [`Self::Instances`].
@@ -107,6 +112,7 @@ impl Topic {
             Self::Service(service) => Self::Service(name(service)),
             Self::ServiceChecks(service) => Self::ServiceChecks(name(service)),
             Self::ServicesBelow(service) => Self::ServicesBelow(name(service)),
+            Self::Query(query) => Self::Query(name(query)),
             Self::SessionsOfNode(node) => Self::SessionsOfNode(name(node)),
             Self::ChecksInState(HealthStatus::Other(_)) => Self::ChecksInState(HealthStatus::Other(String::new())),
             other => other,
@@ -205,6 +211,12 @@ impl TopicWatch {
             }
             notified.await;
         }
+    }
+
+    /// Number of watches on the topic, this one included.
+    pub fn watcher_count(&self) -> usize {
+        // The registry has one more reference.
+        Arc::strong_count(&self.slot) - 1
     }
 }
 

@@ -97,7 +97,9 @@ impl PendingRegistration<'_> {
     /// Returns once the catalog has the registration or, without a leader within the hold time, once its
     /// synchronisation is scheduled. If the catalog refuses it for good, the previous state is restored.
     pub async fn push_to_catalog(self) -> Result<(), LocalError> {
-        let Err(reason) = self.local.sync.push_effect(&self.effect).await else { return Ok(()) };
+        let Err(reason) = self.local.sync.push_effect(&self.effect).await else {
+ self.local.sync.await_new_services(&self.effect).await;
+ return Ok(()) };
         let undone = self.local.sync.change(RegistrationOperation::Undo(Box::new(self.undo_record))).await?;
         // If it was sent in parts, the catalog may have some of them.
         self.local.sync.push_or_log(&undone).await;
@@ -188,6 +190,11 @@ pub trait Proposer: Send + Sync + 'static {
     /// Waits until this agent's own copy of the catalog has its own node as of log index `at_least`. With 0, an agent
     /// with a partial catalog asks a server, and one with a full catalog has nothing to do.
     fn refresh_own_node(&self, at_least: u64) -> BoxFuture<'_, Result<(), ClusterError>>;
+
+    /// The same for the service with that name. The default suits an agent with a full catalog.
+    fn refresh_service<'a>(&'a self, _name: &'a str, at_least: u64) -> BoxFuture<'a, Result<(), ClusterError>> {
+        self.refresh_own_node(at_least)
+    }
 }
 
 /// Options of [`LocalRegistry::start`].

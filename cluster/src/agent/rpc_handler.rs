@@ -7,8 +7,9 @@ use usher_catalog::{
     RemoteDatacenters as _,
     acl::Secret,
     authz::{Authorizer, EntryPoint},
-    command::Command,
+    command::{Command, Registration},
     proposal::ClusterError,
+    transaction::TxnOp,
 };
 use usher_gossip::event::EventError;
 use usher_model::permission::{Permission, Resource};
@@ -232,14 +233,20 @@ impl ServerRpcHandler {
         }
     }
 
-    /// Counts a write that a client agent passes on towards the rate limits. Agents of 98b75a7 name no
-    /// program, but write keys only for one.
+    /// Counts a write that a client agent passes on towards the rate limits. Agents of 98b75a7 name no program, but write
+    /// keys only for one. The services that an agent registers count for its node; check results and deregistrations are
+    /// never limited, since DNS would answer with failed instances.
     fn admit(&self, command: &Command, client: Option<&str>) -> Result<(), ClusterError> {
-        let is_counted = client.is_some() || matches!(command, Command::Key(_));
-        if !is_counted || self.api.admit_write(client.unwrap_or_default()) {
-            return Ok(());
-        }
-        Err(ClusterError::RateLimited)
+        let writer = client.or_else(|| match command {
+            Command::Key(_) => Some(""),
+            Command::Register(registration) => node_of_service(registration),
+            Command::Transaction(operations) => operations.iter().find_map(|operation| match operation {
+                TxnOp::Register(registration) => node_of_service(registration),
+                _ => None,
+            }),
+            _ => None,
+        });
+        if writer.is_none_or(|writer| self.api.admit_write(writer)) { Ok(()) } else { Err(ClusterError::RateLimited) }
     }
 
     async fn propose(
@@ -307,4 +314,9 @@ impl ServerRpcHandler {
         }
         Ok(RpcResponse::Api(self.api.handle(request).await))
     }
+}
+
+/// The node of a registration that has a service.
+fn node_of_service(registration: &Registration) -> Option<&str> {
+    registration.service.as_ref().map(|_| registration.node.as_str())
 }

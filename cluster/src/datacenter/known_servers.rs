@@ -12,12 +12,14 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
-use usher_gossip::membership::{MemberList, MemberStatus};
+use usher_gossip::membership::{Member, MemberList, MemberStatus};
 
 use crate::{outage::tags, server_member::ServerMember, subscription::server_selector::ServerSelector};
 
-/// How long an agent stays with one server (Consul: two minutes, and more in large clusters).
+/// How long an agent stays with one server, at least.
 const KEEP: Duration = Duration::from_secs(120);
+/// The same for each member, if that is longer: five agents a second choose again, whatever the size of the cluster.
+const KEEP_FOR_EACH: Duration = Duration::from_millis(200);
 /// How long a failed server is called only if there is no other.
 const AVOID: Duration = Duration::from_secs(10);
 
@@ -36,6 +38,7 @@ struct ServerChoice {
     /// The current server, and when it was chosen.
     current: Option<(SocketAddr, Instant)>,
     failed: HashMap<SocketAddr, Instant>,
+    member_count: u32,
 }
 
 impl KnownServers {
@@ -63,11 +66,14 @@ impl KnownServers {
 
     /// Whether the agent with that node id is alive under that name.
     pub(crate) fn has_member(&self, name: &str, node_id: &str) -> bool {
-        self.members.borrow().iter().any(|member| {
+        let is_it = |member: &Member| {
             member.status == MemberStatus::Alive
                 && member.name.eq_ignore_ascii_case(name)
                 && member.id().eq_ignore_ascii_case(node_id)
-        })
+        };
+        let members = self.members.borrow();
+        // Only a name in another case takes a search of all members.
+        members.named(name).is_some_and(is_it) || members.iter().any(is_it)
     }
 
     /// A former leader that is silent is left out, even before gossip lists it as failed.
@@ -85,7 +91,10 @@ impl ServerSelector for KnownServers {
             let failed = self.all().into_iter().filter(|server| server.status == MemberStatus::Failed);
             choices = failed.map(|server| server.address).collect();
         }
-        self.choice.lock().pick(&choices, Instant::now(), rand::random())
+        let member_count = u32::try_from(self.agent_count()).unwrap_or(u32::MAX);
+        let mut choice = self.choice.lock();
+        choice.member_count = member_count;
+        choice.pick(&choices, Instant::now(), rand::random())
     }
 
     fn has_alive(&self) -> bool {
@@ -125,7 +134,7 @@ impl ServerChoice {
     fn pick(&mut self, alive: &[SocketAddr], now: Instant, random: u64) -> Option<SocketAddr> {
         self.failed.retain(|server, at| alive.contains(server) && now.duration_since(*at) < AVOID);
         if let Some((server, since)) = self.current
-            && now.duration_since(since) < KEEP
+            && now.duration_since(since) < KEEP.max(KEEP_FOR_EACH * self.member_count)
             && alive.contains(&server)
             && !self.failed.contains_key(&server)
         {

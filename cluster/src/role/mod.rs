@@ -178,4 +178,11 @@ impl Proposer for LeaderForwarder {
             AgentRole::Client(client) => client.refresh_own_node(at_least).boxed(),
         }
     }
+
+    fn refresh_service<'a>(&'a self, name: &'a str, at_least: u64) -> BoxFuture<'a, Result<(), ClusterError>> {
+        match &self.role {
+            AgentRole::Server(_) => self.refresh_own_node(at_least),
+            AgentRole::Client(client) => client.cache.refresh_service(name, at_least).boxed(),
+        }
+    }
 }

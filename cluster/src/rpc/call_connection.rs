@@ -19,7 +19,7 @@ use tokio::{
     task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::proposal::ClusterError;
+use usher_catalog::{SubscriptionKey, proposal::ClusterError};
 use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
@@ -40,8 +40,8 @@ const MAX_EXCHANGES: usize = 16 * 1024;
 const CALLS: usize = 4096;
 /// Open calls on all connections. Every client agent always has one, which waits for the applied index.
 const CALLS_IN_ALL: usize = 32 * 1024;
-/// Subscriptions on all connections.
-const SUBSCRIPTIONS_IN_ALL: usize = 128 * 1024;
+/// Subscriptions on all connections. An agent that is refused one polls for the data.
+const SUBSCRIPTIONS_IN_ALL: usize = 256 * 1024;
 /// Memory for large requests on all connections, in KiB.
 const REQUESTS_KIB: usize = 64 * 1024;
 /// Responses that wait to be written.
@@ -245,9 +245,9 @@ impl CallConnection {
         let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {
             return self.fail(id, &ClusterError::Busy).await;
         };
-        let is_own_datacenter = request.datacenter.is_empty();
+        let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber =
-            is_own_datacenter.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
+            is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
         let outbox = self.outbox.clone();
         let shared_updates = self.capacity.updates.clone();
         let publisher =

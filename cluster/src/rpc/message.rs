@@ -50,7 +50,7 @@ pub(crate) enum LeaderPresence {
 impl SubscriptionUpdate {
     /// Whether encoding it may take so long that a blocking thread has to do it.
     pub(super) fn is_large(&self) -> bool {
-        const MAX_INLINE_ITEMS: usize = 16;
+        const MAX_INLINE_ITEMS: usize = 64;
         self.content.item_count() > MAX_INLINE_ITEMS
     }
 

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     fn list(names: &[&str], limit: usize) -> OutgoingUpdate {
-        let content = SubscriptionSnapshot::Services(names.iter().map(|name| (*name).to_owned()).collect());
+        let content = SubscriptionSnapshot::Services(names.iter().collect());
         let key = SubscriptionKey::Services;
         let update = SubscriptionUpdate { key, applied_index: 7, restored: 0, since_leader_contact: None, content };
         OutgoingUpdate { update, removed: None, limit }

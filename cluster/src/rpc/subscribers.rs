@@ -1,4 +1,4 @@
-//! Registry of the subscribers at this server, and of whether each has received the latest update.
+//! Registry of the subscribers to services at this server, and of whether each has received the latest update.
 
 use std::{
     collections::HashMap,

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! - `update_feed`: the server's side. `subscriber_acl`: filters updates by the subscriber's tokens.
-//!   `datacenter_relay`: relays other datacenters' catalogs.
+//!   `shared_filters`: shares the results. `datacenter_relay`: relays other datacenters' catalogs.
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
 //!   `subscriber_tokens`: the tokens that it subscribes with.
@@ -22,6 +22,7 @@ mod saved_copy;
 mod saved_rights;
 mod server_monitor;
 pub(crate) mod server_selector;
+mod shared_filters;
 mod subscriber_acl;
 mod subscriber_tokens;
 mod subscription_cache;

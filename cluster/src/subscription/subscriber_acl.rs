@@ -3,14 +3,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::select_all;
+use parking_lot::Mutex;
 use usher_catalog::{
-    Catalog, CatalogState, FilteredInstances, Topic, TopicWatch,
+    Catalog, CatalogState, FilteredItems, Topic, TopicWatch,
     acl::{AclToken, Secret},
-    authz::{AclResolver, Authorizer, EntryPoint, TokenRules},
+    authz::{AclResolver, Authorizer, EntryPoint, ReadClass, TokenRules},
 };
 use usher_model::permission::{AclRule, Permission, Resource};
 
-use super::{SubscriptionKey, SubscriptionUpdate};
+use super::{SubscriptionKey, SubscriptionUpdate, shared_filters::{ReadClasses, SharedFilters}};
 
 /// The rules by which each of a subscriber's tokens reads the catalog. Subscribers with equal ones see the same.
 pub(crate) type ReadRules = BTreeSet<BTreeSet<AclRule>>;
@@ -29,7 +30,9 @@ pub(crate) struct SubscriberAcl {
     /// One for each token. It fires when the token or one of its policies or roles changes.
     watches: Vec<TopicWatch>,
     /// The last result with the present permissions.
-    filtered: FilteredInstances,
+    filtered: Option<Arc<Mutex<FilteredItems>>>,
+    /// The results of other subscribers.
+    shared_filters: Option<SharedFilters>,
 }
 
 impl SubscriberAcl {
@@ -73,14 +76,44 @@ impl SubscriberAcl {
         self.authorizers.iter().filter(is_named).filter_map(rules_of).unzip()
     }
 
-    /// Removes what the subscriber may not read.
+    /// The same filter, which shares its results with those of other subscribers to the same catalog.
+    pub(super) fn sharing(self, filters: &SharedFilters) -> Self {
+        Self { shared_filters: Some(filters.clone()), ..self }
+    }
+
+    /// Removes what the subscriber may not read. All updates must have the same key.
     pub(crate) fn filter(&mut self, update: SubscriptionUpdate) -> SubscriptionUpdate {
-        if self.acl_resolver.is_none() || self.owns_node(&update.key) {
+        if self.is_unfiltered(&update.key) {
             return update;
         }
+        let filtered = self.filtered.take().unwrap_or_else(|| match (&self.shared_filters, &update.key) {
+            (Some(filters), key @ (SubscriptionKey::Service(_) | SubscriptionKey::Services)) => {
+                filters.result_of(key, self.read_classes())
+            }
+            _ => Arc::default(),
+        });
         let is_allowed =
             |permission: &Permission<'_>| self.authorizers.iter().any(|authorizer| authorizer.may(permission));
-        SubscriptionUpdate { content: update.content.filter_by_acl(&is_allowed, &mut self.filtered), ..update }
+        let content = update.content.filter_by_acl(&is_allowed, &mut filtered.lock());
+        self.filtered = Some(filtered);
+        SubscriptionUpdate { content, ..update }
+    }
+
+    /// Whether the subscriber may read all data of `key`, whatever that is.
+    pub(super) fn is_unfiltered(&self, key: &SubscriptionKey) -> bool {
+        match key {
+            _ if self.acl_resolver.is_none() => true,
+            SubscriptionKey::Rights(_) => true,
+            SubscriptionKey::Query(_) | SubscriptionKey::Access | SubscriptionKey::Signing => false,
+            SubscriptionKey::Services => {
+ self.authorizers.iter().filter_map(Authorizer::compiled_rules).any(|rules| rules.may_read_all_services())
+}
+            _ => self.authorizers.iter().any(|it| it.read_class() == ReadClass::Everything) || self.owns_node(key),
+        }
+    }
+
+    fn read_classes(&self) -> ReadClasses {
+        self.authorizers.iter().map(Authorizer::read_class).collect()
     }
 
     /// Whether the subscriber is the agent of this node, and so sees all that is registered on it.
@@ -111,7 +144,7 @@ impl SubscriberAcl {
         let previous = std::mem::replace(&mut self.rules, rules);
         let has_changed = previous != self.rules;
         if has_changed {
-            self.filtered = FilteredInstances::default();
+            self.filtered = None;
         }
         has_changed
     }

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver};
+use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver, proposal::ClusterError};
 use usher_platform::tasks::Tasks;
 
 use super::{
@@ -172,6 +172,17 @@ impl SubscriptionCache {
             }
             tokio::time::sleep(FETCH_PAUSE.max(servers.outage_pause(failing_since))).await;
         }
+    }
+
+    /// Subscribes to a service, and fetches it as of log entry `at_least` without waiting for the subscription.
+    pub(crate) async fn refresh_service(&self, name: &str, at_least: u64) -> Result<(), ClusterError> {
+        let SubscriptionContext { catalog, servers, .. } = &*self.context;
+        let key = SubscriptionKey::service(name);
+        let server = servers.selector.pick().ok_or(ClusterError::NoLeader)?;
+        let at_least = at_least.min(self.writes().last_index);
+        self.start_subscription(&key);
+        catalog.apply(servers.upstream.fetch(server, key, at_least, FETCH_DEADLINE).await?, false);
+        Ok(())
     }
 
     /// Starts a subscription unless there is one. Returns its progress.

@@ -13,7 +13,8 @@ use super::{
 };
 use crate::rpc::message::LeaderPresence;
 
-/// A subscription is renewed after this time, and up to as long again, so that load moves to servers that joined later.
+/// After this time, and up to as long again, a subscription moves to the agent's current server if that is another one. So
+/// load spreads to servers that joined later.
 const RENEW: Duration = Duration::from_secs(300);
 /// First pause before another attempt. After a first failure it is shorter: other servers may be up.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
@@ -86,7 +87,10 @@ impl SubscriptionTask {
                 SubscriptionEnd::Lagging => {}
             }
             self.mark_stale(Duration::ZERO);
-            let pause = pauses.next(rand::random()).max(self.context.servers.outage_pause(failing_since));
+            let mut pause = pauses.next(rand::random()).max(self.context.servers.outage_pause(failing_since));
+            if matches!(end, SubscriptionEnd::Lost { had_update: true }) {
+                pause = pause.max(self.context.servers.move_delay());
+            }
             tokio::time::sleep(pause).await;
         }
     }
@@ -104,7 +108,7 @@ impl SubscriptionTask {
     async fn updates(&mut self, server: SocketAddr) -> SubscriptionEnd {
         let context = Arc::clone(&self.context);
         let SubscriptionContext { catalog, servers, writes } = &*context;
-        let until = Instant::now() + RENEW.mul_f64(1.0 + rand::random::<f64>());
+        let mut until = next_renewal();
         let mut other_history = pin!(writes.wait_for_next(writes.current()));
         // Before the tokens are read for the request, so that no change is missed.
         let mut token_change = servers.upstream.next_token_change();
@@ -124,6 +128,7 @@ impl SubscriptionTask {
         loop {
             let update = match next {
                 Some(Ok(update)) => update,
+                Some(Err(ClusterError::Busy)) => return self.read_once(server).await,
                 Some(Err(error)) => return self.end_lost(server, had_update, Some(error)),
                 None => return self.end_lost(server, had_update, None),
             };
@@ -148,17 +153,43 @@ impl SubscriptionTask {
                     self.older_since.get_or_insert_with(Instant::now);
                 }
             }
-            let deadline = if self.older_since.is_some() { Instant::now() + MAX_LAG } else { until };
+            let deadline = self.older_since.map(|_| Instant::now() + MAX_LAG);
+            let due = async {
+                loop {
+                    tokio::time::sleep_until(deadline.map_or(until, |deadline| deadline.min(until))).await;
+                    match deadline {
+                        Some(_) => return SubscriptionEnd::Lagging,
+                        None if servers.selector.pick() != Some(server) => return SubscriptionEnd::Due,
+                        None => until = next_renewal(),
+                    }
+                }
+            };
             next = tokio::select! {
                 next = updates.next() => next,
                 () = &mut server_gone => return self.end_lost(server, had_update, None),
                 () = &mut token_change => return SubscriptionEnd::Due,
                 () = &mut other_history => return SubscriptionEnd::Due,
-                () = tokio::time::sleep_until(deadline.min(until)) => {
-                    return if self.older_since.is_some() { SubscriptionEnd::Lagging } else { SubscriptionEnd::Due };
-                }
+                end = due => return end,
             };
         }
+    }
+
+    /// Fetches the data from a server that has no room for the subscription. Each further attempt does the same, so the
+    /// agent polls until a server has room.
+    async fn read_once(&self, server: SocketAddr) -> SubscriptionEnd {
+        let SubscriptionContext { catalog, servers, .. } = &*self.context;
+        let update = match servers.upstream.fetch(server, self.key.clone(), 0, servers.timeouts.first_update).await {
+            Ok(update) if update.key == self.key => update,
+            failed => return self.end_lost(server, false, failed.err()),
+        };
+        let has_leader = !matches!(update.leader_presence(), Some(LeaderPresence::AbsentFor(_)));
+        match catalog.apply(update, false) {
+            ApplyResult::Unsubscribed => return SubscriptionEnd::Unsubscribed,
+            // The age of the data counts from here.
+            ApplyResult::Applied if has_leader => self.mark_current(),
+            ApplyResult::Applied | ApplyResult::Stale => {}
+        }
+        self.end_lost(server, false, Some(ClusterError::Busy))
     }
 
     fn history_is_lost(&self) -> bool {
@@ -192,6 +223,10 @@ impl SubscriptionTask {
             first
         });
     }
+}
+
+fn next_renewal() -> Instant {
+    Instant::now() + RENEW.mul_f64(1.0 + rand::random::<f64>())
 }
 
 /// Pauses between attempts, which spread the agents.

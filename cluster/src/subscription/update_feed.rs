@@ -16,17 +16,18 @@ use usher_catalog::{Catalog, CatalogState, TopicWatch};
 use usher_platform::tasks::Tasks;
 use usher_raft::Leadership;
 
-use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
+use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate, shared_filters::SharedFilters};
 use crate::rpc::message::PROGRESS_HOLD;
 
 /// Pause after a list was made, for each item in it: a long one that changes constantly is made less often.
 const REST_FOR_EACH: Duration = Duration::from_micros(20);
-/// The same for each name in the list of services, which goes to every agent.
-const REST_FOR_EACH_NAME: Duration = Duration::from_micros(200);
 /// Longest such pause.
 const MAX_REST: Duration = Duration::from_millis(500);
-/// The same for the list of services.
-const MAX_REST_OF_NAMES: Duration = Duration::from_secs(2);
+/// Pause after an update that has only changes, for each subscriber of its key. It is about what sending the update to one of
+/// them costs, so a key that changes constantly takes a limited share of the server's CPU.
+const REST_FOR_EACH_SUBSCRIBER: Duration = Duration::from_micros(40);
+/// Shorter pauses are skipped: timers have this resolution.
+const MIN_REST: Duration = Duration::from_millis(1);
 
 /// Shortest time that a request for the applied index is held, for each one that waits. So a server responds to 64 a
 /// second at most, until it has so many client agents that [`PROGRESS_HOLD`] limits the time.
@@ -66,6 +67,7 @@ pub(crate) struct UpdateFeed {
     has_leader: watch::Receiver<bool>,
     /// Counts the requests that wait for progress.
     progress_waiters: TaskTracker,
+    filters: SharedFilters,
     started: Instant,
 }
 
@@ -82,8 +84,8 @@ impl UpdateFeed {
             (last_contact.is_none_or(|ago| ago > SILENCE), is_known)
         };
         let (is_cut_off, is_known) = check();
-        let ((cut_off_sender, cut_off), (leader_sender, has_leader)) =
-            (watch::channel(is_cut_off), watch::channel(is_known));
+        let (cut_off_sender, cut_off) = watch::channel(is_cut_off);
+        let (leader_sender, has_leader) = watch::channel(is_known);
         tasks.spawn_until(stop, async move {
             let set = |known: &mut bool, current: bool| std::mem::replace(known, current) != current;
             loop {
@@ -93,7 +95,7 @@ impl UpdateFeed {
                 leader_sender.send_if_modified(|known| set(known, is_known));
             }
         });
-        Self { catalog, cut_off, has_leader, progress_waiters: TaskTracker::new(), started: Instant::now() }
+        Self { catalog, cut_off, has_leader, progress_waiters: TaskTracker::new(), filters: SharedFilters::default(), started: Instant::now() }
     }
 
     /// Waits until an entry after `index` is applied or there is no leader, for [`PROGRESS_HOLD`] at most.
@@ -140,7 +142,7 @@ impl UpdateFeed {
                 true => tokio::time::timeout(MAX_CUT_OFF, changed).await.is_ok(),
             };
         };
-        follow(self.catalog.clone(), key, acl).take_until(end).boxed()
+        follow(self.catalog.clone(), key, acl.sharing(&self.filters)).take_until(end).boxed()
     }
 }
 
@@ -167,18 +169,18 @@ struct CatalogUpdates {
     watches: Vec<TopicWatch>,
     /// Earliest time of the next update; `None` before the first.
     next_at: Option<Instant>,
-    /// The last update of a list of names. Coordinates and tags change far more often than these lists: equal updates are
-    /// not repeated.
-    last: Option<SubscriptionSnapshot>,
+    /// The last update of a key whose topics also fire for changes that the subscriber does not see. Equal updates are not
+    /// repeated.
+    last: Option<Box<SubscriptionSnapshot>>,
 }
 
 impl CatalogUpdates {
     async fn next(&mut self) -> SubscriptionUpdate {
         loop {
             let update = self.next_update().await;
-            let is_new = self.last.as_ref() != Some(&update.content);
-            if matches!(update.content, SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Services(_)) {
-                self.last = Some(update.content.clone());
+            let is_new = self.last.as_deref() != Some(&update.content);
+            if matches!(update.content, SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Services(_) | SubscriptionSnapshot::Query { .. }) {
+                self.last = Some(Box::new(update.content.clone()));
             }
             if is_new {
                 return update;
@@ -188,25 +190,41 @@ impl CatalogUpdates {
 
     async fn next_update(&mut self) -> SubscriptionUpdate {
         if let Some(next_at) = self.next_at {
-            let changes = self.watches.iter_mut().map(|watch| Box::pin(watch.changed()));
-            tokio::select! {
-                _ = select_all(changes) => {}
-                () = self.acl.changed(&self.catalog) => {}
-            }
+            self.wait_for_change().await;
             if next_at > Instant::now() {
                 tokio::time::sleep_until(next_at).await;
             }
         }
         let update = self.acl.filter(current_update(&self.catalog, self.key.clone()));
-        let (each, most) = match self.key {
-            SubscriptionKey::Services => (REST_FOR_EACH_NAME, MAX_REST_OF_NAMES),
-            // Their snapshots share the catalog's data, and cost next to nothing.
-            SubscriptionKey::Service(_) | SubscriptionKey::Node(_) => (Duration::ZERO, Duration::ZERO),
-            _ => (REST_FOR_EACH, MAX_REST),
-        };
-        let pause = u32::try_from(update.content.item_count()).map_or(most, |size| each.saturating_mul(size));
-        self.next_at = Some(Instant::now() + pause.min(most));
+        self.next_at = Some(Instant::now() + self.rest_after(&update));
         update
+    }
+
+    /// Waits until the data changes, or the subscriber's permissions do in a way that may concern it.
+    async fn wait_for_change(&mut self) {
+        let was_unfiltered = self.acl.is_unfiltered(&self.key);
+        let mut changes = select_all(self.watches.iter_mut().map(|watch| Box::pin(watch.changed())));
+        loop {
+            tokio::select! {
+                _ = &mut changes => return,
+                () = self.acl.changed(&self.catalog) => {}
+            }
+            if !was_unfiltered || !self.acl.is_unfiltered(&self.key) {
+                return;
+            }
+        }
+    }
+
+    fn rest_after(&self, update: &SubscriptionUpdate) -> Duration {
+        let (each, count) = match self.key {
+            // Their snapshots share the catalog's memory, so their size costs nothing.
+            SubscriptionKey::Service(_) | SubscriptionKey::Node(_) | SubscriptionKey::Services => {
+                (REST_FOR_EACH_SUBSCRIBER, self.watches.first().map_or(0, TopicWatch::watcher_count))
+            }
+            _ => (REST_FOR_EACH, update.content.item_count()),
+        };
+        let rest = each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
+        if rest < MIN_REST { Duration::ZERO } else { rest.min(MAX_REST) }
     }
 }
 

@@ -13,6 +13,8 @@ use crate::rpc::message::LeaderPresence;
 /// hundred requests a second.
 const OUTAGE_PAUSE_EACH: Duration = Duration::from_millis(10);
 const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Time over which the agents of a lost server move to the others, for each agent of the datacenter.
+const MOVE_TIME_EACH: Duration = Duration::from_micros(500);
 
 /// Time limits for servers.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,8 @@ pub(super) struct UpstreamServers {
     abandoned: watch::Sender<Option<SocketAddr>>,
     /// Since when the current server has had no leader.
     leaderless_since: Mutex<Option<Instant>>,
+    /// This agent's place among those that move to another server, in 0..1.
+    move_position: f64,
 }
 
 impl UpstreamServers {
@@ -70,7 +74,15 @@ impl UpstreamServers {
             alive: watch::Sender::default(),
             abandoned: watch::Sender::default(),
             leaderless_since: Mutex::default(),
+            move_position: rand::random(),
         }
+    }
+
+    /// Pause before the subscriptions of a lost server move to another. It is the same for all of them, and differs between
+    /// agents, so that the remaining servers get one agent after the other.
+    pub(super) fn move_delay(&self) -> Duration {
+        let agents = u32::try_from(self.selector.agent_count()).unwrap_or(u32::MAX);
+        MOVE_TIME_EACH.saturating_mul(agents).min(OUTAGE_PAUSE_MAX).mul_f64(self.move_position)
     }
 
     /// The shortest pause before the next attempt, if servers have failed or been without a leader `since` then. It grows

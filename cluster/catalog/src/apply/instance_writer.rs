@@ -33,7 +33,7 @@ impl NodeWriter<'_> {
             ancestors.into_iter().for_each(|name| self.changes.add(Topic::ServicesBelow(name)));
         }
         if !known || change.listing_changed {
-            self.touch_service_list();
+            self.touch_service_list(&name);
         }
         let old = change.old.as_deref();
         if old.is_none_or(|old| old.service != *service || old.node != node.node) {
@@ -64,7 +64,7 @@ impl NodeWriter<'_> {
             ancestors.into_iter().for_each(|name| self.changes.add(Topic::ServicesBelow(name)));
         }
         if was_last || change.listing_changed {
-            self.touch_service_list();
+            self.touch_service_list(&name);
         }
         self.touch_instances();
         self.changes.add(Topic::ServiceChecks(name.clone()));
@@ -106,9 +106,17 @@ impl NodeWriter<'_> {
         self.changes.add(Topic::Nodes);
     }
 
-    pub(super) fn touch_service_list(&mut self) {
+    /// Updates the list of services after the service with that name has appeared, disappeared, or changed its
+    /// spelling or its tags.
+    fn touch_service_list(&mut self, name: &FoldedName) {
         self.state.table_indexes.services = self.index;
-        self.changes.add(Topic::Services);
+        let has_changed = match self.state.services.get(name) {
+            Some(entry) => self.state.service_names.put(entry.name()),
+            None => self.state.service_names.remove(name),
+        };
+        if has_changed {
+            self.changes.add(Topic::Services);
+        }
     }
 
     fn touch_instances(&mut self) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::{
-    folded_name::folded_name,
+    folded_name::{ancestor_names, folded_name},
     outcome::CommandRefusal,
     prepared_query::{CompiledQuery, PreparedQuery, QueryChange},
     state::CatalogState,
@@ -19,6 +19,11 @@ pub(crate) fn apply(
     change: QueryChange,
     changes: &mut ChangeSet,
 ) -> Result<(), CommandRefusal> {
+    let id = match &change {
+        QueryChange::Create(query) | QueryChange::Update(query) => query.id,
+        QueryChange::Delete(id) => *id,
+    };
+    let before = state.prepared_queries.get(&id).cloned();
     match change {
         QueryChange::Create(query) if state.prepared_queries.get(&query.id).is_some() => {
             return Err(CommandRefusal::Invalid(format!("prepared query {} already exists", query.id)));
@@ -41,16 +46,32 @@ pub(crate) fn apply(
             }
         }
     }
-    changes.add(Topic::Queries);
+    for entry in before.iter().chain(state.prepared_queries.get(&id)) {
+        touch_query(&entry.query, changes);
+    }
     Ok(())
 }
 
 /// Removes the queries that are bound to an ended session.
 pub(super) fn remove_queries_of_session(state: &mut CatalogState, index: u64, session: Uuid, changes: &mut ChangeSet) {
     for id in state.prepared_queries.of_session(session) {
+        if let Some(entry) = state.prepared_queries.get(&id) {
+            touch_query(&entry.query, changes);
+        }
         state.prepared_queries.remove(&id, index);
-        changes.add(Topic::Queries);
     }
+}
+
+/// Adds the topics of all names whose meaning depends on this query.
+fn touch_query(query: &PreparedQuery, changes: &mut ChangeSet) {
+    changes.add(Topic::Queries);
+    changes.add(Topic::Query(query.id.to_string().into()));
+    if query.template.is_set() {
+        return changes.add(Topic::QueryTemplates);
+    }
+    let name = folded_name(&query.name);
+    ancestor_names(&name).for_each(|ancestor| changes.add(Topic::Query(ancestor)));
+    changes.add(Topic::Query(name));
 }
 
 fn no_such_query(id: &Uuid) -> CommandRefusal {

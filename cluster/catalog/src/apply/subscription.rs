@@ -13,7 +13,6 @@ use crate::{
     folded_name::{FoldedName, folded_name},
     node_coordinates::DistanceRanks,
     rules::TokenRules,
-    service_names::ServiceNames,
     state::CatalogState,
     subscription::{
         AddressNames, CachedTokenRules, SubscribedQuery, SubscribedTables, SubscriptionKey, SubscriptionMeta,
@@ -78,6 +77,7 @@ impl CatalogState {
                 let old = self.subscribed_mut().queries.insert(folded_name(name), (meta, query.clone()));
                 if old.is_some_and(|(_, old)| old != query) {
                     changes.add(Topic::Queries);
+                    changes.add(Topic::Query(folded_name(name)));
                 }
             }
             (
@@ -95,10 +95,9 @@ impl CatalogState {
                 changes.add(Topic::Acl);
             }
             (SubscriptionKey::Services, SubscriptionSnapshot::Services(names)) => {
-                let names = Arc::new(ServiceNames::new(names));
                 if let Some((_, earlier)) = self.subscribed_mut().service_names.replace((meta, names.clone())) {
                     // These were known not to exist, without a subscription of their own.
-                    names.added_since(&earlier).for_each(|name| changes.add(Topic::Service(name.clone())));
+                    names.mentioned_since(&earlier).into_iter().for_each(|name| changes.add(Topic::Service(name)));
                     if names != earlier {
                         changes.add(Topic::Services);
                     }

@@ -10,9 +10,10 @@ use std::{net::IpAddr, sync::Arc};
 use super::distances::NodeDistances;
 use crate::{
     acl::AclRecord,
-    entry::{NodeEntry, ServiceEntry, ServiceInstance},
+    entry::{NodeEntry, ServiceInstance},
     folded_name::fold_case,
     node_coordinates::Origin,
+    service_names::ServiceNames,
     signing_keys::SigningKeys,
     state::CatalogState,
     subscription::{SubscribedQuery, SubscriptionKey, SubscriptionMeta, SubscriptionSnapshot},
@@ -75,8 +76,7 @@ impl CatalogState {
                 SubscriptionSnapshot::Access(Some((self.tokens().index, records)))
             }
             SubscriptionKey::Services => {
-                let names = self.sorted_service_names().unwrap_or_default();
-                SubscriptionSnapshot::Services(names.into_iter().map(str::to_owned).collect())
+                SubscriptionSnapshot::Services(self.sorted_service_names().cloned().unwrap_or_default())
             }
             SubscriptionKey::Signing => SubscriptionSnapshot::Signing(Some(self.signing_keys.clone())),
         }
@@ -165,13 +165,13 @@ impl CatalogState {
     }
 
     /// The names of all services, in order. If they are not held, the error is the subscription that is needed.
-    pub fn sorted_service_names(&self) -> Result<Vec<&str>, SubscriptionKey> {
+    pub fn sorted_service_names(&self) -> Result<&ServiceNames, SubscriptionKey> {
         let Some(subscribed) = &self.subscribed else {
-            return Ok(self.service_entries().map(ServiceEntry::name).collect());
+            return Ok(&self.service_names);
         };
         let Some((meta, names)) = &subscribed.service_names else { return Err(SubscriptionKey::Services) };
         meta.usage.touch();
-        Ok(names.sorted.iter().map(String::as_str).collect())
+        Ok(names)
     }
 
     /// Distances between `origin` and the nodes of a service; an error is the subscription that is needed for them.

@@ -162,6 +162,7 @@ impl StateBuilder {
             };
             (entry.index, entry.checks_index) = indexes;
             state.service_ancestors.add(&name);
+            state.service_names.put(entry.name());
             state.services.insert(name, Arc::new(entry));
         }
         match service_indexes.into_keys().next() {

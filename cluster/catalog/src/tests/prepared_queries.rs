@@ -37,6 +37,24 @@ fn service_of(state: &CatalogState, name: &str) -> Option<String> {
 }
 
 #[test]
+fn a_change_wakes_the_subscribers_whose_result_may_change() {
+    let id = Uuid::from_u128(1);
+    let names = ["web.eu", "eu", "shop", "geo-web", &id.to_string(), &id.simple().to_string()].map(str::to_owned);
+    let mut log = TestLog::default();
+    for (change, expected) in [
+        (QueryChange::Create(Box::new(query(1, "Web.eu", "web"))), vec![0, 1, 4, 5]),
+        (QueryChange::Update(Box::new(query(1, "shop", "web"))), vec![0, 1, 2, 4, 5]),
+        (QueryChange::Create(Box::new(query(2, "other", "web"))), vec![]),
+        (QueryChange::Create(Box::new(template(3, "geo-", "${name.suffix}"))), vec![0, 1, 2, 3, 4, 5]),
+        (QueryChange::Delete(id), vec![2, 4, 5]),
+    ] {
+        let (_, changes) = log.apply(Command::Query(change));
+        let is_woken = |name: &str| SubscriptionKey::query(name).topics().iter().any(|topic| changes.contains(topic));
+        assert_eq!(Vec::from_iter((0..names.len()).filter(|at| is_woken(&names[*at]))), expected);
+    }
+}
+
+#[test]
 fn names_are_unique() {
     let mut log = TestLog::default();
     let id = Uuid::from_u128(1).to_string();

@@ -113,7 +113,11 @@ fn answer(state: &CatalogState, reference: &ReferenceCatalog, topic: &Topic) -> 
             let found = state.node_checks(name);
             (found.index, debug_text(&state.node(name).value.map(|_| (found.value, reference.ids_on(name)))))
         }
-        Topic::Services => (state.table_indexes.services.max(1), debug_text(&state.services(&[]).value)),
+        Topic::Services => {
+            assert_eq!(debug_text(&state.services(&[]).value), debug_text(&reference.list(&[])));
+            // The names have no index of their own.
+            (0, debug_text(&Vec::from_iter(state.service_names.iter())))
+        }
         Topic::Instances => {
             for rack in ["1", "2", "3"] {
                 let meta = pairs(&[("rack", rack)]);
@@ -245,7 +249,8 @@ fn run(commands: Vec<Command>) {
             if woken {
                 indexes.insert(topic, log.index);
             }
-            assert_eq!(answer(&log.state, &reference, topic), (indexes[topic], is), "{topic:?} {command:?}");
+            let index = if *topic == Topic::Services { 0 } else { indexes[topic] };
+            assert_eq!(answer(&log.state, &reference, topic), (index, is), "{topic:?} {command:?}");
             assert_eq!(answer(&before, &reference_before, topic).1, was, "older versions stay: {topic:?} {command:?}");
         }
         assert_lookups(&log.state, &reference);

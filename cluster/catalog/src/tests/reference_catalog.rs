@@ -255,7 +255,7 @@ impl ReferenceCatalog {
             }
             Topic::NodeServices(name) => debug_text(&self.node(name).map(|node| (node, self.services_on(name)))),
             Topic::NodeChecks(name) => debug_text(&self.node(name).map(|_| (self.checks_on(name), self.ids_on(name)))),
-            Topic::Services => debug_text(&self.list(&[])),
+            Topic::Services => debug_text(&Vec::from_iter(self.list(&[]).into_iter().map(|(name, _)| name))),
             Topic::Instances => {
                 let with = |node: &&Node| !self.services_on(&node.name).is_empty();
                 let nodes = self.sorted_nodes().into_iter().filter(with);

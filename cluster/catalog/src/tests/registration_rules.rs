@@ -320,7 +320,7 @@ fn health_wakes_the_service_and_no_list_of_services() {
     let changes = log.register(node("n2", "10.0.0.2").service("w", "web", &["a"]));
     assert!(!changes.contains(&Topic::Services), "one more instance, the same list");
     let changes = log.register(node("n2", "10.0.0.2").service("w", "web", &["a", "b"]));
-    assert!(changes.contains(&Topic::Services), "another tag");
+    assert!(!changes.contains(&Topic::Services), "another tag, the same names");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use super::{
     *,
 };
 use crate::{
-    Catalog, FilteredInstances, SubscriptionKey, SubscriptionSnapshot, Topic,
+    Catalog, FilteredItems, SubscriptionKey, SubscriptionSnapshot, Topic,
     acl::Secret,
     command::CommandRefusal,
     signing_keys::{SigningChange, SigningKey},
@@ -158,7 +158,7 @@ fn a_change_in_a_large_service_or_node_is_small() {
 /// Filters every version of a service with the memory of the one before.
 fn filter_in_turn(commands: Vec<Command>) {
     let may = |permission: &Permission<'_>| *permission != Permission::read(Resource::Node, NODES[0]);
-    let (mut log, mut last) = (TestLog::default(), FilteredInstances::default());
+    let (mut log, mut last) = (TestLog::default(), FilteredItems::default());
     for command in commands {
         _ = log.apply(command);
         let snapshot = log.state.subscription_snapshot(&SubscriptionKey::service(SERVICES[0]));
@@ -326,7 +326,7 @@ fn a_partial_catalog_is_ready_and_knows_what_it_lacks() {
 #[test]
 fn the_names_of_all_services_are_a_subscription() {
     let (mut log, mut subscribed) = (TestLog::default(), CatalogState::new_subscribed());
-    let names = |state: &CatalogState| state.sorted_service_names().map(|names| names.join(" "));
+    let names = |state: &CatalogState| state.sorted_service_names().map(|names| Vec::from_iter(names.iter()).join(" "));
     assert_eq!(names(&subscribed), Err(SubscriptionKey::Services));
     log.register(node("n1", "10.0.0.1").service("w1", "Web", &["a"]));
     log.register(node("n1", "10.0.0.1").service("b", "api", &[]));
@@ -341,8 +341,8 @@ fn the_names_of_all_services_are_a_subscription() {
     assert_eq!(
         log.state
             .subscription_snapshot(&SubscriptionKey::Services)
-            .filter_by_acl(&may, &mut FilteredInstances::default()),
-        SubscriptionSnapshot::Services(vec!["db".into()])
+            .filter_by_acl(&may, &mut FilteredItems::default()),
+        SubscriptionSnapshot::Services(["db"].into_iter().collect())
     );
     subscribed.remove_subscription(&SubscriptionKey::Services);
     assert_eq!(names(&subscribed), Err(SubscriptionKey::Services));
@@ -359,7 +359,7 @@ fn dnssec_keys_need_permission_and_are_in_snapshots() {
     assert_eq!(log.apply(change(&[], 0)).0, Err(CommandRefusal::Stale), "somebody else's are not replaced unseen");
     let snapshot = log.state.subscription_snapshot(&SubscriptionKey::Signing);
     assert_eq!(
-        snapshot.clone().filter_by_acl(&|_| false, &mut FilteredInstances::default()),
+        snapshot.clone().filter_by_acl(&|_| false, &mut FilteredItems::default()),
         SubscriptionSnapshot::Signing(None)
     );
     let mut subscribed = CatalogState::new_subscribed();
@@ -381,7 +381,7 @@ fn a_partial_state_gives_back_the_data_of_each_kind_of_subscription() {
         (near, SubscriptionSnapshot::Near(names(&["b", "c", "a"]))),
         (SubscriptionKey::Rights("secret".into()), SubscriptionSnapshot::Rights(Some(Default::default()))),
         (SubscriptionKey::query("q"), SubscriptionSnapshot::Query { query: Some(Default::default()), below: true }),
-        (SubscriptionKey::Services, SubscriptionSnapshot::Services(names(&["db", "Web"]))),
+        (SubscriptionKey::Services, SubscriptionSnapshot::Services(["db", "Web"].into_iter().collect())),
         (SubscriptionKey::Signing, SubscriptionSnapshot::Signing(Some(Default::default()))),
         (SubscriptionKey::node("a"), SubscriptionSnapshot::Node { node: None, index: 3, checks_index: 3, below: true }),
     ] {

@@ -318,7 +318,25 @@ impl CatalogSync {
 
     /// The same, but a refusal is only logged.
     pub(crate) async fn push_or_log(&self, effect: &OperationEffect) {
-        let _ = self.push_effect(effect).await;
+        let _logged = self.push_effect(effect).await;
+    }
+
+    /// Waits until this agent's copy of the catalog has the services of a change that was sent, if it denies that they exist.
+    /// Resolvers would cache that denial.
+    pub(crate) async fn await_new_services(&self, effect: &OperationEffect) {
+        let records = self.registrations.load();
+        for target in &effect.targets {
+            let SyncTarget::Service(key) = target else { continue };
+            let Some(name) = records.service(key).map(|service| fold_id(&service.name)) else { continue };
+            let state = self.catalog.state();
+            if state.service_entry(&name).is_none()
+                && state.is_service_loaded(&name)
+                && self.unsent_reason().is_none()
+                && let Err(error) = self.proposer.refresh_service(&name, self.writes.highest()).await
+            {
+                tracing::debug!(target: "agent", %error, service = name, "cannot fetch a new service from the catalog");
+            }
+        }
     }
 
     /// [`Self::push_locked`], with a refusal or a denial in the log and among the conditions. A denial is no error here.

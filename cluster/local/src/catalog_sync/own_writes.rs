@@ -18,6 +18,8 @@ pub(super) struct OwnWrites(Mutex<WriteIndexes>);
 
 #[derive(Debug, Default)]
 struct WriteIndexes {
+    /// The last write, whether or not the copy has it.
+    highest: u64,
     of_all: Option<u64>,
     of_each: HashMap<SyncTarget, u64>,
 }
@@ -26,6 +28,7 @@ impl OwnWrites {
     /// Records a write of these targets at log index `index`.
     pub(super) fn record_write<'a>(&self, targets: impl IntoIterator<Item = &'a SyncTarget>, index: u64) {
         let mut writes = self.0.lock();
+        writes.highest = writes.highest.max(index);
         for target in targets {
             let last = writes.of_each.entry(target.clone()).or_default();
             *last = index.max(*last);
@@ -45,6 +48,11 @@ impl OwnWrites {
     /// Index of the last write of all targets that the copy may not have yet.
     pub(super) fn last(&self) -> Option<u64> {
         self.0.lock().last()
+    }
+
+    /// Index of the last write, whether or not the copy has it.
+    pub(super) fn highest(&self) -> u64 {
+        self.0.lock().highest
     }
 
     /// Records that the copy of the catalog has everything up to `index`.

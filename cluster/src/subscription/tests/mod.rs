@@ -49,6 +49,8 @@ struct Server {
     /// Ends all subscriptions.
     cut: Notify,
     subscriptions: AtomicUsize,
+    /// Whether it refuses subscriptions for lack of room.
+    is_full: AtomicBool,
     /// Fetches, except the monitor's.
     fetches: AtomicUsize,
     /// Time since it lost its leader; `None` while it has one.
@@ -176,6 +178,9 @@ impl SubscriptionUpstream for Cluster {
         async move {
             let server = self.reach(address)?;
             server.subscriptions.fetch_add(1, Ordering::SeqCst);
+            if server.is_full.load(Ordering::SeqCst) {
+                return Ok(stream::iter([Err(ClusterError::Busy)]).boxed());
+            }
             if self.mute.lock().contains(&address) {
                 return Ok(stream::pending().boxed());
             }
@@ -263,6 +268,20 @@ impl Client {
         self.tasks.close();
         self.tasks.wait().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_without_room_for_a_subscription_is_polled() {
+    let cluster = Cluster::default();
+    let server = cluster.add(1);
+    server.is_full.store(true, Ordering::SeqCst);
+    server.register("n1", "web");
+    let client = Client::of(cluster);
+    client.subscribe_to("web").await.unwrap();
+    assert_eq!(client.instances("web"), Some(1));
+    server.register("n2", "web");
+    client.wait_for_instances("web", Some(2)).await;
+    client.end().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -71,7 +71,7 @@ pub(super) fn answer_service_types<'a>(query: &RecordQuery<'a>, context: &Answer
     let is_listed = |name: &&str| {
         name.len() < LABEL_MAX && has_no_escapes(name.as_bytes()) && context.read_scope.may_read_service(name)
     };
-    for name in names.into_iter().filter(is_listed).take(query.list_max()) {
+    for name in names.iter().filter(is_listed).take(query.list_max()) {
         let start = out.buffer.len();
         out.buffer.push(u8::try_from(name.len() + 1).unwrap_or_default());
         out.buffer.push(b'_');
