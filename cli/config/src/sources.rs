@@ -7,14 +7,15 @@
 //! Each source is parsed and validated alone, so that an error names its file, and then merged. Services and checks
 //! become definitions at once, which take a fraction of the memory of their JSON values.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::{BTreeMap, BTreeSet}, path::PathBuf};
 
 use serde_json::{Map, Value};
-use usher_local::{validate_declared_check, validate_declared_service};
+use usher_local::{fold_id, validate_declared_check, validate_declared_service};
 use usher_model::{
     ServiceDefinition,
     check::CheckSpec,
     definition::{check_from_normalised, service_from_normalised},
+    limits::InstanceSize,
 };
 use usher_syntax::hcl;
 
@@ -77,6 +78,7 @@ pub fn merge(flags: &AgentFlags, files: &ConfigFiles) -> Result<MergedConfig, Co
     for (number, text) in flags.hcl.iter().enumerate() {
         merged.parse(&format!("-hcl number {}", number + 1), text, ConfigFormat::Hcl)?;
     }
+    merged.refuse_oversized_services();
     Ok(merged)
 }
 
@@ -227,6 +229,25 @@ impl MergedConfig {
             self.checks.push(check);
         }
         content
+    }
+
+    /// Leaves out the services that exceed a limit together with the checks that name them by `service_id`, and these checks.
+    fn refuse_oversized_services(&mut self) {
+        let mut attached: BTreeMap<String, usize> = BTreeMap::new();
+        for check in &self.checks {
+            *attached.entry(fold_id(&check.service_id)).or_default() += 1;
+        }
+        let mut refused = BTreeSet::new();
+        self.services.retain(|service| {
+            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            let Some(checks) = attached.get(&fold_id(id)) else { return true };
+            let size = InstanceSize::new(id, &service.name, &service.tags, service.checks.len() + checks);
+            let Err(error) = size.check_growth(InstanceSize::default(), id) else { return true };
+            self.refused_definitions.push(format!("service {id:?} with the checks that have its service_id: {error}"));
+            refused.insert(fold_id(id));
+            false
+        });
+        self.checks.retain(|check| !refused.contains(&fold_id(&check.service_id)));
     }
 
     /// Warns of a definition that replaces an earlier one.
