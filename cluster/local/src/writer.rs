@@ -1,7 +1,8 @@
 //! The only task that changes the registrations: takes the queued requests, tries them on a clone, makes them durable
-//! in one batch, publishes the result and replies. Check results are published with the current batch.
+//! in one batch, publishes the result and replies. Check results do not wait for the disk: they are published during a
+//! write, too.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeMap, io, pin::pin, sync::Arc};
 
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -15,7 +16,7 @@ use super::{
     CheckSpecs, LocalError, LocalState,
     check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
     declared_tags::DeclaredTags,
-    registrations::{FileChange, OperationEffect, RegistrationOperation, RegistrationTable},
+    registrations::{CheckResult, FileChange, OperationEffect, RegistrationOperation, RegistrationTable},
     store::RegistrationStore,
 };
 
@@ -106,7 +107,17 @@ impl RegistrationWriter {
             }
             replies.push((reply, effect));
         }
-        let written = self.write_files(files).await;
+        let mut writing = pin!(self.write_files(files));
+        let written = loop {
+            tokio::select! {
+                biased;
+                written = &mut writing => break written,
+                () = self.results.arrived() => {
+                    let published = self.publish(RegistrationTable::clone(&self.records.load()));
+                    next.set_results(published);
+                }
+            }
+        };
         match written {
             // Before the services are published: a comparison would adopt the catalog's tags.
             Ok(()) => self.declared_tags.declare(declared_tags),
@@ -123,9 +134,10 @@ impl RegistrationWriter {
         }
     }
 
-    /// Publishes the table, with all results that have arrived until now.
-    fn publish(&self, mut next: RegistrationTable) {
-        let (changes, last) = self.results.take(&mut next);
+    /// Publishes the table, with all results that have arrived until now. Returns these results.
+    fn publish(&self, mut next: RegistrationTable) -> BTreeMap<String, CheckResult> {
+        let (results, last) = self.results.take();
+        let changes = next.set_results(results.clone());
         let state = next.state().clone();
         let specs = next.specs().clone();
         self.records.store(Arc::new(next));
@@ -142,6 +154,7 @@ impl RegistrationWriter {
         });
         self.check_schedule.add(changes);
         self.published_results.send_replace(last);
+        results
     }
 
     /// Makes the changes of each operation durable, if this agent saves registrations.

@@ -1,6 +1,6 @@
 //! Sends check results to the catalog: many together, with their latest state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
 
 use usher_catalog::{
     acl::Secret,
@@ -15,6 +15,10 @@ use super::{
     parts::{split_registration, without_service_tags},
 };
 use crate::registrations::SyncTarget;
+
+/// Longest time that results wait for a registration of their service, which usually takes them along. It may be waiting
+/// for a hung disk.
+const MAX_WAIT_FOR_CHANGE: Duration = Duration::from_millis(250);
 
 impl CatalogSync {
     /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting
@@ -86,7 +90,8 @@ impl CatalogSync {
     async fn push_results_with(&self, token: &str, keys: &[String]) -> Result<(), ClusterError> {
         let records = self.registrations.load();
         let targets: BTreeSet<SyncTarget> = keys.iter().filter_map(|key| records.target_of_check(key)).collect();
-        let locks = self.lock_all(&targets).await;
+        let changing = tokio::time::timeout(MAX_WAIT_FOR_CHANGE, self.change_locks.lock_all(&targets)).await;
+        let sending = self.send_locks.lock_all(&targets).await;
         let records = self.registrations.load();
         let checks: Vec<Check> = keys
             .iter()
@@ -117,10 +122,13 @@ impl CatalogSync {
                 }
             }
         }
-        drop(locks);
+        let is_change_pending = changing.is_err();
+        drop((sending, changing));
         match is_refused {
-            true => self.push_targets(targets.into_iter().collect(), SyncMode::AntiEntropy).await,
-            false => Ok(()),
+            true if is_change_pending => self.request_full_sync(),
+            true => self.push_targets(targets.into_iter().collect(), SyncMode::AntiEntropy).await?,
+            false => {}
         }
+        Ok(())
     }
 }

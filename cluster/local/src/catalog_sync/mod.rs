@@ -10,7 +10,7 @@
 //!
 //! - `comparison`: what differs, and the commands for it. `parts`: splits large ones. `report`: what was changed.
 //! - `own_writes`: the log indexes of what was sent. `former_tokens`: tokens of removed registrations.
-//! - `check_results`: sends the results of checks.
+//! - `check_results`: sends the results of checks. `target_locks`: a lock for each target.
 
 mod check_results;
 pub mod comparison;
@@ -18,12 +18,13 @@ mod former_tokens;
 mod own_writes;
 mod parts;
 mod report;
+mod target_locks;
 
 use std::{collections::BTreeSet, fmt::Display, sync::Arc};
 
 use arc_swap::ArcSwap;
 use futures_util::{StreamExt, stream};
-use tokio::sync::{Mutex, MutexGuard, Notify};
+use tokio::sync::{MutexGuard, Notify};
 use usher_catalog::{
     Catalog,
     acl::Secret,
@@ -41,6 +42,7 @@ use self::{
     own_writes::OwnWrites,
     parts::split_registration,
     report::{SyncReport, describe},
+    target_locks::TargetLocks,
 };
 use super::{
     LocalError, Proposer,
@@ -51,9 +53,6 @@ use super::{
     registrations::{OperationEffect, RegistrationOperation, SyncTarget},
     writer::RegistrationEditor,
 };
-
-/// Number of locks that serialise changes of one service. Different services rarely share one.
-const LOCKS: usize = 64;
 
 /// Targets per transaction in a full sync.
 const MAX_BATCH_TARGETS: usize = 32;
@@ -82,7 +81,11 @@ pub(crate) struct CatalogSync {
     check_schedule: Arc<CheckSchedule>,
     declared_tags: Arc<DeclaredTags>,
     former_tokens: FormerTokens,
-    locks: [Mutex<()>; LOCKS],
+    /// Held through a whole change of a target, from the disk to the catalog.
+    change_locks: TargetLocks,
+    /// Held from reading a target's state until the catalog has it, and never while waiting for the disk. Taken after
+    /// `change_locks`.
+    send_locks: TargetLocks,
     writes: OwnWrites,
     /// Requests a full sync from the task `anti_entropy`.
     full_sync_requested: Notify,
@@ -116,7 +119,7 @@ impl CatalogSync {
             check_schedule: options.check_schedule,
             declared_tags: options.declared_tags,
             former_tokens: FormerTokens::default(),
-            locks: [const { Mutex::const_new(()) }; LOCKS],
+change_locks: TargetLocks::new(), send_locks: TargetLocks::new(),
             writes: OwnWrites::default(),
             full_sync_requested: Notify::new(),
             unsent_reason: parking_lot::Mutex::default(),
@@ -246,7 +249,8 @@ impl CatalogSync {
         if targets.len() < 2 || self.has_access_control() {
             return Ok(Vec::from_iter(targets));
         }
-        let _locks = self.lock_all(&targets).await;
+        let _changing = self.change_locks.lock_all(&targets).await;
+        let _sending = self.send_locks.lock_all(&targets).await;
         self.await_own_writes(&targets).await?;
         let mut batch = PushBatch::default();
         let mut separate = Vec::new();
@@ -376,6 +380,7 @@ impl CatalogSync {
     /// token may get the permission.
     async fn push_locked(&self, target: &SyncTarget, mode: SyncMode) -> Result<Option<CommandRefusal>, ClusterError> {
         for _ in 0..MAX_PLAN_ATTEMPTS {
+            let sending = self.send_locks.lock(target).await;
             self.await_own_writes([target]).await?;
             if let Some(refusal) = self.ensure_node_registered(target).await? {
                 return Ok(Some(refusal));
@@ -397,6 +402,7 @@ impl CatalogSync {
                 },
                 SyncPlan::AdoptTags(tags) => {
                     let SyncTarget::Service(id) = target else { return Ok(None) };
+                    drop(sending);
                     let adopted = self.change(RegistrationOperation::AdoptTags { id: id.clone(), tags }).await;
                     adopted.map_err(|error| ClusterError::Stopped(error.to_string()))?;
                 }
@@ -578,27 +584,8 @@ impl CatalogSync {
 
     /// Serialises the changes of a target.
     pub(crate) async fn lock(&self, target: &SyncTarget) -> MutexGuard<'_, ()> {
-        #[expect(clippy::indexing_slicing, reason = "the position is a remainder of the number of locks")]
-        self.locks[lock_of(target)].lock().await
+        self.change_locks.lock(target).await
     }
-
-    /// The same for several targets, always in the same order, so that two callers cannot deadlock.
-    async fn lock_all(&self, targets: &BTreeSet<SyncTarget>) -> Vec<MutexGuard<'_, ()>> {
-        let positions: BTreeSet<usize> = targets.iter().map(lock_of).collect();
-        let mut guards = Vec::with_capacity(positions.len());
-        for lock in positions.into_iter().filter_map(|position| self.locks.get(position)) {
-            guards.push(lock.lock().await);
-        }
-        guards
-    }
-}
-
-fn lock_of(target: &SyncTarget) -> usize {
-    let key = match target {
-        SyncTarget::Node => "",
-        SyncTarget::Service(key) | SyncTarget::Check(key) => key,
-    };
-    crc32fast::hash(key.as_bytes()) as usize % LOCKS
 }
 
 /// A planned command as operation of a transaction. Plans have only registrations and deregistrations.

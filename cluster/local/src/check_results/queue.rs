@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use usher_model::{HealthStatus, check::CheckSpec};
 
-use crate::registrations::{CheckResult, RegistrationTable, ResultChange};
+use crate::registrations::{CheckResult, RegistrationTable};
 
 /// Results that wait for the writer or are being published.
 pub(crate) struct CheckResultQueue {
@@ -88,17 +88,11 @@ impl CheckResultQueue {
         self.arrived.notified().await;
     }
 
-    /// Applies all waiting results to `records`. Returns the changed checks, and the number of the last result.
-    pub(crate) fn take(&self, records: &mut RegistrationTable) -> (Vec<ResultChange>, u64) {
+    /// Takes all waiting results. Returns them by folded check id, with the number of the last one.
+    pub(crate) fn take(&self) -> (BTreeMap<String, CheckResult>, u64) {
         let mut state = self.state.lock();
-        if state.waiting.is_empty() {
-            return (Vec::new(), state.last);
-        }
         state.taken = std::mem::take(&mut state.waiting);
-        let taken = state.taken.clone();
-        let last = state.last;
-        drop(state);
-        (records.set_results(taken), last)
+        (state.taken.clone(), state.last)
     }
 
     /// Removes the taken results, which are published now.
@@ -119,7 +113,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{RegistrationSource, registrations::RegistrationOperation};
+    use crate::{RegistrationSource, registrations::{RegistrationOperation, ResultChange}};
 
     fn table() -> (Arc<ArcSwap<RegistrationTable>>, Arc<CheckSpec>) {
         let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
@@ -145,14 +139,15 @@ mod tests {
         assert!(submit(HealthStatus::Passing, ""));
         assert!(!submit(HealthStatus::Passing, ""), "while it waits");
         let mut next = RegistrationTable::clone(&records.load());
-        let (changes, last) = queue.take(&mut next);
+        let (results, last) = queue.take();
+let changes = next.set_results(results);
         assert_eq!((changes, last), (vec![ResultChange { key: "c".to_owned(), is_urgent: true }], 1));
         assert!(!submit(HealthStatus::Passing, ""), "while it is being published");
         assert!(submit(HealthStatus::Critical, ""), "although that is what is published still");
         records.store(Arc::new(next));
         queue.published();
         let mut next = RegistrationTable::clone(&records.load());
-        assert_eq!(queue.take(&mut next).0.len(), 1);
+        assert_eq!(next.set_results(queue.take().0).len(), 1);
         assert_eq!(next.check("c").unwrap().status, HealthStatus::Critical);
         assert_eq!(queue.latest("c"), Some((HealthStatus::Critical, String::new())));
     }
@@ -164,11 +159,11 @@ mod tests {
         queue.submit("c", &spec, HealthStatus::Passing, "a".to_owned());
         queue.submit("c", &spec, HealthStatus::Warning, "b".to_owned());
         let mut next = RegistrationTable::clone(&records.load());
-        queue.take(&mut next);
+        next.set_results(queue.take().0);
         let check = next.check("c").unwrap();
         assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "b"));
         let other = Arc::new(CheckSpec { notes: "other".to_owned(), ..CheckSpec::clone(&spec) });
         queue.submit("c", &other, HealthStatus::Passing, "c".to_owned());
-        assert_eq!(queue.take(&mut next).0, []);
+        assert_eq!(next.set_results(queue.take().0), []);
     }
 }

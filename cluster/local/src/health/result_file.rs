@@ -46,6 +46,8 @@ const REWRITE_BYTES: u64 = 1024 * 1024;
 const MAX_FILE_BYTES: u64 = 256 * 1024 * 1024;
 /// Pause after the file could not be written.
 const PAUSE: Duration = Duration::from_secs(60);
+/// Longest time that a report waits until its result is on disk. A hung disk must not block the program that reports.
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// One line of the file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -167,11 +169,13 @@ impl ResultSaver {
         number
     }
 
-    /// Waits until the change with this number was written or could not be.
+    /// Waits until the change with this number was written or could not be, for [`MAX_WAIT`] at most.
     pub(super) async fn wait_saved(&self, number: u64) {
         self.urgent.notify_one();
-        // Cannot fail, since the sender is in `self`.
-        let _ = self.done.subscribe().wait_for(|done| *done >= number).await;
+        let mut done = self.done.subscribe();
+        if tokio::time::timeout(MAX_WAIT, done.wait_for(|done| *done >= number)).await.is_err() {
+            tracing::debug!(target: "agent", "A check result is in effect, but not on disk yet");
+        }
     }
 
     fn take(&self) -> (BTreeSet<String>, u64) {
