@@ -16,6 +16,7 @@ use usher_catalog::{
 use usher_gossip::PoolSettings;
 use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_net::{AddressProvider, tls::TlsConfigurator};
+use usher_platform::thread_group::ThreadGroup;
 use usher_raft::RaftTuning;
 
 use crate::outage::hold_back::HoldBackOptions;
@@ -98,6 +99,10 @@ pub struct Options {
     pub tls: TlsConfigurator,
     /// `None` unless the agent was secured with `-secure`.
     pub secure: Option<SecureOptions>,
+    /// The threads of Raft and its connections.
+    pub raft_threads: ThreadGroup,
+    /// The threads of both gossip pools.
+    pub gossip_threads: ThreadGroup,
 }
 
 /// The start of an agent that was secured with `-secure`.
@@ -163,6 +168,8 @@ impl Default for Options {
             version: "0.0.0".to_owned(),
             tls: TlsConfigurator::default(),
             secure: None,
+            raft_threads: ThreadGroup::default(),
+            gossip_threads: ThreadGroup::default(),
         }
     }
 }

@@ -25,7 +25,7 @@ use usher_net::tls::{
 };
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
-    tasks,
+    supervisor, tasks,
 };
 
 use super::ReloadError;
@@ -146,8 +146,8 @@ impl AgentCertificates {
 
     /// Reloads changed files and reports expiry until `stop`.
     pub(crate) fn watch_files(&self, conditions: ConditionRegistry, stop: CancellationToken) {
-        let uses = Arc::clone(&self.uses);
-        tasks::spawn(async move {
+        let state = (Arc::clone(&self.uses), conditions, stop);
+        tasks::spawn(supervisor::restarting("certificate-files", state, |(uses, conditions, stop)| async move {
             let mut ticks = tokio::time::interval(POLL_INTERVAL);
             while stop.run_until_cancelled(ticks.tick()).await.is_some() {
                 let uses = uses.lock().clone();
@@ -165,7 +165,7 @@ impl AgentCertificates {
                     Err(error) => error!(target: "agent", %error, "Checking the certificates failed"),
                 }
             }
-        });
+        }));
     }
 }
 

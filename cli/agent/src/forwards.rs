@@ -16,8 +16,11 @@ use usher_forward::{
     InstanceSet, InstanceStatus, ListenAddress, UnlistedState,
 };
 use usher_model::api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance, UnlistedReason};
-use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use usher_platform::tasks;
+use usher_platform::{
+    conditions::{ConditionKind, ConditionRegistry},
+    supervisor,
+};
 
 use super::{
     forward_sockets::{ForwardSockets, InheritedForwardSockets},
@@ -111,7 +114,7 @@ impl AgentForwards {
             info!(target: "agent", listen = %forward.listen, to = forward.target, "Forwarding");
             // Without DNS the configuration has no forwards.
             if let Some(dns) = dns {
-                tasks::spawn(follow(dns.clone(), forward.target, feed));
+                tasks::spawn(supervisor::essential("forward-targets", follow(dns.clone(), forward.target, feed)));
             }
         }
         Ok(())

@@ -34,7 +34,10 @@ use std::{io::Write as _, net::IpAddr, process::ExitCode, sync::Arc};
 use usher_client::settings::process_environment;
 use usher_config::{self as config, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
 use usher_net::tls::TlsError;
-use usher_platform::user::{NeededFiles, ProcessUser, UnknownUser};
+use usher_platform::{
+    supervisor::{self, FatalPanic},
+    user::{NeededFiles, ProcessUser, UnknownUser},
+};
 use usher_telemetry::{
     audit::{AuditError, AuditGaps, AuditLog},
     logging::LogHub,
@@ -75,6 +78,8 @@ enum AgentError {
     PidFile { path: String, source: std::io::Error },
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
+    #[error(transparent)]
+    Panic(#[from] FatalPanic),
     #[error("cannot start the metrics: {0}")]
     Metrics(#[from] usher_telemetry::metrics::RecorderInstalled),
 }
@@ -127,6 +132,7 @@ pub fn run(flags: AgentFlags) -> ExitCode {
 }
 
 fn run_to_end(mut flags: AgentFlags) -> u8 {
+    supervisor::install();
     flags.variables = AgentVariables::read(process_environment);
     let (config, secured) = match load_config(&mut flags) {
         Ok(loaded) => loaded,
@@ -245,7 +251,14 @@ fn run_with(
     audit_gaps: &AuditGaps,
 ) -> Result<AgentEnd, AgentError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(async { Ok(start.await?.until_end().await) });
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            // No orderly shutdown follows, since that may wait for the task that has panicked.
+            panic = supervisor::wait_for_fatal_panic() => Err(panic.into()),
+            ended = async { Ok(start.await?.until_end().await) } => ended,
+        }
+    });
     let _unwritten_events = log.audit_log().and_then(|audit| {
         let error = audit.flush().err()?;
         tracing::warn!(target: "agent", %error, "The audit log may lack its last events");

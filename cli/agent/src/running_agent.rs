@@ -22,7 +22,9 @@ use usher_platform::{
     conditions::ConditionKind,
     process::{Signal, SignalListener},
     service::{self, OwnState},
+    supervisor::{essential, restarting},
     tasks,
+    thread_group::ThreadGroup,
 };
 use usher_telemetry::{
     audit::{AuditGaps, AuditLog, AuditOptions},
@@ -42,6 +44,8 @@ const CONTROL_QUEUE: usize = 8;
 const LEAVE_TIME: Duration = Duration::from_secs(15);
 /// Maximum time that open HTTP requests may take to end.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
+/// Threads of Raft. With two, heartbeats go on while a large entry is applied.
+const RAFT_THREADS: usize = 2;
 
 /// The way in which an agent has ended.
 pub(crate) enum AgentEnd {
@@ -93,10 +97,20 @@ impl RunningAgent {
         let metrics = AgentMetrics::new(config.http.metrics.clone());
         metrics.install()?;
 
-        let options = Options { tls: certificates.internal_rpc.clone(), secure, ..config.agent.clone() };
+        let raft_threads = match config.agent.server {
+            true => ThreadGroup::start("raft", RAFT_THREADS)?,
+            false => ThreadGroup::default(),
+        };
+        let gossip_threads = ThreadGroup::start("gossip", 1)?;
+        let options = Options {
+            tls: certificates.internal_rpc.clone(),
+            secure,
+            raft_threads,
+            gossip_threads,
+            ..config.agent.clone()
+        };
         let (agent, server_port) = Agent::start(options).await?;
         let conditions = agent.conditions();
-        process_conditions::report_panics(conditions.clone());
         let secrets_changed = agent.watch_secrets();
         keep_audit_gaps(&log, &agent);
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.
@@ -134,14 +148,16 @@ impl RunningAgent {
         if let Some(dns) = &api.dns {
             agent.start_query_reports(dns.clone());
         }
-        let http = tasks::spawn(http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone()));
+        let serving = http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone());
+        let http = tasks::spawn(essential("http-server", serving));
         certificates.watch_files(conditions.clone(), stop_http.clone());
-        let observing =
-            process_conditions::observe(conditions.clone(), dns.as_ref().map(DnsServer::handle), audit_gaps.clone());
-        tasks::spawn(stop_http.clone().run_until_cancelled_owned(observing));
-        tasks::spawn(free_memory::release_regularly(stop_http.clone()));
+        let observed = (conditions.clone(), dns.as_ref().map(DnsServer::handle), audit_gaps.clone());
+        let observe = |(conditions, dns, audit_gaps)| process_conditions::observe(conditions, dns, audit_gaps);
+        tasks::spawn(stop_http.clone().run_until_cancelled_owned(restarting("conditions", observed, observe)));
+        tasks::spawn(restarting("free-memory", stop_http.clone(), free_memory::release_regularly));
         if config.process.auto_reload {
-            tasks::spawn(auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone()));
+            let reloading = auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone());
+            tasks::spawn(essential("auto-reload", reloading));
         }
         let mut running = Self {
             flags,
@@ -170,12 +186,11 @@ impl RunningAgent {
 
     /// Starts the task that warns while there is no leader or server.
     fn watch_servers(&self) {
-        let agent = self.agent.clone();
-        let stop = self.stop_http.clone();
+        let state = (self.agent.clone(), self.stop_http.clone());
         if !self.config.agent.server {
-            tasks::spawn(startup_hints::warn_while_serverless(agent, stop));
-        } else if agent.options().bootstrap_expect == 0 {
-            tasks::spawn(startup_hints::warn_while_leaderless(agent, stop));
+            tasks::spawn(restarting("hints", state, |(agent, stop)| startup_hints::warn_while_serverless(agent, stop)));
+        } else if self.agent.options().bootstrap_expect == 0 {
+            tasks::spawn(restarting("hints", state, |(agent, stop)| startup_hints::warn_while_leaderless(agent, stop)));
         }
     }
 

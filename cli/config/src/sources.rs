@@ -7,7 +7,10 @@
 //! Each source is parsed and validated alone, so that an error names its file, and then merged. Services and checks
 //! become definitions at once, which take a fraction of the memory of their JSON values.
 
-use std::{collections::{BTreeMap, BTreeSet}, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use serde_json::{Map, Value};
 use usher_local::{fold_id, validate_declared_check, validate_declared_service};

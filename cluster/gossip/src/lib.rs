@@ -77,6 +77,7 @@ use tokio_util::sync::CancellationToken;
 use usher_platform::{
     clock,
     net::{TcpListener, UdpSocket},
+    supervisor,
     tasks::Tasks,
 };
 
@@ -283,10 +284,13 @@ impl Gossip {
             request_permits,
             leave_waiters,
         };
-        tasks.spawn(driver.run());
-        tasks.spawn(driver::accept(tcp, shared));
+        tasks.spawn(supervisor::essential("gossip", driver.run()));
+        tasks.spawn(supervisor::essential("gossip-accept", driver::accept(tcp, shared)));
         if let Some(path) = options.snapshot.clone() {
-            tasks.spawn(gossip.clone().write_snapshots(path, started, options.advertise, options.leave_guard));
+            tasks.spawn(supervisor::essential(
+                "gossip-snapshots",
+                gossip.clone().write_snapshots(path, started, options.advertise, options.leave_guard),
+            ));
         }
         let rejoins_at_once = !known.left || options.settings.rejoin_after_leave;
         if !known.members.is_empty() && (rejoins_at_once || known.returns) {

@@ -53,6 +53,7 @@ use usher_model::{
 use usher_platform::{
     conditions::ConditionRegistry,
     datadir::{DataDirError, data_dir_error},
+    supervisor,
 };
 
 pub use self::{
@@ -98,8 +99,9 @@ impl PendingRegistration<'_> {
     /// synchronisation is scheduled. If the catalog refuses it for good, the previous state is restored.
     pub async fn push_to_catalog(self) -> Result<(), LocalError> {
         let Err(reason) = self.local.sync.push_effect(&self.effect).await else {
- self.local.sync.await_new_services(&self.effect).await;
- return Ok(()) };
+            self.local.sync.await_new_services(&self.effect).await;
+            return Ok(());
+        };
         let undone = self.local.sync.change(RegistrationOperation::Undo(Box::new(self.undo_record))).await?;
         // If it was sent in parts, the catalog may have some of them.
         self.local.sync.push_or_log(&undone).await;
@@ -272,7 +274,7 @@ impl LocalRegistry {
             store,
             conditions: options.conditions.clone(),
         };
-        tasks.spawn(writer.run(requests, stop));
+        tasks.spawn(supervisor::essential("registrations", writer.run(requests, stop)));
         let sync = CatalogSync::new(SyncOptions {
             node: options.node,
             is_server: options.server,

@@ -91,6 +91,7 @@ fn options(directory: Option<PathBuf>) -> Options {
         bootstrap: true,
         tuning: usher_raft::RaftTuning::default(),
         transport: AgentTransport::default(),
+        threads: Default::default(),
     }
 }
 

@@ -92,7 +92,7 @@ impl CommitMarkFile {
         let file = self.file.try_clone()?;
         let shared = Arc::<SyncerInner>::default();
         let for_thread = shared.clone();
-        std::thread::Builder::new().name("raft-mark".to_owned()).spawn(move || for_thread.run(&file))?;
+        usher_platform::supervisor::spawn_thread("raft-mark", move || for_thread.run(&file))?;
         Ok(CommitMarkSyncer(shared))
     }
 }

@@ -37,12 +37,31 @@ const OUTBOX: usize = 64;
 impl Consensus {
     /// Serves the connection of another server after its handshake, until it ends.
     pub fn serve_peer(&self, stream: AgentStream, sender: u64) -> BoxFuture<'_, io::Result<()>> {
-        self.serve_requests(stream, sender).boxed()
+        self.serve_in_group(
+            stream,
+            move |consensus, stream| async move { consensus.serve_requests(stream, sender).await },
+        )
     }
 
     /// Receives a snapshot from the leader.
     pub fn receive_snapshot(&self, stream: AgentStream) -> BoxFuture<'_, io::Result<()>> {
-        self.receiver.receive(stream, &self.raft).boxed()
+        self.serve_in_group(stream, |consensus, stream| async move {
+            consensus.receiver.receive(stream, &consensus.raft).await
+        })
+    }
+
+    /// Moves a connection to Raft's threads, and serves it there.
+    fn serve_in_group<F: Future<Output = io::Result<()>> + Send>(
+        &self,
+        mut stream: AgentStream,
+        serve: impl FnOnce(Self, AgentStream) -> F + Send + 'static,
+    ) -> BoxFuture<'_, io::Result<()>> {
+        let consensus = self.clone();
+        let serving = async move {
+            stream.move_to_current_runtime()?;
+            serve(consensus, stream).await
+        };
+        self.threads.run(serving).boxed()
     }
 
     async fn serve_requests(&self, stream: AgentStream, sender: u64) -> io::Result<()> {

@@ -72,6 +72,7 @@ use openraft::{ServerState, async_runtime::watch::WatchReceiver as _, errors::Fa
 use tokio::sync::watch;
 use usher_catalog::{Catalog, proposal::ClusterError};
 use usher_net::transport::{AgentTransport, frame::MemoryBudget};
+use usher_platform::thread_group::ThreadGroup;
 
 pub use self::{
     bootstrap::BootstrapError,
@@ -107,6 +108,8 @@ pub struct Options {
     pub tuning: RaftTuning,
     /// Transport of connections to other servers.
     pub transport: AgentTransport,
+    /// The threads of Raft and its connections.
+    pub threads: ThreadGroup,
 }
 
 /// The settings of Raft that operators may change.
@@ -197,6 +200,7 @@ type MetricsReceiver = openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics>
 /// The running Raft node of this server. Clones share it.
 #[derive(Clone)]
 pub struct Consensus {
+    threads: ThreadGroup,
     raft: Raft,
     proposals: ProposalQueue,
     raft_id: u64,

@@ -7,8 +7,8 @@
 use std::sync::{Arc, Weak};
 
 use openraft::{impls::ProgressResponder, raft::ClientWriteResult};
-use tokio::sync::mpsc;
-use usher_platform::tasks;
+use tokio::{runtime::Handle, sync::mpsc};
+use usher_platform::supervisor;
 
 use super::{
     Raft,
@@ -32,9 +32,10 @@ struct QueuedProposal {
 }
 
 impl ProposalQueue {
-    pub(super) fn start(raft: Raft) -> Self {
+    /// Starts the queue on the runtime of the proposers, whose tasks it lets run first.
+    pub(super) fn start(raft: Raft, proposers: &Handle) -> Self {
         let (sender, queue) = mpsc::channel(MAX_QUEUED);
-        tasks::spawn(submit_batches(raft, queue));
+        proposers.spawn(supervisor::essential("raft-proposals", submit_batches(raft, queue)));
         Self(sender)
     }
 

@@ -8,9 +8,9 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _,
     errors::{ClientWriteError, Fatal, RaftError},
 };
-use tokio::sync::watch;
+use tokio::{runtime::Handle, sync::watch};
 use usher_catalog::{Catalog, CatalogState};
-use usher_platform::tasks;
+use usher_platform::{supervisor, tasks};
 
 use super::{
     Consensus, Options, Raft, RaftStartError,
@@ -39,6 +39,16 @@ use super::{
 const ADDRESS_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Consensus, RaftStartError> {
+    let threads = options.threads.clone();
+    threads.run(start_in_group(options, catalog, Handle::current())).await
+}
+
+/// `proposers` is the runtime that proposals come from.
+async fn start_in_group(
+    options: Options,
+    catalog: Arc<Catalog>,
+    proposers: Handle,
+) -> Result<Consensus, RaftStartError> {
     let failure = FailureReport::new();
     let opened = OpenedStorage::find(&options, failure.clone()).await?;
     let OpenedStorage { raft_id, log, snapshots, restored, bootstrap_votes } = opened;
@@ -64,14 +74,18 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
     let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
     let configuration = effective_configuration(&raft).await?;
     if let Some(reason) = duplicate_id::copy_refusal(&transport, raft_id, &own_node, &configuration).await {
-        let _ = raft.shutdown().await;
-        let _ = log.close().await;
+        if let Err(error) = raft.shutdown().await {
+            tracing::warn!(target: "agent.server.raft", "Raft did not stop cleanly: {error}");
+        }
+        if let Err(error) = log.close().await {
+            tracing::warn!(target: "agent.server.raft", "the log was not closed cleanly: {error}");
+        }
         return Err(RaftStartError::damaged(&options.directory.unwrap_or_default(), reason));
     }
-    tasks::spawn(report_stop(raft.clone(), failure.clone()));
-    tasks::spawn(track_configuration(raft.clone(), addresses.clone()));
-    tasks::spawn(compaction::run(raft.clone(), log.shared().clone()));
-    tasks::spawn(heartbeat_gate::run(raft.clone()));
+    tasks::spawn(supervisor::essential("raft-watch", report_stop(raft.clone(), failure.clone())));
+    tasks::spawn(supervisor::essential("raft-configuration", track_configuration(raft.clone(), addresses.clone())));
+    tasks::spawn(supervisor::essential("raft-compaction", compaction::run(raft.clone(), log.shared().clone())));
+    tasks::spawn(supervisor::essential("raft-heartbeats", heartbeat_gate::run(raft.clone())));
 
     if options.bootstrap && last.is_none() && log.clone().read_vote().await.is_ok_and(|vote| vote.is_none()) {
         let members = BTreeMap::from([(raft_id, own_node.clone())]);
@@ -81,7 +95,8 @@ pub(super) async fn start(options: Options, catalog: Arc<Catalog>) -> Result<Con
         configuration.get_node(&raft_id).filter(|listed| own_node.match_with(listed).is_other_server()).cloned();
     join_elections(&raft, raft_id, own_node, other, log.cache().last()).await?;
     Ok(Consensus {
-        proposals: ProposalQueue::start(raft.clone()),
+        proposals: ProposalQueue::start(raft.clone(), &proposers),
+        threads: options.threads,
         raft,
         raft_id,
         transport,
@@ -118,7 +133,10 @@ async fn join_elections(
             listed.name,
             listed.address
         );
-        tasks::spawn(duplicate_id::elect_when_listed(raft.clone(), raft.metrics(), raft_id, own_node));
+        tasks::spawn(supervisor::essential(
+            "raft-elections",
+            duplicate_id::elect_when_listed(raft.clone(), raft.metrics(), raft_id, own_node),
+        ));
         return Ok(());
     }
     raft.runtime_config().elect(true);

@@ -40,7 +40,7 @@ pub(super) enum WalJob {
 pub(super) fn start(wal: Wal, log: Arc<SharedLog>, failure: FailureReport) -> io::Result<mpsc::Sender<WalJob>> {
     let (sender, queue) = queue(log, failure);
     let writer = WalWriter { wal, queue, busy: ThreadSaturation::of_the_log() };
-    std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run())?;
+    usher_platform::supervisor::spawn_thread("raft-log", move || writer.run())?;
     Ok(sender)
 }
 

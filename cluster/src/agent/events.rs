@@ -9,6 +9,7 @@ use usher_gossip::{
     event::{EventError, NewEvent, SignedEvent, UserEvent},
 };
 use usher_model::permission::Permission;
+use usher_platform::supervisor;
 
 use super::server_approval::ServerApproval;
 use crate::context::NodeContext;
@@ -28,7 +29,7 @@ impl EventService {
     pub(super) fn start(node: Arc<NodeContext>, approval: Arc<ServerApproval>, gossip: Gossip) -> Arc<Self> {
         let events = gossip.events();
         let service = Arc::new(Self { node, approval, gossip, delivered: broadcast::Sender::new(MAX_QUEUED_EVENTS) });
-        service.node.spawn(service.clone().deliver_all(events));
+        service.node.spawn(supervisor::essential("user-events", service.clone().deliver_all(events)));
         service
     }
 

@@ -40,12 +40,14 @@ impl AgentSockets {
                 Some(listener)
             }
         };
-        let (lan, port) = bind_both(options.serf_lan.unwrap_or(options.bind), options.serf_lan_port).await?;
+        let gossip = options.gossip_threads.clone();
+        let (lan, port) =
+            gossip.run(bind_both(options.serf_lan.unwrap_or(options.bind), options.serf_lan_port)).await?;
         options.serf_lan_port = port;
         let wan = match options.serf_wan_port.filter(|_| options.server) {
             None => None,
             Some(port) => {
-                let (wan, port) = bind_both(options.serf_wan.unwrap_or(options.bind), port).await?;
+                let (wan, port) = gossip.run(bind_both(options.serf_wan.unwrap_or(options.bind), port)).await?;
                 options.serf_wan_port = Some(port);
                 Some(wan)
             }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::Instant};
 use usher_catalog::proposal::ClusterError;
 use usher_model::api::{DnsInspector, QueryStats};
-use usher_platform::clock;
+use usher_platform::{clock, supervisor};
 
 use super::{Agent, Inner};
 use crate::{
@@ -59,8 +59,8 @@ impl QueryReporting {
 impl Agent {
     /// Reports the statistics of `dns` periodically, until the agent stops. Without statistics it reports nothing.
     pub fn start_query_reports(&self, dns: Arc<dyn DnsInspector>) {
-        let inner = self.inner.clone();
-        self.inner.node.spawn(async move {
+        let state = (self.inner.clone(), dns);
+        self.inner.node.spawn(supervisor::restarting("query-reports", state, |(inner, dns)| async move {
             // Agents that start together do not report together.
             let mut pause = limits::MIN_INTERVAL.mul_f64(rand::random());
             loop {
@@ -77,7 +77,7 @@ impl Agent {
                 }
                 pause = pause.mul_f64(rand::random_range(0.75..1.25));
             }
-        });
+        }));
     }
 
     /// Reports this agent's statistics at once, unless its server has them already.

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, RemoteCatalog, acl::Secret, authz::AclResolver};
-use usher_platform::tasks::Tasks;
+use usher_platform::{supervisor, tasks::Tasks};
 
 use crate::subscription::{ReadRules, SubscriberAcl, SubscriberTokens, SubscriptionCache};
 
@@ -92,7 +92,7 @@ impl SharedCopies {
             acl_resolver: context.acl_resolver.clone(),
             stop,
         };
-        context.tasks.spawn_until(context.stop, keeper.run());
+        context.tasks.spawn_until(context.stop, supervisor::essential("datacenter-copy", keeper.run()));
         catalog
     }
 }

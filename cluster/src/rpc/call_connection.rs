@@ -246,8 +246,7 @@ impl CallConnection {
             return self.fail(id, &ClusterError::Busy).await;
         };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
-        let subscriber =
-            is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
+        let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
         let outbox = self.outbox.clone();
         let shared_updates = self.capacity.updates.clone();
         let publisher =

@@ -23,6 +23,7 @@ use usher_net::transport::{
 use usher_platform::{
     net::{TcpListener, TcpStream},
     optional_call::TCP_NODELAY,
+    supervisor,
     tasks::Tasks,
 };
 use usher_raft::Consensus;
@@ -73,7 +74,7 @@ pub(crate) fn serve(
         counts: Arc::default(),
     };
     let tracker = tasks.clone();
-    tasks.spawn(async move {
+    tasks.spawn(supervisor::essential("rpc", async move {
         loop {
             let accepted = tokio::select! {
                 () = stop.cancelled() => return,
@@ -96,7 +97,7 @@ pub(crate) fn serve(
                 }
             });
         }
-    });
+    }));
 }
 
 /// Reason a connection is not served.

@@ -80,6 +80,7 @@ struct CachedSubscription {
 }
 
 /// A subscription for which a task has to be started.
+#[derive(Clone)]
 pub(super) struct NewSubscription {
     pub(super) progress: Arc<watch::Sender<SubscriptionProgress>>,
     pub(super) end: CancellationToken,

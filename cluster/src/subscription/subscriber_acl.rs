@@ -11,7 +11,10 @@ use usher_catalog::{
 };
 use usher_model::permission::{AclRule, Permission, Resource};
 
-use super::{SubscriptionKey, SubscriptionUpdate, shared_filters::{ReadClasses, SharedFilters}};
+use super::{
+    SubscriptionKey, SubscriptionUpdate,
+    shared_filters::{ReadClasses, SharedFilters},
+};
 
 /// The rules by which each of a subscriber's tokens reads the catalog. Subscribers with equal ones see the same.
 pub(crate) type ReadRules = BTreeSet<BTreeSet<AclRule>>;
@@ -105,9 +108,11 @@ impl SubscriberAcl {
             _ if self.acl_resolver.is_none() => true,
             SubscriptionKey::Rights(_) => true,
             SubscriptionKey::Query(_) | SubscriptionKey::Access | SubscriptionKey::Signing => false,
-            SubscriptionKey::Services => {
- self.authorizers.iter().filter_map(Authorizer::compiled_rules).any(|rules| rules.may_read_all_services())
-}
+            SubscriptionKey::Services => self
+                .authorizers
+                .iter()
+                .filter_map(Authorizer::compiled_rules)
+                .any(|rules| rules.may_read_all_services()),
             _ => self.authorizers.iter().any(|it| it.read_class() == ReadClass::Everything) || self.owns_node(key),
         }
     }

@@ -13,8 +13,10 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver, proposal::ClusterError};
-use usher_platform::tasks::Tasks;
+use usher_catalog::{
+    Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver, proposal::ClusterError,
+};
+use usher_platform::{supervisor::restarting, tasks::Tasks};
 
 use super::{
     SubscriberTokens, SubscriptionContext, SubscriptionKey,
@@ -105,10 +107,10 @@ impl SubscriptionCache {
             tasks: tasks.clone(),
             stop: stop.clone(),
         });
-        tasks.spawn_until(stop, keep_swept(Arc::clone(&context)));
-        let tracked = Arc::clone(&context);
-        tasks.spawn_until(stop, async move { tracked.servers.track_alive().await });
-        tasks.spawn_until(stop, server_monitor::run(context));
+        tasks.spawn_until(stop, restarting("subscription-sweep", Arc::clone(&context), keep_swept));
+        let track_alive = |context: Arc<SubscriptionContext>| async move { context.servers.track_alive().await };
+        tasks.spawn_until(stop, restarting("upstream-servers", Arc::clone(&context), track_alive));
+        tasks.spawn_until(stop, restarting("server-monitor", context, server_monitor::run));
         cache
     }
 
@@ -189,7 +191,9 @@ impl SubscriptionCache {
     pub(super) fn start_subscription(&self, key: &SubscriptionKey) -> watch::Receiver<SubscriptionProgress> {
         let (progress, new) = self.context.catalog.begin(key, &self.stop);
         if let Some(new) = new {
-            self.tasks.spawn(subscription_task::run(Arc::clone(&self.context), key.clone(), new));
+            let state = (Arc::clone(&self.context), key.clone(), new);
+            let run = |(context, key, new)| subscription_task::run(context, key, new);
+            self.tasks.spawn(restarting("subscription", state, run));
         }
         progress
     }

@@ -13,7 +13,7 @@ use futures_util::{
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_catalog::{Catalog, CatalogState, TopicWatch};
-use usher_platform::tasks::Tasks;
+use usher_platform::{supervisor, tasks::Tasks};
 use usher_raft::Leadership;
 
 use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate, shared_filters::SharedFilters};
@@ -86,16 +86,26 @@ impl UpdateFeed {
         let (is_cut_off, is_known) = check();
         let (cut_off_sender, cut_off) = watch::channel(is_cut_off);
         let (leader_sender, has_leader) = watch::channel(is_known);
-        tasks.spawn_until(stop, async move {
-            let set = |known: &mut bool, current: bool| std::mem::replace(known, current) != current;
-            loop {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-                let (is_cut_off, is_known) = check();
-                cut_off_sender.send_if_modified(|known| set(known, is_cut_off));
-                leader_sender.send_if_modified(|known| set(known, is_known));
-            }
-        });
-        Self { catalog, cut_off, has_leader, progress_waiters: TaskTracker::new(), filters: SharedFilters::default(), started: Instant::now() }
+        tasks.spawn_until(
+            stop,
+            supervisor::essential("leader-contact", async move {
+                let set = |known: &mut bool, current: bool| std::mem::replace(known, current) != current;
+                loop {
+                    tokio::time::sleep(CHECK_INTERVAL).await;
+                    let (is_cut_off, is_known) = check();
+                    cut_off_sender.send_if_modified(|known| set(known, is_cut_off));
+                    leader_sender.send_if_modified(|known| set(known, is_known));
+                }
+            }),
+        );
+        Self {
+            catalog,
+            cut_off,
+            has_leader,
+            progress_waiters: TaskTracker::new(),
+            filters: SharedFilters::default(),
+            started: Instant::now(),
+        }
     }
 
     /// Waits until an entry after `index` is applied or there is no leader, for [`PROGRESS_HOLD`] at most.
@@ -179,7 +189,10 @@ impl CatalogUpdates {
         loop {
             let update = self.next_update().await;
             let is_new = self.last.as_deref() != Some(&update.content);
-            if matches!(update.content, SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Services(_) | SubscriptionSnapshot::Query { .. }) {
+            if matches!(
+                update.content,
+                SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Services(_) | SubscriptionSnapshot::Query { .. }
+            ) {
                 self.last = Some(Box::new(update.content.clone()));
             }
             if is_new {

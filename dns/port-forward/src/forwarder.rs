@@ -17,6 +17,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
+use usher_platform::supervisor;
 
 use crate::{
     ForwardOptions, ForwardSpec, ForwardStatus, InstanceSet, ListenAddress,
@@ -172,7 +173,10 @@ impl Forwarder {
         let forward = Arc::new(Forward::new(spec, self.shared.clone()));
         let servers = listeners.into_iter().map(|listener| listener.serve(forward.clone()));
         let servers = servers.collect::<io::Result<Vec<_>>>()?;
-        Ok((forward, servers.into_iter().map(tokio::spawn).collect()))
+        Ok((
+            forward,
+            servers.into_iter().map(|server| tokio::spawn(supervisor::essential("forward", server))).collect(),
+        ))
     }
 
     /// The status of each forward, by address.
@@ -185,7 +189,8 @@ impl Forwarder {
         let threads = (thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, MAX_THREADS);
         let runtime =
             Builder::new_multi_thread().worker_threads(threads).thread_name("forward").enable_all().build()?;
-        runtime.spawn(maintain(Arc::downgrade(&self.forwards), self.shared.clone()));
+        let state = (Arc::downgrade(&self.forwards), self.shared.clone());
+        runtime.spawn(supervisor::restarting("forwards", state, |(forwards, shared)| maintain(forwards, shared)));
         Ok(runtime)
     }
 }

@@ -62,6 +62,7 @@ use usher_dns_core::{
         rcode,
     },
 };
+use usher_platform::supervisor;
 
 use self::{
     cache::{CacheLimits, CacheLookup, RecursorCache},
@@ -189,7 +190,7 @@ impl Recursors {
     /// Starts to probe for loops. Call it when this agent accepts queries.
     pub(crate) fn start_loop_probes(&self) {
         if !self.inner.upstreams.is_empty() {
-            self.inner.runtime.spawn(loop_probe::run(self.inner.clone()));
+            self.inner.runtime.spawn(supervisor::restarting("dns-loop-probe", self.inner.clone(), loop_probe::run));
         }
     }
 

@@ -291,10 +291,16 @@ impl BoundSockets {
         let stop = Arc::new(WorkerStop::default());
         let udp_counters: Vec<_> = self.udp.iter().map(|_| Arc::new(SharedCounters::default())).collect();
         let counters_to_report = udp_counters.iter().chain([&state.udp_lookup_counters]).cloned().collect();
-        let failover_prefetch = tokio::spawn(failover_prefetch::run(state.clone()));
-        let zone_publisher = tokio::spawn(zone_publisher::run(state.clone()));
-        let signer_refresh = tokio::spawn(signer_refresh::run(state.clone()));
-        let reporter = tokio::spawn(report(MetricsReporter::new(counters_to_report, node), state.clone()));
+        let failover_prefetch =
+            tokio::spawn(usher_platform::supervisor::restarting("dns-failover", state.clone(), failover_prefetch::run));
+        let zone_publisher =
+            tokio::spawn(usher_platform::supervisor::restarting("dns-zones", state.clone(), zone_publisher::run));
+        let signer_refresh =
+            tokio::spawn(usher_platform::supervisor::restarting("dns-signer", state.clone(), signer_refresh::run));
+        let reporter = tokio::spawn(usher_platform::supervisor::essential(
+            "dns-metrics",
+            report(MetricsReporter::new(counters_to_report, node), state.clone()),
+        ));
         let limiter = Arc::new(ConnectionLimiter::new(LIMITS));
         let quic = quic::QuicServer::new(state.clone(), limiter.clone());
         for (address, bound) in self.quic {
@@ -332,7 +338,7 @@ impl BoundSockets {
                 backend,
             };
             server.sockets.push(socket);
-            let thread = thread::Builder::new().name(format!("dns-udp-{number}")).spawn(move || worker.run());
+            let thread = usher_platform::supervisor::spawn_thread(format!("dns-udp-{number}"), move || worker.run());
             // Without its thread the socket would swallow its share of the queries. The error drops `server`, which
             // stops.
             server.threads.push(thread.map_err(|source| DnsListenError { protocol: "udp", address, source })?);

@@ -41,6 +41,7 @@ use usher_dns_core::{
     policy::CompatMode,
     wire::request::{DnsRequest, RequestVerdict},
 };
+use usher_platform::supervisor;
 
 use super::{
     TlsIdentity,
@@ -163,7 +164,10 @@ impl QuicServer {
             identity,
             unproven: Arc::new(Semaphore::new(UNPROVEN_MAX)),
         };
-        self.tasks.spawn(Arc::new(acceptor).accept_connections(endpoint, self.tasks.clone()));
+        self.tasks.spawn(supervisor::essential(
+            "dns-quic",
+            Arc::new(acceptor).accept_connections(endpoint, self.tasks.clone()),
+        ));
         Ok(())
     }
 

@@ -6,7 +6,10 @@ use std::{
     time::Instant,
 };
 
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{
+    sync::watch,
+    task::{JoinError, JoinSet},
+};
 use usher_catalog::Revision;
 use usher_dns_core::{
     transferable_zones::TransferableZones,
@@ -53,11 +56,12 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
             let shared_state = state.clone();
             let zones = zones.clone();
             let task = tokio::task::spawn_blocking(move || publisher.publish(&shared_state, &zones, &revision));
-            let Ok(next) = task.await else {
-                tracing::error!("zone transfers stopped: building a zone panicked");
-                return;
+            publisher = match task.await.map_err(JoinError::try_into_panic) {
+                Ok(publisher) => publisher,
+                Err(Ok(reason)) => std::panic::resume_unwind(reason),
+                // The runtime shuts down.
+                Err(Err(_)) => return,
             };
-            publisher = next;
             published.send_replace(());
         }
     }

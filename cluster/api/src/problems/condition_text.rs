@@ -33,7 +33,7 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         ReplicationFailing => (Warning, "ACL replication fails", "Check its token and the primary datacenter."),
         SecretsOutdated => (Critical, "The agent cannot renew its secrets", "Run usher secure check."),
         SyncRefused => (Critical, "The servers refuse registrations", "Check their tokens, and the agent's own."),
-        TaskEnded => (Critical, "A task has ended with a panic", "Restart the agent, and report the bug."),
+        TaskEnded => (Critical, "A task has panicked", "Report the bug. Restart the agent to clear this condition."),
         TokenInvalid => {
             (Critical, "A token of the agent does not exist", "Set a valid one with usher acl set-agent-token.")
         }

@@ -49,6 +49,7 @@ use usher_platform::{
     net::local::{LocalListener, LocalStream},
     optional_call::{SO_KEEPALIVE, TCP_NODELAY},
     process::open_file_limit,
+    supervisor,
     tasks::Tasks,
 };
 use usher_telemetry::{
@@ -121,11 +122,11 @@ pub fn serve(
         let accepting = Tasks::default();
         let connections = Tasks::default();
         for listener in listeners {
-            accepting.spawn(accept(Arc::clone(&server), listener, connections.clone()));
+            accepting.spawn(supervisor::essential("http", accept(Arc::clone(&server), listener, connections.clone())));
         }
-        accepting.spawn(run_metrics_upkeep(Arc::clone(&server)));
-        accepting.spawn(send_metrics(Arc::clone(&server)));
-        accepting.spawn(collect_events(Arc::clone(&server)));
+        accepting.spawn(supervisor::restarting("metrics-upkeep", Arc::clone(&server), run_metrics_upkeep));
+        accepting.spawn(supervisor::restarting("metrics-export", Arc::clone(&server), send_metrics));
+        accepting.spawn(supervisor::restarting("event-buffer", Arc::clone(&server), collect_events));
         shutdown.cancelled().await;
         accepting.close();
         accepting.wait().await;

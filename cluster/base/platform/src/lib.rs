@@ -4,6 +4,7 @@
 //!   fallback for what only Linux has. [`error_codes`] and [`system`] tell errors and systems apart.
 //! - [`optional_call`]: the calls that a sandbox may refuse, and their fallbacks.
 //! - [`clock`]: the wall clock. [`blocking`]: work on blocking threads. [`tasks`]: background tasks and their shutdown.
+//!   [`supervisor`]: their panics. [`thread_group`]: threads for urgent work.
 //!   [`backoff`]: pauses between attempts. [`deadline_queue`]: deadlines by key. [`conditions`]: lasting faults.
 //! - [`datadir`]: the data directory, its lock, and files that are replaced atomically.
 //! - [`user`]: the change from root to another user, in a container.
@@ -27,6 +28,8 @@ pub mod process;
 pub mod service;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod supervisor;
 pub mod system;
 pub mod tasks;
+pub mod thread_group;
 pub mod user;

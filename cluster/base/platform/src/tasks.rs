@@ -10,6 +10,8 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerWaitFuture},
 };
 
+use crate::thread_group::ThreadGroup;
+
 /// Spawns a task that shutdown does not wait for.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(future.boxed())
@@ -17,12 +19,24 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
 
 /// Set of tasks that shutdown waits for. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Tasks(TaskTracker);
+pub struct Tasks {
+    tracker: TaskTracker,
+    threads: ThreadGroup,
+}
 
 impl Tasks {
+    /// The same set, for tasks that run on these threads.
+    #[must_use]
+    pub fn on(&self, threads: &ThreadGroup) -> Self {
+        Self { tracker: self.tracker.clone(), threads: threads.clone() }
+    }
+
     /// Spawns a task.
     pub fn spawn<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-        self.0.spawn(future.boxed())
+        match self.threads.handle() {
+            Some(runtime) => self.tracker.spawn_on(future.boxed(), runtime),
+            None => self.tracker.spawn(future.boxed()),
+        }
     }
 
     /// Spawns a task that is dropped when `stop` is cancelled; its result is then `None`.
@@ -32,21 +46,21 @@ impl Tasks {
         future: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
         let future: BoxFuture<'static, T> = future.boxed();
-        self.0.spawn(stop.clone().run_until_cancelled_owned(future))
+        self.spawn(stop.clone().run_until_cancelled_owned(future))
     }
 
     /// Closes the set, so that [`Tasks::wait`] returns once all its tasks have ended.
     pub fn close(&self) {
-        self.0.close();
+        self.tracker.close();
     }
 
     /// Number of tasks that have not ended.
     pub fn left(&self) -> usize {
-        self.0.len()
+        self.tracker.len()
     }
 
     /// Waits until the set is closed and all its tasks have ended.
     pub fn wait(&self) -> TaskTrackerWaitFuture<'_> {
-        self.0.wait()
+        self.tracker.wait()
     }
 }

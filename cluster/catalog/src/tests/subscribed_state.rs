@@ -339,9 +339,7 @@ fn the_names_of_all_services_are_a_subscription() {
     assert!(touches(&changes, &SubscriptionKey::Services));
     let may = |permission: &Permission<'_>| *permission == Permission::read(Resource::Service, "db");
     assert_eq!(
-        log.state
-            .subscription_snapshot(&SubscriptionKey::Services)
-            .filter_by_acl(&may, &mut FilteredItems::default()),
+        log.state.subscription_snapshot(&SubscriptionKey::Services).filter_by_acl(&may, &mut FilteredItems::default()),
         SubscriptionSnapshot::Services(["db"].into_iter().collect())
     );
     subscribed.remove_subscription(&SubscriptionKey::Services);

@@ -1,6 +1,9 @@
 //! Sends check results to the catalog: many together, with their latest state.
 
-use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use usher_catalog::{
     acl::Secret,

@@ -113,7 +113,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{RegistrationSource, registrations::{RegistrationOperation, ResultChange}};
+    use crate::{
+        RegistrationSource,
+        registrations::{RegistrationOperation, ResultChange},
+    };
 
     fn table() -> (Arc<ArcSwap<RegistrationTable>>, Arc<CheckSpec>) {
         let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
@@ -140,7 +143,7 @@ mod tests {
         assert!(!submit(HealthStatus::Passing, ""), "while it waits");
         let mut next = RegistrationTable::clone(&records.load());
         let (results, last) = queue.take();
-let changes = next.set_results(results);
+        let changes = next.set_results(results);
         assert_eq!((changes, last), (vec![ResultChange { key: "c".to_owned(), is_urgent: true }], 1));
         assert!(!submit(HealthStatus::Passing, ""), "while it is being published");
         assert!(submit(HealthStatus::Critical, ""), "although that is what is published still");

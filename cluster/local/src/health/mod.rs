@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_model::{Check, HealthStatus, check::CheckSpec};
-use usher_platform::tasks::Tasks;
+use usher_platform::{supervisor, tasks::Tasks};
 use usher_probe::CheckOutcome;
 
 pub use self::options::Options;
@@ -113,10 +113,16 @@ impl HealthChecks {
             let path = data_dir.clone();
             let saved = usher_platform::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
             restored = shared.restore(saved).await;
-            tasks.spawn(result_saver.run(shared.clone(), data_dir, stop.clone()));
+            tasks.spawn(supervisor::essential(
+                "check-results-file",
+                result_saver.run(shared.clone(), data_dir, stop.clone()),
+            ));
         }
-        tasks.spawn(alias_runner::run(shared.clone(), tasks.clone(), stop.clone()));
-        tasks.spawn(runner::run(shared.clone(), restored, stop));
+        tasks.spawn(supervisor::essential(
+            "alias-checks",
+            alias_runner::run(shared.clone(), tasks.clone(), stop.clone()),
+        ));
+        tasks.spawn(supervisor::essential("checks", runner::run(shared.clone(), restored, stop)));
         Self { shared }
     }
 

@@ -33,6 +33,7 @@ impl Options {
             bootstrap: true,
             tuning: crate::RaftTuning { multiplier: 1, ..Default::default() },
             transport: AgentTransport::default(),
+            threads: Default::default(),
         }
     }
 }

@@ -50,7 +50,7 @@ impl SegmentPreallocator {
             changed: Condvar::new(),
         });
         let for_thread = shared.clone();
-        std::thread::Builder::new().name("raft-room".to_owned()).spawn(move || for_thread.run())?;
+        usher_platform::supervisor::spawn_thread("raft-room", move || for_thread.run())?;
         Ok(Self(shared))
     }
 

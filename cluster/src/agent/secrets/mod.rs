@@ -16,6 +16,8 @@ mod server_secrets;
 
 use std::sync::Arc;
 
+use usher_platform::supervisor;
+
 pub use self::{first_start::FirstStart, operator::RotationError};
 use super::Inner;
 use crate::{
@@ -29,21 +31,30 @@ impl Inner {
         let node = &self.node;
         let secrets = Arc::new(HostSecrets::new(node, self.local.clone()));
         if node.transport.uses_auto_encrypt() {
-            node.spawn(certificate::maintain(secrets.clone()));
+            node.spawn(supervisor::restarting("certificate", secrets.clone(), certificate::maintain));
         }
         if secrets.is_renewable() {
-            node.spawn(certificate::renew_when_told(secrets.clone(), self.events.subscribe()));
+            let renewing = certificate::renew_when_told(secrets.clone(), self.events.subscribe());
+            node.spawn(supervisor::essential("certificate-rotation", renewing));
         }
         if self.lan.keyring().is_encrypting() {
-            node.spawn(gossip_key::recover(secrets, self.lan.clone(), self.join_targets()));
+            let recovering = gossip_key::recover(secrets, self.lan.clone(), self.join_targets());
+            node.spawn(supervisor::essential("gossip-key-recovery", recovering));
         }
         if let Some(wan) = self.wan.as_ref().filter(|wan| wan.keyring().is_encrypting()) {
-            node.spawn(gossip_key::follow_wan_key(node.clone(), self.lan.keyring().clone(), wan.keyring().clone()));
+            let state = (node.clone(), self.lan.keyring().clone(), wan.keyring().clone());
+            node.spawn(supervisor::restarting("wan-key", state, |(node, lan, wan)| {
+                gossip_key::follow_wan_key(node, lan, wan)
+            }));
         }
         let Some(own) = OwnSecrets::of(node) else { return };
-        node.spawn(gossip_key::keep_in_files(own.clone(), self.lan.keyring().clone()));
+        let state = (own.clone(), self.lan.keyring().clone());
+        node.spawn(supervisor::restarting("gossip-key-files", state, |(own, keys)| {
+            gossip_key::keep_in_files(own, keys)
+        }));
         if let AgentRole::Server(server) = &self.role {
-            node.spawn(server_secrets::follow_rotations(server.clone(), own));
+            let follow = |(server, own)| server_secrets::follow_rotations(server, own);
+            node.spawn(supervisor::restarting("secret-rotation", (server.clone(), own), follow));
         }
     }
 }

@@ -7,7 +7,8 @@ use usher_gossip::{
     Gossip,
     membership::{self, MemberList},
 };
-use usher_local::{self as local, LocalRegistry, Proposer, node::OwnNode};
+use usher_local::{self as local, LocalRegistry, node::OwnNode};
+use usher_platform::supervisor::{essential, restarting};
 use usher_raft::{Consensus, RaftNode};
 
 use crate::{
@@ -35,49 +36,60 @@ const FLOOD_JOIN_INTERVAL: Duration = Duration::from_secs(30);
 impl Inner {
     /// Starts all of them.
     pub(super) fn start_background_tasks(self: Arc<Self>) {
-        let members = self.node.members.clone();
         if !self.node.options.disable_coordinates {
-            self.node.tasks.spawn(self.clone().report_coordinate(self.leaving.clone()));
+            self.keep_running("coordinate", |agent| agent.clone().report_coordinate(agent.leaving.clone()));
         }
         if let AgentRole::Server(server) = &self.role {
             self.start_server_tasks(server);
         }
         if let Some(wan) = &self.wan {
-            let joining = flood_join(self.lan.watch_members(), wan.clone());
-            self.node.spawn(joining);
+            let state = (self.lan.watch_members(), wan.clone());
+            self.node.spawn(restarting("wan-join", state, |(lan, wan)| flood_join(lan, wan)));
         }
-        let lan = self.lan.clone();
-        let size = move || lan.members().len();
-        let random = || rand::random::<f64>();
-        self.node.tasks.spawn(local::run_anti_entropy(self.local.clone(), size, random, self.leaving.clone()));
-        self.node.tasks.spawn(local::run_check_sync(self.local.clone(), self.leaving.clone()));
-        let compare = compare_on_new_servers(members.clone(), self.local.clone());
-        self.node.spawn(compare);
-        self.node.tasks.spawn(local::run_repair(self.local.clone(), self.leaving.clone()));
-        self.node.tasks.spawn(freshness::run(self.clone(), members.clone()));
-        self.node.spawn(self_check::run(self.clone()));
+        self.keep_running("anti-entropy", |agent| {
+            let lan = agent.lan.clone();
+            local::run_anti_entropy(
+                agent.local.clone(),
+                move || lan.members().len(),
+                rand::random,
+                agent.leaving.clone(),
+            )
+        });
+        self.keep_running("check-sync", |agent| local::run_check_sync(agent.local.clone(), agent.leaving.clone()));
+        let state = (self.node.members.clone(), self.local.clone());
+        self.node.spawn(restarting("new-servers", state, |(lan, local)| compare_on_new_servers(lan, local)));
+        self.keep_running("repair", |agent| local::run_repair(agent.local.clone(), agent.leaving.clone()));
+        self.keep_running("freshness", |agent| freshness::run(agent.clone(), agent.node.members.clone()));
+        self.node.spawn(restarting("self-check", self.clone(), self_check::run));
         self.start_secrets_tasks();
-        self.retry_joins(members);
+        self.clone().retry_joins(self.node.members.clone());
+    }
+
+    /// Starts a task that ends by itself when the agent stops, and restarts after a panic.
+    fn keep_running<F>(self: &Arc<Self>, name: &'static str, run: impl Fn(Arc<Self>) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.node.tasks.spawn(restarting(name, self.clone(), run));
     }
 
     fn start_server_tasks(self: &Arc<Self>, server: &ServerRole) {
-        let members = &self.node.members;
-        let proposer = Arc::new(self.role.forwarder());
         let options = &self.node.options;
         let consensus = &server.consensus;
-        let inner = self.clone();
-        let coordinate_proposer = proposer.clone();
-        let stop = self.node.stop.clone();
-        self.node.tasks.spawn(async move {
-            let period = inner.node.options.coordinate_period;
-            inner.coordinates.run(period, &inner.node.catalog, &*coordinate_proposer, stop).await;
+        self.keep_running("coordinates", |agent| async move {
+            let node = &agent.node;
+            let proposer = agent.role.forwarder();
+            agent.coordinates.run(node.options.coordinate_period, &node.catalog, &proposer, node.stop.clone()).await;
         });
-        let revisions = revisions::mark_revisions(self.node.catalog.clone(), consensus.clone(), proposer.clone());
-        self.node.spawn(revisions);
-        self.node.tasks.spawn(leader::run(self.leader_context(consensus, proposer), self.node.stop.clone()));
-        let server_tracking = track_live_servers(members.clone(), consensus.clone());
-        self.node.spawn(server_tracking);
-        self.node.spawn(takeover::announce_takeovers(consensus.clone(), self.lan.clone()));
+        self.node.spawn(restarting("revisions", (self.clone(), consensus.clone()), |(agent, consensus)| {
+            revisions::mark_revisions(agent.node.catalog.clone(), consensus, Arc::new(agent.role.forwarder()))
+        }));
+        let raft = consensus.clone();
+        self.keep_running("leader", move |agent| leader::run(agent.leader_context(&raft), agent.node.stop.clone()));
+        let state = (self.node.members.clone(), consensus.clone());
+        self.node.spawn(restarting("live-servers", state, |(lan, consensus)| track_live_servers(lan, consensus)));
+        let state = (consensus.clone(), self.lan.clone());
+        self.node.spawn(restarting("takeovers", state, |(raft, lan)| takeover::announce_takeovers(raft, lan)));
         if options.bootstrap_expect > 0 && consensus.is_pristine() {
             let join_targets = self.join_targets();
             let bootstrap = Bootstrap {
@@ -94,18 +106,18 @@ impl Inner {
                 own: identity::own_server(options, &self.node.node_id, consensus.raft_id()),
                 datacenter: options.datacenter.clone(),
             };
-            self.node.tasks.spawn(bootstrap.run(self.node.stop.clone()));
+            self.node.tasks.spawn(essential("bootstrap", bootstrap.run(self.node.stop.clone())));
         }
     }
 
-    fn leader_context(&self, consensus: &Consensus, proposer: Arc<dyn Proposer>) -> LeaderContext {
+    fn leader_context(&self, consensus: &Consensus) -> LeaderContext {
         let OwnNode { name, datacenter, tagged_addresses, meta, .. } =
             identity::own_node(&self.node.options, &self.node.node_id);
         LeaderContext {
             node: self.node.clone(),
             local_server: LocalServer { name, datacenter, tagged_addresses, meta },
             consensus: consensus.clone(),
-            proposer,
+            proposer: Arc::new(self.role.forwarder()),
             local: self.local.clone(),
             gossip: self.lan.clone(),
             wan: self.wan.clone(),
@@ -141,11 +153,11 @@ impl Inner {
                 conditions: None,
             };
             let inner = self.clone();
-            self.node.tasks.spawn(async move {
+            self.node.tasks.spawn(essential("retry-join", async move {
                 inner.join_or_fail(&retry).await;
                 let rejoin = retry.rejoin_lost_servers(&inner.node.options.node_name, members);
                 inner.leaving.run_until_cancelled(rejoin).await;
-            });
+            }));
         }
         if let (Some(wan), Some(port)) = (&self.wan, options.serf_wan_port)
             && let join_targets = self.join_targets_wan(port)
@@ -159,7 +171,7 @@ impl Inner {
                 conditions: Some(self.node.conditions.clone()),
             };
             let inner = self.clone();
-            self.node.tasks.spawn(async move { inner.join_or_fail(&retry).await });
+            self.node.tasks.spawn(essential("retry-join-wan", async move { inner.join_or_fail(&retry).await }));
         }
     }
 

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use usher_platform::supervisor;
 use usher_raft::{Consensus, RaftStatus};
 
 use super::acl_agreement::{AclAgreement, ServingDecision};
@@ -35,7 +36,7 @@ pub(super) fn reveal_when_ready(server: &ServerRole, agreement: AclAgreement) {
     }
     let catalog = catalog.clone();
     let consensus = consensus.clone();
-    server.node.spawn(async move {
+    server.node.spawn(supervisor::essential("catalog-readiness", async move {
         if !is_current {
             wait_until_caught_up(&consensus, &agreement).await;
         }
@@ -61,7 +62,7 @@ pub(super) fn reveal_when_ready(server: &ServerRole, agreement: AclAgreement) {
         if let Err(closed) = wait_until_agreed(&agreement).await {
             refuse(&node, &closed);
         }
-    });
+    }));
 }
 
 async fn wait_until_caught_up(consensus: &Consensus, agreement: &AclAgreement) {

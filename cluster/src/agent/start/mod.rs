@@ -25,7 +25,10 @@ use usher_local::{
     health::HealthChecks,
     validate::{ScriptPolicy, is_dns_label},
 };
-use usher_platform::datadir::{DataDir, DataDirError};
+use usher_platform::{
+    datadir::{DataDir, DataDirError},
+    supervisor,
+};
 use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
@@ -76,7 +79,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
 
     let history = (node.options.server && node.options.history).then(History::new);
     if let Some(history) = history.clone() {
-        node.spawn(history.record_changes(node.catalog.clone()));
+        node.spawn(supervisor::essential("history", history.record_changes(node.catalog.clone())));
     }
     let checks = node.options.health.clone();
     let data_path = node.options.data_dir.clone();

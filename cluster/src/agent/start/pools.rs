@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use usher_catalog::Catalog;
 use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
 use usher_model::SERF_HEALTH;
+use usher_platform::supervisor;
 use usher_raft::Consensus;
 
 use crate::{
@@ -66,14 +67,17 @@ pub(super) fn start(
     let events = EventService::start(role.node().clone(), approval.clone(), lan.clone());
     let wan = wan.map(|sockets| start_wan(node, keyrings, approval, sockets));
     if let Some(wan) = &wan {
-        tasks.spawn_until(stop, node.router.clone().track_wan_pool(wan.clone()));
+        tasks.spawn_until(stop, supervisor::essential("wan-servers", node.router.clone().track_wan_pool(wan.clone())));
     }
     published.send_replace(lan.members());
     let servers = role.client().cloned();
     let on_other_cluster = move || servers.iter().for_each(|servers| servers.begin_history());
     tasks.spawn_until(
         stop,
-        cluster_id.run(lan.clone(), consensus, published, node.conditions.clone(), on_other_cluster),
+        supervisor::essential(
+            "cluster-id",
+            cluster_id.run(lan.clone(), consensus, published, node.conditions.clone(), on_other_cluster),
+        ),
     );
     (lan, wan, events)
 }
@@ -121,7 +125,7 @@ fn start_lan(
         keyring_guard: approval.keyring_guard(),
         security: member_security::reporter(node, keyrings.lan.clone()),
     };
-    Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
+    Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks.on(&options.gossip_threads), node.stop.clone())
 }
 
 fn start_wan(
@@ -148,5 +152,5 @@ fn start_wan(
         keyring_guard: approval.wan_keyring_guard(name),
         security: SecurityReporter::default(),
     };
-    Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks, node.stop.clone())
+    Gossip::start(pool, sockets.udp, sockets.tcp, &node.tasks.on(&options.gossip_threads), node.stop.clone())
 }

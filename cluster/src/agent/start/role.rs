@@ -44,5 +44,6 @@ fn consensus_options(node: &NodeContext) -> usher_raft::Options {
         bootstrap: options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.lan.retry_join.is_empty()),
         tuning: options.raft,
         transport: node.transport.clone(),
+        threads: options.raft_threads.clone(),
     }
 }

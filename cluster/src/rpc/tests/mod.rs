@@ -195,6 +195,7 @@ impl Served {
             bootstrap: false,
             tuning: usher_raft::RaftTuning { multiplier: 1, ..Default::default() },
             transport: AgentTransport::default(),
+            threads: Default::default(),
         };
         let consensus = Consensus::start(options, Arc::new(Catalog::default())).await.unwrap();
         let (echo, stop, tasks) = (Echo::default(), CancellationToken::new(), Tasks::default());

@@ -36,8 +36,8 @@ use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_dns_core::client::{DnsClient, DnsTransport};
-use usher_platform::conditions::ConditionKind;
 use usher_platform::optional_call::TCP_NODELAY;
+use usher_platform::{conditions::ConditionKind, supervisor};
 
 use self::{connection::StreamConnection, tls::TlsHandshaker};
 use super::{TlsIdentity, connection_limits::ConnectionLimiter, server_state::DnsServerState};
@@ -103,7 +103,7 @@ impl TcpServer {
             tasks: self.tasks.clone(),
             protocol,
         };
-        self.tasks.spawn(acceptor.accept_connections(listener, self.ending.clone()));
+        self.tasks.spawn(supervisor::essential("dns-tcp", acceptor.accept_connections(listener, self.ending.clone())));
     }
 
     /// Duplicates the listeners of plain DNS. While a duplicate is open, the system accepts connections.

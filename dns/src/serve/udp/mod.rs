@@ -125,12 +125,3 @@ impl UdpWorker {
         DatagramBackend::Hickory
     }
 }
-
-impl Drop for UdpWorker {
-    fn drop(&mut self) {
-        // The socket stays open, and swallows its share of the queries.
-        if std::thread::panicking() {
-            self.state.report_failed_listener("udp", self.address, &"its thread panicked");
-        }
-    }
-}

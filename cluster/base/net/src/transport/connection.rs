@@ -290,6 +290,16 @@ pub enum AgentStream {
     Encrypted(Box<TlsStream<TcpStream>>),
 }
 
+impl AgentStream {
+    /// Has the current runtime poll a connection that another runtime has accepted.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        usher_platform::net::move_to_current_runtime(match self {
+            Self::Plain(stream) => stream,
+            Self::Encrypted(stream) => stream.get_mut().0,
+        })
+    }
+}
+
 impl AsyncRead for AgentStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {

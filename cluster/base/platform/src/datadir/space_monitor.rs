@@ -32,7 +32,9 @@ impl SpaceMonitor {
     /// Starts the measurements; `None` outside of a Tokio runtime.
     pub(super) fn start(data_dir: &Path) -> Option<Self> {
         let is_low = Arc::<AtomicBool>::default();
-        let task = Handle::try_current().ok()?.spawn(monitor(data_dir.to_owned(), is_low.clone()));
+        let state = (data_dir.to_owned(), is_low.clone());
+        let monitoring = crate::supervisor::restarting("disk-space", state, |(path, is_low)| monitor(path, is_low));
+        let task = Handle::try_current().ok()?.spawn(monitoring);
         Some(Self { task: task.abort_handle(), is_low })
     }
 

@@ -74,6 +74,16 @@ pub async fn connect_from(source: IpAddr, address: SocketAddr) -> io::Result<Tcp
     Ok(socket.connect(address).await?.into())
 }
 
+/// Has the current runtime poll a connection that another runtime has accepted.
+pub fn move_to_current_runtime(stream: &mut TcpStream) -> io::Result<()> {
+    #[cfg(feature = "simulation")]
+    let TcpStream::Real(stream) = stream else { return Ok(()) };
+    let socket = SockRef::from(&*stream).try_clone()?;
+    socket.set_nonblocking(true)?;
+    *stream = tokio::net::TcpStream::from_std(socket.into())?;
+    Ok(())
+}
+
 fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
     if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }

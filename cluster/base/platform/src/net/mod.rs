@@ -44,7 +44,7 @@ use self::unix as system;
 #[cfg(windows)]
 use self::windows as system;
 pub use self::{
-    between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp},
+    between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp, move_to_current_runtime},
     client_stream::{ClientStream, ClientTcpStream},
     connect::{ConnectFailure, connect_first, connect_host, connect_tcp},
     datagrams::{allow_large_datagrams, receive_datagram},

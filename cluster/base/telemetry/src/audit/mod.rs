@@ -149,9 +149,9 @@ impl AuditLog {
         let (queue, commands) = mpsc::sync_channel(QUEUE);
         let dropped = Arc::new(AtomicU64::new(0));
         let counter = dropped.clone();
-        let writer = std::thread::Builder::new().name("audit".into());
         let failed = |source| AuditError { name: "writer".to_owned(), path: "a thread".to_owned(), source };
-        writer.spawn(move || write_all(&commands, files, &counter)).map_err(failed)?;
+        usher_platform::supervisor::spawn_thread("audit", move || write_all(&commands, files, &counter))
+            .map_err(failed)?;
         let sinks = options.sinks.iter().map(|sink| sink.name.clone()).collect();
         Ok(Self { records_reads: options.reads, queue, dropped, sinks, gaps: gaps.clone() })
     }

@@ -138,7 +138,7 @@ impl LogHub {
             sinks.push(LogSink::new("to syslog", move |rank, line| connection.write_line(rank, line)));
         }
         let (writer, commands) = std_mpsc::sync_channel(WRITER_QUEUE);
-        std::thread::Builder::new().name("log".into()).spawn(move || write_all(&commands, sinks))?;
+        usher_platform::supervisor::spawn_thread("log", move || write_all(&commands, sinks))?;
         let rank = verbosity(options.level);
         Ok(Self {
             inner: Arc::new(Inner {
