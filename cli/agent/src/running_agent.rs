@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use usher_api::{
     self as http, ApiState, Control, EurekaDeltas, EventBuffer, LivePages, ReloadedSettings, RequestLimiter,
+    SharedReplies,
 };
 use usher_client::watch::agent::RunningWatches;
 use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
@@ -139,6 +140,7 @@ impl RunningAgent {
             options: ArcSwap::from_pointee(config.http.options.clone()),
             live_pages: LivePages::default(),
             eureka_deltas: EurekaDeltas::default(),
+            shared_replies: SharedReplies::default(),
             request_limiter: RequestLimiter::default(),
             metrics,
             control: control_sender.clone(),

@@ -33,6 +33,7 @@ pub use self::{
         live_pages::LivePages,
         options::{Options, UiOptions},
         request_limiter::{RateLimits, RequestLimiter},
+        shared_replies::SharedReplies,
         state::{ApiState, Control, ReloadedSettings},
     },
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},

@@ -17,7 +17,7 @@ pub fn registration(body: &[u8], state: &CatalogState) -> Option<Command> {
 
 /// The responses to `GET apps`: in JSON, and in XML.
 pub fn listings(state: &CatalogState) -> [Vec<u8>; 2] {
-    let hash = listing::apps_hashcode(listing::all_instances(state).map(|(instance, _)| instance));
+    let hash = listing::apps_hashcode(&listing::count_statuses(Default::default(), &state.clone().into(), &|_| true));
     [EurekaFormat::Json, EurekaFormat::Xml]
         .map(|format| listing::write_applications(format, listing::all_instances(state), |_| true, &hash))
 }

@@ -1,14 +1,15 @@
 //! Lists of applications with their instances, and deltas between two versions of the catalog.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
-use usher_catalog::{CatalogState, ServiceInstance};
+use usher_catalog::{CatalogState, ItemChange, ServiceInstance};
 
 use super::{
     instance::{self, EurekaInstance},
     xml,
 };
+use crate::handler::eureka_deltas::StatusCounts;
 
 /// The service of the Usher servers themselves, which is not listed: nobody balances load over them.
 const SERVER_SERVICE: &str = "consul";
@@ -50,35 +51,64 @@ pub(super) fn all_instances(state: &CatalogState) -> impl Iterator<Item = Instan
     entries.flat_map(|entry| entry.instances.iter().map(|instance| (instance, "ADDED")))
 }
 
-/// The changes between two versions of the catalog.
-pub(super) fn changes_between<'a>(before: &'a CatalogState, after: &'a CatalogState) -> Vec<InstanceChange<'a>> {
-    let old = |entry: &ServiceInstance| {
-        let name = entry.service.name.to_ascii_lowercase();
-        let node = &entry.node.name;
-        before.service_entry(&name).and_then(|known| known.instance(node, &entry.service.id))
+/// Tells whether the caller may read an instance.
+pub(super) type InstanceFilter<'f> = &'f dyn Fn(&ServiceInstance) -> bool;
+
+/// The changes of readable instances between two versions of the catalog, ordered by application. Only the services that
+/// differ are read.
+fn item_changes<'a>(
+    before: &'a CatalogState,
+    after: &'a CatalogState,
+    is_readable: InstanceFilter<'_>,
+) -> Vec<ItemChange<'a, ServiceInstance>> {
+    let mut changes = Vec::new();
+    for name in after.diff_since(before).services.iter().filter(|name| ***name != *SERVER_SERVICE) {
+        match (before.service_entry(name), after.service_entry(name)) {
+            (Some(old), Some(new)) => changes.extend(new.instances.changes_since(&old.instances)),
+            (Some(old), None) => changes.extend(old.instances.iter().map(ItemChange::Removed)),
+            (None, new) => changes.extend(new.into_iter().flat_map(|new| &new.instances).map(ItemChange::Added)),
+        }
+    }
+    changes.retain(|change| change.after().or(change.before()).is_some_and(|instance| is_readable(instance)));
+    changes
+}
+
+/// The delta between two versions of the catalog.
+pub(super) fn changes_between<'a>(
+    before: &'a CatalogState,
+    after: &'a CatalogState,
+    is_readable: InstanceFilter<'_>,
+) -> Vec<InstanceChange<'a>> {
+    let with_action = |change| match change {
+        ItemChange::Added(new) => (new, "ADDED"),
+        ItemChange::Replaced { new, .. } => (new, "MODIFIED"),
+        ItemChange::Removed(old) => (old, "DELETED"),
     };
-    let exists = |entry: &ServiceInstance| {
-        let name = entry.service.name.to_ascii_lowercase();
-        let node = &entry.node.name;
-        after.service_entry(&name).is_some_and(|known| known.instance(node, &entry.service.id).is_some())
-    };
-    let current = all_instances(after).filter_map(|(instance, _)| match old(instance) {
-        None => Some((instance, "ADDED")),
-        Some(old) if !Arc::ptr_eq(old, instance) => Some((instance, "MODIFIED")),
-        Some(_) => None,
-    });
-    let removed =
-        all_instances(before).filter(|(instance, _)| !exists(instance)).map(|(instance, _)| (instance, "DELETED"));
-    current.chain(removed).collect()
+    item_changes(before, after, is_readable).into_iter().map(with_action).collect()
+}
+
+/// Updates the counts of another version of the catalog to `state`.
+pub(super) fn count_statuses(
+    earlier: StatusCounts,
+    state: &Arc<CatalogState>,
+    is_readable: InstanceFilter<'_>,
+) -> StatusCounts {
+    let mut by_status = earlier.by_status;
+    for change in item_changes(&earlier.state, state, is_readable) {
+        if let Some(count) = change.before().and_then(|old| by_status.get_mut(&instance::shown_status(old))) {
+            *count = count.saturating_sub(1);
+        }
+        if let Some(new) = change.after() {
+            *by_status.entry(instance::shown_status(new)).or_default() += 1;
+        }
+    }
+    by_status.retain(|_, count| *count > 0);
+    StatusCounts { state: state.clone(), by_status }
 }
 
 /// Eureka's hash of a list: the number of instances per status. Clients compare it with their own copy.
-pub(super) fn apps_hashcode<'a>(instances: impl Iterator<Item = &'a Arc<ServiceInstance>>) -> String {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for instance in instances {
-        *counts.entry(instance::shown_status(instance)).or_default() += 1;
-    }
-    counts.into_iter().map(|(status, count)| format!("{status}_{count}_")).collect()
+pub(super) fn apps_hashcode(counts: &StatusCounts) -> String {
+    counts.by_status.iter().map(|(status, count)| format!("{status}_{count}_")).collect()
 }
 
 /// Serialises applications. The instances must be sorted by application. Only one converted instance is in memory at a
@@ -167,11 +197,14 @@ mod tests {
         let mut after = with(&with(&before, 3, "b", 3), 4, "c", 4);
         let gone = Deregistration { node: "n".into(), service_id: "a".into(), ..Deregistration::default() };
         after.apply(5, Command::Deregister(gone), &mut ChangeSet::default()).unwrap();
-        let changes = changes_between(&before, &after);
+        let changes = changes_between(&before, &after, &|_| true);
         let found: Vec<_> = changes.iter().map(|(instance, action)| (instance.service.id.as_str(), *action)).collect();
-        assert_eq!(found, [("b", "MODIFIED"), ("c", "ADDED"), ("a", "DELETED")]);
-        assert_eq!(changes_between(&after, &after), []);
-        assert_eq!(apps_hashcode(all_instances(&after).map(|(instance, _)| instance)), "UP_2_");
+        assert_eq!(found, [("a", "DELETED"), ("b", "MODIFIED"), ("c", "ADDED")]);
+        assert_eq!(changes_between(&after, &after, &|_| true), []);
+        let is_readable = |instance: &ServiceInstance| instance.service.id != "c";
+        let counts = count_statuses(StatusCounts::default(), &Arc::new(before.clone()), &is_readable);
+        assert_eq!(apps_hashcode(&counts), "UP_2_");
+        assert_eq!(apps_hashcode(&count_statuses(counts, &Arc::new(after.clone()), &is_readable)), "UP_1_");
     }
 
     #[test]

@@ -43,14 +43,18 @@ use self::{
 use crate::handler::{
     body,
     context::{AgentContext, ItemPermission, RequestContext},
-    query,
+    list_read, query,
     reply::{ApiError, Consistency, Reply},
+    shared_replies::{DataVersion, RenderedData},
 };
 
 /// Prefix of all Eureka routes.
 pub(crate) const PATH: &str = "/eureka/";
 /// Query parameter for the response format on forwarded requests.
 const FORMAT_PARAM: &str = "usher-form";
+/// A list with more instances, or from a catalog with more services, may be some seconds old, as those of Eureka's own
+/// server are.
+const MAX_ALWAYS_CURRENT: usize = 1000;
 
 /// The target of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,41 +107,30 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
         "" if cx.wants_json => EurekaFormat::Json,
         _ => EurekaFormat::Xml,
     };
-    let is_readable = |instance: &Arc<ServiceInstance>| {
-        cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
-    };
+    let is_readable = |instance: &Arc<ServiceInstance>| may_read(&cx, instance);
     let readable = || listing::all_instances(&state).filter(|(instance, _)| is_readable(instance));
-    let all = |filter: &dyn Fn(&EurekaInstance) -> bool| {
-        let hash = listing::apps_hashcode(readable().map(|(instance, _)| instance));
-        Ok(Reply::bytes(format.content_type(), listing::write_applications(format, readable(), filter, &hash)))
-    };
     let one = |name: &str, value: Value| Ok(Reply::bytes(format.content_type(), format.write_element(name, &value)));
     let missing = || Err(ApiError::not_found());
     match parse_path(&cx.path_param)? {
-        EurekaPath::Apps => all(&|_| true),
-        EurekaPath::Vip(kind, name) => all(&|fields| {
-            let names = fields.get(kind).and_then(Value::as_str).unwrap_or_default();
-            names.split(',').any(|it| it.trim().eq_ignore_ascii_case(name))
-        }),
+        EurekaPath::Apps => read_list(cx, format, ListKind::All).await,
+        EurekaPath::Vip(field, name) => {
+            let kind = ListKind::Vip(field, name.to_owned());
+            read_list(cx, format, kind).await
+        }
         EurekaPath::Delta => {
-            let Some(before) = cx.api.eureka_deltas.state_before(&state, Instant::now()) else { return all(&|_| true) };
-            let hash = listing::apps_hashcode(readable().map(|(instance, _)| instance));
-            let mut changes = listing::changes_between(&before, &state);
-            changes.retain(|(instance, _)| is_readable(instance));
-            changes.sort_by(|(one, _), (other, _)| one.service.name.cmp(&other.service.name));
-            let written = listing::write_applications(format, changes.into_iter(), |_| true, &hash);
-            Ok(Reply::bytes(format.content_type(), written))
+            let before = cx.api.eureka_deltas.state_before(&state, Instant::now());
+            read_list(cx, format, before.map_or(ListKind::All, ListKind::ChangesSince)).await
         }
         EurekaPath::App(app) => {
             let instances: Vec<Value> =
-                app_instances(&state, app).filter(is_readable_ref(&is_readable)).map(instance_json).collect();
+                app_instances(&state, app).filter(|it| is_readable(it)).map(instance_json).collect();
             if instances.is_empty() {
                 return missing();
             }
             one("application", serde_json::json!({"name": app.to_uppercase(), "instance": instances}))
         }
         EurekaPath::Instance(app, id) => {
-            match app_instances(&state, app).filter(is_readable_ref(&is_readable)).find(|it| has_instance_id(it, id)) {
+            match app_instances(&state, app).filter(|it| is_readable(it)).find(|it| has_instance_id(it, id)) {
                 Some(found) => one("instance", instance_json(found)),
                 None => missing(),
             }
@@ -150,10 +143,51 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
     }
 }
 
-fn is_readable_ref<'a>(
-    is_readable: &'a impl Fn(&Arc<ServiceInstance>) -> bool,
-) -> impl FnMut(&&Arc<ServiceInstance>) -> bool + 'a {
-    move |instance| is_readable(instance)
+/// The instances in a list of applications.
+enum ListKind {
+    All,
+    /// Those with a virtual address: the field's name, and its value.
+    Vip(&'static str, String),
+    ChangesSince(Arc<CatalogState>),
+}
+
+/// Replies with a list of applications, which all clients with the same permissions share.
+async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Result<Reply, ApiError> {
+    let AgentContext { cx, api, .. } = cx;
+    let request = match &kind {
+        ListKind::All => format!("eureka {format:?}"),
+        ListKind::Vip(field, name) => format!("eureka {format:?} {field} {name}"),
+        ListKind::ChangesSince(before) => format!("eureka {format:?} since {}", before.applied_index()),
+    };
+    let seen = DataVersion::Catalog(cx.datacenter()?.catalog().load().applied_index());
+    let render = move |cx: &RequestContext| {
+        let state = cx.datacenter()?.catalog().state();
+        let is_readable = |instance: &ServiceInstance| may_read(cx, instance);
+        let class = cx.authorizer.read_class();
+        let counts = listing::count_statuses(api.eureka_deltas.last_counts(class), &state, &is_readable);
+        let hash = listing::apps_hashcode(&counts);
+        api.eureka_deltas.keep_counts(class, counts);
+        let instances = match &kind {
+            ListKind::ChangesSince(before) => listing::changes_between(before, &state, &is_readable),
+            _ => listing::all_instances(&state).filter(|(instance, _)| is_readable(instance)).collect(),
+        };
+        let is_listed = |fields: &EurekaInstance| {
+            let ListKind::Vip(field, name) = &kind else { return true };
+            let names = fields.get(*field).and_then(Value::as_str).unwrap_or_default();
+            names.split(',').any(|it| it.trim().eq_ignore_ascii_case(name))
+        };
+        let may_age = instances.len().max(state.service_count()) > MAX_ALWAYS_CURRENT;
+        let text = listing::write_applications(format, instances.into_iter(), is_listed, &hash);
+        let index = state.applied_index();
+        let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age };
+        Ok((Reply::bytes(format.content_type(), text).body, data))
+    };
+    let (body, _) = list_read::share(cx, request, &seen, Arc::new(render)).await?;
+    Ok(Reply { body, ..Reply::empty() })
+}
+
+fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {
+    cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
 }
 
 fn app_instances<'a>(state: &'a CatalogState, app: &str) -> impl Iterator<Item = &'a Arc<ServiceInstance>> {

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use usher_platform::tasks;
 
 /// Size of a piece of a streamed list in bytes, about.
-const PIECE_SIZE: usize = 64 * 1024;
+pub(crate) const PIECE_SIZE: usize = 64 * 1024;
 /// Pieces buffered before the writer waits for the client.
 const MAX_WAITING_PIECES: usize = 2;
 

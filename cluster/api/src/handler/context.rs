@@ -37,6 +37,7 @@ use super::{
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
     reply::{ApiError, Reply, RequestSource},
+    shared_replies::SharedReplies,
     state::ApiState,
 };
 
@@ -76,6 +77,7 @@ pub(crate) struct RequestContext {
     pub(crate) body_file: Option<File>,
     /// The subscription that a client agent answers from.
     pub(crate) subscription: Option<PinnedSubscription>,
+    pub(crate) shared_replies: SharedReplies,
     /// Ends blocking queries when the agent stops.
     pub(crate) shutdown: CancellationToken,
 }

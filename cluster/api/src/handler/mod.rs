@@ -1,7 +1,8 @@
 //! The tools of every handler: the request, the state that all requests share, and the reply.
 //!
 //! [`context`] has permissions and datacenters, [`query`] consistency and blocking queries, [`params`] and [`body`] the
-//! input, [`reply`] results and errors. [`forward`] passes a request on to another agent.
+//! input, [`reply`] results and errors. [`forward`] passes a request on to another agent. [`list_read`] reads lists
+//! that may be large.
 
 pub(crate) mod access;
 pub(crate) mod body;
@@ -12,6 +13,7 @@ pub(crate) mod eureka_deltas;
 pub(crate) mod event_buffer;
 pub(crate) mod forward;
 pub(crate) mod limits;
+pub(crate) mod list_read;
 pub(crate) mod live_pages;
 pub(crate) mod logins;
 pub(crate) mod options;
@@ -23,6 +25,8 @@ pub(crate) mod reply;
 pub(crate) mod request_limiter;
 pub(crate) mod response;
 pub(crate) mod route;
+pub(crate) mod shared_body;
+pub(crate) mod shared_replies;
 pub(crate) mod state;
 pub(crate) mod upload;
 pub(crate) mod wan_addresses;

@@ -122,11 +122,7 @@ pub(crate) async fn read<T>(
         ensure_consistency(datacenter, query.consistency).await.map_err(ApiError::with_read_headers)?;
     }
 
-    let read = |state: &CatalogState| {
-        let Indexed { index, value } = read(state);
-        // After a restore every result counts as changed, whatever its index in the snapshot.
-        Indexed { index: index.max(state.min_client_index()), value }
-    };
+    let read = |state: &CatalogState| after_restore(state, read(state));
     let deadline = Instant::now() + with_jitter(query.wait);
     let mut first_index = None;
     let mut is_over = false;
@@ -151,23 +147,39 @@ pub(crate) async fn read<T>(
             is_over = !cx.wait(deadline, watch.changed()).await?;
             continue;
         }
-        let found = match (query.consistency, &topic) {
-            (Consistency::Stale, Topic::Service(_)) => as_dns_knows_it(datacenter, found, read),
-            _ => found,
-        };
+        let found = as_dns_knows_it(datacenter, query.consistency, &topic, found, read);
         return refresh_if_too_old(cx, datacenter, query, found, &read).await;
     }
 }
 
-/// Applies the corrections that this agent's DNS makes to an old catalog. They have no index of their own.
+/// Reads the catalog again after [`read`] has ensured the consistency.
+pub(crate) fn read_current<T>(
+    datacenter: &Datacenter,
+    consistency: Consistency,
+    topic: &Topic,
+    read: impl Fn(&CatalogState) -> Indexed<T>,
+) -> Indexed<T> {
+    let state = datacenter.catalog().state();
+    as_dns_knows_it(datacenter, consistency, topic, after_restore(&state, read(&state)), read)
+}
+
+/// After a restore every result counts as changed, whatever its index in the snapshot.
+fn after_restore<T>(state: &CatalogState, found: Indexed<T>) -> Indexed<T> {
+    Indexed { index: found.index.max(state.min_client_index()), ..found }
+}
+
+/// Applies the corrections that this agent's DNS makes to an old catalog to a stale read of a service. They have no index
+/// of their own.
 fn as_dns_knows_it<T>(
     datacenter: &Datacenter,
+    consistency: Consistency,
+    topic: &Topic,
     found: Indexed<T>,
     read: impl Fn(&CatalogState) -> Indexed<T>,
 ) -> Indexed<T> {
     let catalog = datacenter.catalog();
-    match catalog.doubt() {
-        Some(doubt) if !doubt.is_outdated => {
+    match (consistency, topic, catalog.doubt()) {
+        (Consistency::Stale, Topic::Service(_), Some(doubt)) if !doubt.is_outdated => {
             Indexed { value: read(&catalog.known(Duration::MAX).state).value, ..found }
         }
         _ => found,

@@ -15,12 +15,14 @@ use hyper::body::Frame;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use usher_cluster::rpc::message::ApiResponse;
+use usher_platform::blocking;
 
 use super::{
     body_encoding::{self, BodyEncoder, compress, pretty_print},
     limits::COMPRESS_INLINE,
     options::Options,
     reply::{ApiError, QueryMeta, Reply, ReplyBody},
+    shared_body::SharedBody,
 };
 
 /// The body of every response.
@@ -87,6 +89,10 @@ pub(crate) async fn build(
         ReplyBody::Text(content_type, text) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
             compressed_body(text, format.gzip, &mut headers).await
+        }
+        ReplyBody::Shared(body) => {
+            insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
+            shared_body(&body, format, &mut headers).await
         }
         ReplyBody::Pieces(content_type, content) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
@@ -189,6 +195,11 @@ pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
             text
         }
+        ReplyBody::Shared(body) => {
+            insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
+            rest = Some(body.pieces());
+            Vec::new()
+        }
         ReplyBody::Pieces(content_type, content) | ReplyBody::Stream(content_type, content) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
             rest = Some(content);
@@ -209,13 +220,31 @@ async fn compressed_body(bytes: Vec<u8>, gzip: bool, headers: &mut HeaderMap) ->
     let plain = Bytes::from(bytes);
     let source = plain.clone();
     let compressed = if plain.len() <= COMPRESS_INLINE {
-        compress(&source).ok()
+        compress(&source)
     } else {
-        tokio::task::spawn_blocking(move || compress(&source)).await.ok().and_then(Result::ok)
+        blocking::run(move || compress(&source)).await.flatten()
     };
-    let Some(compressed) = compressed else { return full(plain) };
-    headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    whole(compressed)
+    encoded_or_plain(compressed.map(Bytes::from), true, plain, headers)
+}
+
+async fn shared_body(body: &SharedBody, format: ResponseFormat, headers: &mut HeaderMap) -> ResponseBody {
+    encoded_or_plain(body.encoded(format.pretty, format.gzip).await, format.gzip, body.plain.clone(), headers)
+}
+
+/// The encoded body, or the plain one if encoding has failed.
+fn encoded_or_plain(encoded: io::Result<Bytes>, gzip: bool, plain: Bytes, headers: &mut HeaderMap) -> ResponseBody {
+    match encoded {
+        Ok(encoded) => {
+            if gzip {
+                headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            }
+            full(encoded)
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot encode a response, sending it as it is");
+            full(plain)
+        }
+    }
 }
 
 fn whole(bytes: Vec<u8>) -> ResponseBody {

@@ -9,7 +9,7 @@ use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
 use super::{
     eureka_deltas::EurekaDeltas, event_buffer::EventBuffer, live_pages::LivePages, options::Options,
-    request_limiter::RequestLimiter,
+    request_limiter::RequestLimiter, shared_replies::SharedReplies,
 };
 
 /// State shared by all requests.
@@ -26,6 +26,7 @@ pub struct ApiState {
     pub live_pages: LivePages,
     /// Past versions of the catalog, for Eureka's deltas.
     pub eureka_deltas: EurekaDeltas,
+    pub shared_replies: SharedReplies,
     pub request_limiter: RequestLimiter,
     pub metrics: AgentMetrics,
     /// Sends commands to the agent's process.

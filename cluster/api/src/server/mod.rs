@@ -124,7 +124,7 @@ pub fn serve(
         for listener in listeners {
             accepting.spawn(supervisor::essential("http", accept(Arc::clone(&server), listener, connections.clone())));
         }
-        accepting.spawn(supervisor::restarting("metrics-upkeep", Arc::clone(&server), run_metrics_upkeep));
+        accepting.spawn(supervisor::restarting("http-upkeep", Arc::clone(&server), run_upkeep));
         accepting.spawn(supervisor::restarting("metrics-export", Arc::clone(&server), send_metrics));
         accepting.spawn(supervisor::restarting("event-buffer", Arc::clone(&server), collect_events));
         shutdown.cancelled().await;
@@ -155,10 +155,11 @@ struct HttpServer {
     watches: Arc<ConnectionCounts>,
 }
 
-async fn run_metrics_upkeep(server: Arc<HttpServer>) {
+async fn run_upkeep(server: Arc<HttpServer>) {
     let mut ticks = tokio::time::interval(UPKEEP_INTERVAL);
     while server.shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
         server.api.metrics.upkeep();
+        server.api.shared_replies.sweep();
     }
 }
 

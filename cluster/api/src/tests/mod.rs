@@ -22,7 +22,9 @@ use usher_telemetry::{
     metrics::AgentMetrics,
 };
 
-use super::{ApiState, Control, EurekaDeltas, EventBuffer, ListenSocket, LivePages, Options, RequestLimiter};
+use super::{
+    ApiState, Control, EurekaDeltas, EventBuffer, ListenSocket, LivePages, Options, RequestLimiter, SharedReplies,
+};
 
 /// Timeout of each step; no step should come near it.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,6 +61,7 @@ pub(crate) async fn serve_agent(
         options: ArcSwap::from_pointee(options),
         live_pages: LivePages::default(),
         eureka_deltas: EurekaDeltas::default(),
+        shared_replies: SharedReplies::default(),
         request_limiter: RequestLimiter::default(),
         metrics: AgentMetrics::default(),
         control,

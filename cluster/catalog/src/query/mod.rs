@@ -175,8 +175,33 @@ impl CatalogState {
             Some(status @ HealthStatus::Passing) => all().filter(|check| check.status == *status).cloned().collect(),
             Some(status) => self.failing_checks.values().filter(|check| check.status == *status).cloned().collect(),
         };
+        Indexed::new(self.checks_index(status), checks)
+    }
+
+    /// The index of [`Self::checks_in_state`], without reading the checks.
+    pub fn checks_index(&self, status: Option<&HealthStatus>) -> u64 {
         let index = status.map_or(self.table_indexes.checks, |status| self.table_indexes.for_status(status));
-        Indexed::new(index.max(self.table_indexes.instances), checks)
+        index.max(self.table_indexes.instances)
+    }
+
+    /// The index of [`Self::service_checks`].
+    pub fn service_checks_index(&self, name: &str) -> u64 {
+        let found = self.service(name);
+        found.value.map_or(found.index, |entry| entry.checks_index)
+    }
+
+    /// The index of [`Self::nodes`].
+    pub fn nodes_index(&self) -> u64 {
+        self.table_indexes.nodes
+    }
+
+    /// The index of [`Self::services`].
+    pub fn instances_index(&self) -> u64 {
+        self.table_indexes.instances
+    }
+
+    pub fn service_count(&self) -> usize {
+        self.services.len()
     }
 
     fn indexed_node(&self, name: &str, index: impl Fn(&NodeEntry) -> u64) -> Indexed<Option<Arc<NodeEntry>>> {

@@ -141,6 +141,7 @@ impl CatalogState {
             rotations,
             table_indexes,
             // These follow from nodes and services.
+            service_names: _,
             node_ids: _,
             node_ancestors: _,
             service_ancestors: _,

@@ -69,6 +69,7 @@ impl AuditedApi {
             options: ArcSwap::default(),
             live_pages: Default::default(),
             eureka_deltas: Default::default(),
+            shared_replies: Default::default(),
             request_limiter: Default::default(),
             metrics: Default::default(),
             control: mpsc::channel(1).0,

@@ -244,6 +244,7 @@ async fn prepare<B>(
         body: Bytes::new(),
         body_file: None,
         subscription: None,
+        shared_replies: api.shared_replies.clone(),
         shutdown: shutdown.clone(),
     };
     // If the datacenter cannot be reached, the handler reports that rather than a missing permission.
@@ -526,6 +527,7 @@ mod tests {
             body: Bytes::new(),
             body_file: None,
             subscription: None,
+            shared_replies: Default::default(),
             shutdown: CancellationToken::new(),
         };
         let failure = handle::<Bytes>(&server.api, &ROUTE, None, cx, None).await.err().unwrap();

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{CatalogState, Indexed, Topic};
+use usher_catalog::{CatalogState, Topic};
 use usher_model::{Check, HealthStatus};
 use usher_syntax::filter::Filter;
 
 use super::{has_meta, instances, selectors, views};
 use crate::handler::{
     context::{ItemPermission, RequestContext},
-    query,
-    reply::{ApiError, QueryMeta, Reply},
+    list_read, query,
+    reply::{ApiError, Reply},
 };
 
 /// `GET /v1/health/node/:node`: the checks of a node and of its services.
@@ -19,18 +19,19 @@ pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::CHECK)?;
     let topic = Topic::NodeChecks(Arc::clone(&name));
     let (checks, meta) = query::read(&cx, topic, |state| state.node_checks(&name)).await?;
-    checks_reply(&cx, checks, &filter, meta)
+    Ok(checks_reply(&cx, checks, &filter)?.with_meta(meta.without_cache()))
 }
 
 /// `GET /v1/health/checks/:service`: the checks of a service's instances, without those of their nodes.
 pub(crate) async fn checks(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
     let filter = cx.compile_read_filter(selectors::CHECK)?;
-    let wanted = cx.params.node_meta();
     let topic = Topic::ServiceChecks(Arc::clone(&name));
-    let (checks, meta) =
-        query::read(&cx, topic, |state| retain_on_nodes(state, &wanted, state.service_checks(&name))).await?;
-    checks_reply(&cx, checks, &filter, meta)
+    let index_of = move |state: &CatalogState| state.service_checks_index(&name);
+    let reply = list_read::read(cx, "health/checks", topic, index_of, move |cx, state| {
+        checks_reply(cx, retain_on_nodes(cx, state, state.service_checks(&cx.path_param).value), &filter)
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// `GET /v1/health/state/:state`: all checks with a status, or with `any`.
@@ -38,38 +39,30 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
     let name = cx.require_path_param("Missing check state")?;
     let status = (name != "any").then(|| HealthStatus::from(name));
     let filter = cx.compile_read_filter(selectors::CHECK)?;
-    let wanted = cx.params.node_meta();
     let topic = status.clone().map_or(Topic::Checks, Topic::ChecksInState);
-    let (checks, meta) =
-        query::read(&cx, topic, |state| retain_on_nodes(state, &wanted, state.checks_in_state(status.as_ref())))
-            .await?;
-    checks_reply(&cx, checks, &filter, meta)
+    let watched = status.clone();
+    let index_of = move |state: &CatalogState| state.checks_index(watched.as_ref());
+    let reply = list_read::read(cx, "health/state", topic, index_of, move |cx, state| {
+        checks_reply(cx, retain_on_nodes(cx, state, state.checks_in_state(status.as_ref()).value), &filter)
+    });
+    Ok(reply.await?.without_cache())
 }
 
-/// Keeps the checks whose node has all of the metadata pairs.
-fn retain_on_nodes(
-    state: &CatalogState,
-    wanted: &[(String, String)],
-    mut found: Indexed<Vec<Arc<Check>>>,
-) -> Indexed<Vec<Arc<Check>>> {
+/// Keeps the checks whose node has every `?node-meta=`.
+fn retain_on_nodes(cx: &RequestContext, state: &CatalogState, mut checks: Vec<Arc<Check>>) -> Vec<Arc<Check>> {
+    let wanted = cx.params.node_meta();
     if !wanted.is_empty() {
-        let carries = |node: &str| state.node(node).value.is_some_and(|entry| has_meta(&entry.node, wanted));
-        found.value.retain(|check| carries(&check.node));
+        checks.retain(|check| state.node(&check.node).value.is_some_and(|entry| has_meta(&entry.node, &wanted)));
     }
-    found
+    checks
 }
 
 /// Replies with the checks that match the filter and that the caller may read.
-fn checks_reply(
-    cx: &RequestContext,
-    mut checks: Vec<Arc<Check>>,
-    filter: &Filter<Check>,
-    meta: QueryMeta,
-) -> Result<Reply, ApiError> {
+fn checks_reply(cx: &RequestContext, mut checks: Vec<Arc<Check>>, filter: &Filter<Check>) -> Result<Reply, ApiError> {
     cx.retain_readable(&mut checks, |check| ItemPermission::check(check));
     filter.retain(&mut checks, |check| check);
     cx.sort_by_distance(&mut checks, |check| &check.node);
-    Ok(Reply::json(&views::checks(&checks))?.with_meta(meta.without_cache()))
+    Reply::json(&views::checks(&checks))
 }
 
 /// Replies with an empty list for endpoints of the service mesh and of cluster peering, with the index of the service.
@@ -85,11 +78,16 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
     let passing = cx.params.flag("passing").ok_or_else(|| ApiError::plain_bad_request("Invalid value for ?passing"))?;
     let filter = cx.compile_read_filter(selectors::HEALTH)?;
-    let (entry, meta) = query::read(&cx, Topic::Service(Arc::clone(&name)), |state| state.service(&name)).await?;
-    let mut instances = instances(&cx, entry.as_deref(), &filter);
-    if passing {
-        instances.retain(|instance| instance.checks.iter().all(|check| check.status == HealthStatus::Passing));
-    }
-    let views: Vec<_> = instances.iter().map(|instance| views::HealthView::from(&***instance)).collect();
-    Ok(Reply::json(&views)?.with_meta(meta))
+    let topic = Topic::Service(Arc::clone(&name));
+    let index_of = move |state: &CatalogState| state.service(&name).index;
+    let reply = list_read::read(cx, "health/service", topic, index_of, move |cx, state| {
+        let entry = state.service(&cx.path_param).value;
+        let mut instances = instances(cx, entry.as_deref(), &filter);
+        if passing {
+            instances.retain(|instance| instance.checks.iter().all(|check| check.status == HealthStatus::Passing));
+        }
+        let views: Vec<_> = instances.iter().map(|instance| views::HealthView::from(&***instance)).collect();
+        Reply::json(&views)
+    });
+    reply.await
 }

@@ -16,13 +16,13 @@ pub(crate) mod write;
 
 use std::sync::Arc;
 
-use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
 use usher_model::Node;
 use usher_syntax::filter::Filter;
 
 use crate::handler::{
     context::{AgentContext, ItemPermission, RequestContext},
-    query,
+    list_read, query,
     reply::{ApiError, Reply},
 };
 
@@ -35,42 +35,53 @@ pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
 /// `GET /v1/catalog/nodes`.
 pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::NODE)?;
-    let (mut nodes, meta) = query::read(&cx, Topic::Nodes, |state| state.nodes()).await?;
-    let wanted = cx.params.node_meta();
-    cx.retain_readable(&mut nodes, |node| ItemPermission::node(&node.name));
-    nodes.retain(|node| has_meta(node, &wanted));
-    filter.retain(&mut nodes, |node| node);
-    cx.sort_by_distance(&mut nodes, |node| &node.name);
-    let views: Vec<_> = nodes.iter().map(|node| views::NodeView::from(&**node)).collect();
-    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+    let reply = list_read::read(cx, "catalog/nodes", Topic::Nodes, CatalogState::nodes_index, move |cx, state| {
+        let mut nodes = state.nodes().value;
+        let wanted = cx.params.node_meta();
+        cx.retain_readable(&mut nodes, |node| ItemPermission::node(&node.name));
+        nodes.retain(|node| has_meta(node, &wanted));
+        filter.retain(&mut nodes, |node| node);
+        cx.sort_by_distance(&mut nodes, |node| &node.name);
+        let views: Vec<_> = nodes.iter().map(|node| views::NodeView::from(&**node)).collect();
+        Reply::json(&views)
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// `GET /v1/catalog/services`: names and tags. `?filter=` applies to the instances.
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
-    let wanted = cx.params.node_meta();
     let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
-    let is_filtered = !cx.params.value("filter").is_empty();
-    let (mut services, meta) = query::read(&cx, Topic::Instances, |state| match is_filtered {
-        true => state.services_where(|instance| {
-            has_meta(&instance.node, &wanted)
-                && cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
-                && filter.matches(instance)
-        }),
-        false => state.services(&wanted),
-    })
-    .await?;
-    cx.retain_readable(&mut services, |(name, _)| ItemPermission::service(name));
-    Ok(Reply::json(&views::ServicesView(&services))?.with_meta(meta))
+    let index_of = CatalogState::instances_index;
+    let reply = list_read::read(cx, "catalog/services", Topic::Instances, index_of, move |cx, state| {
+        let wanted = cx.params.node_meta();
+        let found = match cx.params.value("filter") {
+            "" => state.services(&wanted),
+            _ => state.services_where(|instance| {
+                has_meta(&instance.node, &wanted)
+                    && cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
+                    && filter.matches(instance)
+            }),
+        };
+        let mut services = found.value;
+        cx.retain_readable(&mut services, |(name, _)| ItemPermission::service(name));
+        Reply::json(&views::ServicesView(&services))
+    });
+    reply.await
 }
 
 /// `GET /v1/catalog/service/:service`.
 pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
     let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
-    let (entry, meta) = query::read(&cx, Topic::Service(Arc::clone(&name)), |state| state.service(&name)).await?;
-    let instances = instances(&cx, entry.as_deref(), &filter);
-    let views: Vec<_> = instances.iter().map(|instance| views::ServiceNodeView::from(&***instance)).collect();
-    Ok(Reply::json(&views)?.with_meta(meta))
+    let topic = Topic::Service(Arc::clone(&name));
+    let index_of = move |state: &CatalogState| state.service(&name).index;
+    let reply = list_read::read(cx, "catalog/service", topic, index_of, move |cx, state| {
+        let entry = state.service(&cx.path_param).value;
+        let instances = instances(cx, entry.as_deref(), &filter);
+        let views: Vec<_> = instances.iter().map(|instance| views::ServiceNodeView::from(&***instance)).collect();
+        Reply::json(&views)
+    });
+    reply.await
 }
 
 /// The instances that have every `?tag=`, whose node has every `?node-meta=`, that match the filter and that the caller
