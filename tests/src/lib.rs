@@ -26,6 +26,8 @@ pub mod doc_examples;
 pub mod environment;
 pub mod file_tree;
 #[cfg(target_os = "linux")]
+pub mod fleet;
+#[cfg(target_os = "linux")]
 pub mod hanging_disk;
 pub mod http;
 #[cfg(unix)]

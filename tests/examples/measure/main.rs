@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `forward`, `health`, `keys`, `many`, `page` and `soak`
-//! before the binaries select other measurements, described in their modules.
+//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `fleet`, `forward`, `health`, `keys`, `many`, `page` and
+//! `soak` before the binaries select other measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -27,6 +27,8 @@ mod dns;
 mod dnsperf;
 #[cfg(target_os = "linux")]
 mod figures;
+#[cfg(target_os = "linux")]
+mod fleet;
 #[cfg(target_os = "linux")]
 mod forward;
 #[cfg(target_os = "linux")]
@@ -63,11 +65,12 @@ const ROUNDS: usize = 5;
 type Comparison = fn(&[String]) -> Result<()>;
 
 #[cfg(target_os = "linux")]
-const PARTS: [(&str, Comparison); 10] = [
+const PARTS: [(&str, Comparison); 11] = [
     (answers::PART, answers::compare),
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
     (deploy::PART, deploy::compare),
+    (fleet::PART, fleet::compare),
     (forward::PART, forward::compare),
     (health::PART, health::compare),
     (keys::PART, keys::compare),

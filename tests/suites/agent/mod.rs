@@ -8,6 +8,8 @@ mod durability;
 mod local_registrations;
 #[cfg(target_os = "linux")]
 mod malformed_input;
+#[cfg(debug_assertions)]
+mod panics;
 #[cfg(unix)]
 mod process;
 #[cfg(all(target_os = "linux", target_arch = "x86_64", not(feature = "portable")))]

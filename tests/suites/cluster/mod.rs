@@ -14,6 +14,8 @@ mod dnssec;
 mod emptied_hosts;
 mod events;
 mod faults;
+#[cfg(target_os = "linux")]
+mod fleet;
 mod gossip_keys;
 mod large_data;
 mod linearizability;
