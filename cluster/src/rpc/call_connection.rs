@@ -11,7 +11,7 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{FutureExt, StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, BufReader},
@@ -19,7 +19,7 @@ use tokio::{
     task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{SubscriptionKey, proposal::ClusterError};
+use usher_catalog::{SubscriptionKey, SubscriptionSnapshot, proposal::ClusterError};
 use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
@@ -29,7 +29,7 @@ use usher_net::transport::{
 use super::{
     RpcHandler, chunked_response,
     message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
-    shared_updates::{OutgoingUpdate, SharedUpdates},
+    shared_updates::{OutgoingUpdate, SharedUpdate, SharedUpdates},
     subscribers::{SubscriberGuard, SubscriberRegistry},
     wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, failure_frame},
 };
@@ -56,6 +56,8 @@ const MAX_WINDOW: u32 = 64;
 const PAUSE_FOR_ITEM: Duration = Duration::from_micros(20);
 /// Longest pause for items.
 const MAX_PAUSE_FOR_ITEMS: Duration = Duration::from_millis(500);
+/// Shorter pauses are skipped, since the feed has one of this length after every update.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// The pause for each MiB, if that is longer.
 const PAUSE_FOR_MIB: Duration = Duration::from_millis(30);
 
@@ -104,7 +106,7 @@ where
 {
     let (input, output) = tokio::io::split(stream);
     let (outbox, frames) = mpsc::channel(OUTBOX);
-    let input = BufReader::with_capacity(32 * 1024, input);
+    let input = BufReader::with_capacity(4 * 1024, input);
     let frames_in = FrameReader::new(input, REQUEST_LIMIT, capacity.requests.clone(), SILENCE);
     let mut connection = CallConnection {
         caller: caller.id,
@@ -247,18 +249,26 @@ impl CallConnection {
         };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
-        let outbox = self.outbox.clone();
-        let shared_updates = self.capacity.updates.clone();
-        let publisher =
-            SubscriptionPublisher { subscriber, id, request, credit, outbox, shared_updates, _permit: permit };
-        let handler = self.handler.clone();
+        let SubscribeRequest { datacenter, key, tokens, takes_changes } = request;
+        let mut publisher = SubscriptionPublisher {
+            id,
+            takes_changes,
+            subscriber,
+            credit,
+            outbox: self.outbox.clone(),
+            shared_updates: self.capacity.updates.clone(),
+            last_sent: None,
+            last_changes: None,
+            _permit: permit,
+        };
+        let updates = match datacenter.is_empty() {
+            true => self.handler.subscribe(key, tokens),
+            false => self.handler.subscribe_remote(&datacenter, key, tokens),
+        };
         let open = self.exchanges.clone();
         self.tasks.spawn(
             async move {
-                tokio::select! {
-                    () = cancel.cancelled() => {}
-                    () = publisher.run(&*handler) => {}
-                }
+                cancel.run_until_cancelled(publisher.run(updates)).await;
                 open.lock().remove(&id);
             }
             .boxed(),
@@ -354,60 +364,68 @@ impl FrameOutbox {
 /// so the next update has the newest state and no updates pile up.
 struct SubscriptionPublisher {
     id: u64,
-    request: SubscribeRequest,
+    takes_changes: bool,
     subscriber: Option<SubscriberGuard>,
     credit: Arc<Semaphore>,
     outbox: FrameOutbox,
     shared_updates: SharedUpdates,
+    /// The subscriber's data, if the next update may have only its changes.
+    last_sent: Option<SubscriptionSnapshot>,
+    /// The last update, if it had only a few changes. It is held so that the other subscribers can share its bytes.
+    last_changes: Option<Arc<SharedUpdate>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl SubscriptionPublisher {
-    async fn run(self, handler: &dyn RpcHandler) {
-        let SubscribeRequest { datacenter, key: subscription_key, tokens, takes_changes } = self.request;
-        let mut updates = match datacenter.is_empty() {
-            true => handler.subscribe(subscription_key, tokens),
-            false => handler.subscribe_remote(&datacenter, subscription_key, tokens),
-        };
-        let mut last_sent = None;
+    async fn run(&mut self, mut updates: BoxStream<'static, SubscriptionUpdate>) {
         loop {
-            let Ok(credit) = self.credit.acquire().await else {
-                return;
-            };
+            let Ok(credit) = self.credit.acquire().await else { return };
             if let Some(subscriber) = &self.subscriber {
                 subscriber.mark_idle();
             }
-            let Some(update) = updates.next().await else {
-                let ended = ClusterError::Refused("the subscription has ended".to_owned());
-                let _ = self.outbox.send(failure_frame(self.id, &ended)).await;
-                return;
-            };
-            if let Some(subscriber) = &self.subscriber {
+            let update = updates.next().await;
+            if let Some((subscriber, update)) = self.subscriber.as_ref().zip(update.as_ref()) {
                 subscriber.mark_sending(update.applied_index);
             }
             credit.forget();
-            let changes = last_sent.as_ref().and_then(|last| update.content.changes_since(last));
-            last_sent = (takes_changes && update.content.is_base_for_changes()).then(|| update.content.clone());
-            let (update, removed) = match changes {
-                Some((content, removed)) => (SubscriptionUpdate { content, ..update }, Some(removed)),
-                None => (update, None),
-            };
-            let items = update.content.item_count();
-            // It is held through the pause, in which the other subscribers get their turn.
-            let shared = self.shared_updates.share(OutgoingUpdate { update, removed, limit: self.outbox.limit() });
-            let frame = match shared.frame(self.id).await {
-                Ok(frame) => frame,
-                Err(reason) => {
-                    let _ = self.outbox.send(failure_frame(self.id, &reason)).await;
-                    return;
-                }
-            };
-            let pause = pause_after(items.max(1), frame.body.len());
-            if self.outbox.send(frame).await.is_none() {
+            // Boxed: a server has the future of a waiting subscription hundreds of thousands of times.
+            if Box::pin(self.send(update)).await.is_none() {
                 return;
             }
+        }
+    }
+
+    /// Sends an update, or the end of the stream. `None`: the subscription has ended.
+    async fn send(&mut self, update: Option<SubscriptionUpdate>) -> Option<()> {
+        let Some(update) = update else {
+            return self.end(&ClusterError::Refused("the subscription has ended".to_owned())).await;
+        };
+        let changes = self.last_sent.as_ref().and_then(|last| update.content.changes_since(last));
+        self.last_sent = (self.takes_changes && update.content.is_base_for_changes()).then(|| update.content.clone());
+        let (update, removed) = match changes {
+            Some((content, removed)) => (SubscriptionUpdate { content, ..update }, Some(removed)),
+            None => (update, None),
+        };
+        let items = update.content.item_count();
+        let has_only_changes = removed.is_some();
+        let shared = self.shared_updates.share(OutgoingUpdate { update, removed, limit: self.outbox.limit() });
+        let frame = match shared.frame(self.id).await {
+            Ok(frame) => frame,
+            Err(reason) => return self.end(&reason).await,
+        };
+        let pause = pause_after(items, frame.body.len());
+        self.outbox.send(frame).await?;
+        if pause >= MIN_PAUSE {
+            // The other subscribers get their turn meanwhile, and share the bytes.
             tokio::time::sleep(pause).await;
         }
+        self.last_changes = (has_only_changes && pause < MIN_PAUSE).then_some(shared);
+        Some(())
+    }
+
+    async fn end(&self, reason: &ClusterError) -> Option<()> {
+        self.outbox.send(failure_frame(self.id, reason)).await?;
+        None
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
 
 /// The complete data of a subscription at one applied index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct SubscriptionUpdate {
+pub struct SubscriptionUpdate<Content = SubscriptionSnapshot> {
     #[serde(rename = "interest")]
     pub key: SubscriptionKey,
     /// Applied index of the server when it read the catalog.
@@ -36,7 +36,8 @@ pub struct SubscriptionUpdate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "silence")]
     pub since_leader_contact: Option<Duration>,
-    pub content: SubscriptionSnapshot,
+    /// The last field, so that encoded content can be appended to the others.
+    pub content: Content,
 }
 
 /// Whether a server has a leader.

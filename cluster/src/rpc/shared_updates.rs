@@ -1,7 +1,8 @@
 //! Encodes an update once for all subscribers that are sent it at about the same time.
 //!
 //! Subscribers differ in their permissions and in what they got last, so each one's update is made on its own, from parts of
-//! the catalog that it shares with the others. Equal updates then share their bytes. Nothing is kept for later ones.
+//! the catalog that it shares with the others. Equal updates then share their bytes.
+//! Only the list of all names is kept for later subscribers: it is long, and every agent that connects needs it.
 
 use std::{
     collections::VecDeque,
@@ -12,12 +13,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Serialize, Serializer};
 use tokio::sync::OnceCell;
-use usher_catalog::{RemovedItems, proposal::ClusterError};
+use usher_catalog::{RemovedItems, SubscriptionSnapshot, proposal::ClusterError};
 use usher_net::transport::frame::RpcFrame;
 
 use super::{
     message::SubscriptionUpdate,
-    wire::{self, CHANGES, UPDATE},
+    wire::{self, CHANGES, LONG_LIMIT, UPDATE, WireError},
 };
 
 /// Updates with which a new one is compared. One entry of the log changes few subscriptions that many agents have.
@@ -25,7 +26,19 @@ const MAX_RECENT: usize = 16;
 
 /// The latest updates that are being sent. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct SharedUpdates(Arc<Mutex<VecDeque<Weak<SharedUpdate>>>>);
+pub(super) struct SharedUpdates(Arc<Mutex<RecentUpdates>>);
+
+#[derive(Default)]
+struct RecentUpdates {
+    updates: VecDeque<Weak<SharedUpdate>>,
+    names: Option<Arc<EncodedNames>>,
+}
+
+/// A version of the list of names, with its bytes.
+struct EncodedNames {
+    content: SubscriptionSnapshot,
+    bytes: OnceCell<Bytes>,
+}
 
 /// All that decides the bytes of an update.
 #[derive(PartialEq)]
@@ -40,18 +53,26 @@ pub(super) struct OutgoingUpdate {
 /// An update that others can share while it is held.
 pub(super) struct SharedUpdate {
     outgoing: OutgoingUpdate,
+    /// Set if the update has a whole list of names.
+    names: Option<Arc<EncodedNames>>,
     body: OnceCell<Result<Bytes, ClusterError>>,
 }
 
 impl SharedUpdates {
     pub(super) fn share(&self, outgoing: OutgoingUpdate) -> Arc<SharedUpdate> {
         let mut recent = self.0.lock();
-        if let Some(equal) = recent.iter().filter_map(Weak::upgrade).find(|other| other.outgoing == outgoing) {
+        if let Some(equal) = recent.updates.iter().filter_map(Weak::upgrade).find(|other| other.outgoing == outgoing) {
             return equal;
         }
-        let new = Arc::new(SharedUpdate { outgoing, body: OnceCell::new() });
-        recent.truncate(MAX_RECENT - 1);
-        recent.push_front(Arc::downgrade(&new));
+        let content = &outgoing.update.content;
+        let names = (matches!(content, SubscriptionSnapshot::Services(_)) && outgoing.removed.is_none()).then(|| {
+            recent.names.take_if(|names| names.content != *content);
+            let new = || Arc::new(EncodedNames { content: content.clone(), bytes: OnceCell::new() });
+            recent.names.get_or_insert_with(new).clone()
+        });
+        let new = Arc::new(SharedUpdate { outgoing, names, body: OnceCell::new() });
+        recent.updates.truncate(MAX_RECENT - 1);
+        recent.updates.push_front(Arc::downgrade(&new));
         new
     }
 }
@@ -59,10 +80,20 @@ impl SharedUpdates {
 impl SharedUpdate {
     /// The frame for the subscription `id`.
     pub(super) async fn frame(self: &Arc<Self>, id: u64) -> Result<RpcFrame, ClusterError> {
-        let OutgoingUpdate { update, removed, limit } = &self.outgoing;
-        let encode = async || Ok(wire::encode_offloaded(self.clone(), update.is_large(), *limit).await?);
-        let body = self.body.get_or_init(encode).await.clone()?;
-        Ok(RpcFrame::new(if removed.is_some() { CHANGES } else { UPDATE }, id, body))
+        let body = self.body.get_or_init(async || Ok(self.encode().await?)).await.clone()?;
+        Ok(RpcFrame::new(if self.outgoing.removed.is_some() { CHANGES } else { UPDATE }, id, body))
+    }
+
+    async fn encode(self: &Arc<Self>) -> Result<Bytes, WireError> {
+        let OutgoingUpdate { update, limit, .. } = &self.outgoing;
+        let Some(names) = &self.names else {
+            return wire::encode_offloaded(self.clone(), update.is_large(), *limit).await;
+        };
+        let encode = || wire::encode_offloaded(names.content.clone(), update.is_large(), LONG_LIMIT);
+        let content = names.bytes.get_or_try_init(encode).await?;
+        let SubscriptionUpdate { ref key, applied_index, restored, since_leader_contact, .. } = *update;
+        let head = SubscriptionUpdate { key: key.clone(), applied_index, restored, since_leader_contact, content: () };
+        wire::replace_last(&wire::encode(&head, *limit)?, content, *limit)
     }
 }
 
@@ -77,7 +108,7 @@ impl Serialize for SharedUpdate {
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
+    use usher_catalog::SubscriptionKey;
 
     use super::*;
 
@@ -100,6 +131,6 @@ mod tests {
         assert_eq!(decoded, list(&["web"], 0).update);
         assert!(too_large.frame(4).await.is_err());
         drop((first, filtered, too_large, second));
-        assert!(shared.0.lock().iter().all(|update| update.strong_count() == 0));
+        assert!(shared.0.lock().updates.iter().all(|update| update.strong_count() == 0));
     }
 }

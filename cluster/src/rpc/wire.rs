@@ -74,6 +74,16 @@ pub(super) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Wir
     Ok(bytes.into())
 }
 
+/// Replaces the last value of an encoded message, which must be `()`, by a value that [`encode`] has encoded alone.
+pub(super) fn replace_last(message: &[u8], value: &[u8], limit: usize) -> Result<Bytes, WireError> {
+    let (_nil, head) = message.split_last().ok_or(WireError::Empty)?;
+    let (_version, tail) = value.split_first().ok_or(WireError::Empty)?;
+    match head.len() + tail.len() {
+        size if size > limit => Err(WireError::TooLarge { size, limit }),
+        _ => Ok([head, tail].concat().into()),
+    }
+}
+
 pub(super) fn failure_frame(id: u64, error: &ClusterError) -> RpcFrame {
     RpcFrame::new(FAILURE, id, encode_error(error))
 }

@@ -26,7 +26,7 @@ const MAX_REST: Duration = Duration::from_millis(500);
 /// Pause after an update that has only changes, for each subscriber of its key. It is about what sending the update to one of
 /// them costs, so a key that changes constantly takes a limited share of the server's CPU.
 const REST_FOR_EACH_SUBSCRIBER: Duration = Duration::from_micros(40);
-/// Shorter pauses are skipped: timers have this resolution.
+/// Shortest pause after an update.
 const MIN_REST: Duration = Duration::from_millis(1);
 
 /// Shortest time that a request for the applied index is held, for each one that waits. So a server responds to 64 a
@@ -163,7 +163,7 @@ pub(super) fn follow(
     acl: SubscriberAcl,
 ) -> BoxStream<'static, SubscriptionUpdate> {
     let watches = key.topics().into_iter().map(|topic| catalog.watch(topic)).collect();
-    let updates = CatalogUpdates { watches, catalog, key, acl, next_at: None, last: None };
+    let updates = CatalogUpdates { watches, catalog, key, acl, next_at: None, last: None, is_unfiltered: false };
     stream::unfold(updates, async |mut updates| {
         let update = updates.next().await;
         Some((update, updates))
@@ -179,6 +179,8 @@ struct CatalogUpdates {
     watches: Vec<TopicWatch>,
     /// Earliest time of the next update; `None` before the first.
     next_at: Option<Instant>,
+    /// Whether the subscriber may read all data of the key with its present permissions.
+    is_unfiltered: bool,
     /// The last update of a key whose topics also fire for changes that the subscriber does not see. Equal updates are not
     /// repeated.
     last: Option<Box<SubscriptionSnapshot>>,
@@ -188,41 +190,46 @@ impl CatalogUpdates {
     async fn next(&mut self) -> SubscriptionUpdate {
         loop {
             let update = self.next_update().await;
-            let is_new = self.last.as_deref() != Some(&update.content);
-            if matches!(
-                update.content,
-                SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Services(_) | SubscriptionSnapshot::Query { .. }
-            ) {
-                self.last = Some(Box::new(update.content.clone()));
-            }
-            if is_new {
+            let may_repeat = match update.content {
+                SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Query { .. } => true,
+                SubscriptionSnapshot::Services(_) => !self.is_unfiltered,
+                _ => false,
+            };
+            let last = std::mem::replace(&mut self.last, may_repeat.then(|| Box::new(update.content.clone())));
+            if last.as_deref() != Some(&update.content) {
                 return update;
             }
         }
     }
 
     async fn next_update(&mut self) -> SubscriptionUpdate {
-        if let Some(next_at) = self.next_at {
-            self.wait_for_change().await;
-            if next_at > Instant::now() {
-                tokio::time::sleep_until(next_at).await;
+        match self.next_at {
+            None => self.is_unfiltered = self.acl.is_unfiltered(&self.key),
+            Some(next_at) => {
+                self.wait_for_change().await;
+                if next_at > Instant::now() {
+                    tokio::time::sleep_until(next_at).await;
+                }
             }
         }
-        let update = self.acl.filter(current_update(&self.catalog, self.key.clone()));
+        let update = current_update(&self.catalog, self.key.clone());
+        let update = if self.is_unfiltered { update } else { self.acl.filter(update) };
         self.next_at = Some(Instant::now() + self.rest_after(&update));
         update
     }
 
     /// Waits until the data changes, or the subscriber's permissions do in a way that may concern it.
     async fn wait_for_change(&mut self) {
-        let was_unfiltered = self.acl.is_unfiltered(&self.key);
         let mut changes = select_all(self.watches.iter_mut().map(|watch| Box::pin(watch.changed())));
         loop {
             tokio::select! {
-                _ = &mut changes => return,
+                // The permissions come first, so that no change is sent by rules that have been replaced.
+                biased;
                 () = self.acl.changed(&self.catalog) => {}
+                _ = &mut changes => return,
             }
-            if !was_unfiltered || !self.acl.is_unfiltered(&self.key) {
+            let was_unfiltered = std::mem::replace(&mut self.is_unfiltered, self.acl.is_unfiltered(&self.key));
+            if !was_unfiltered || !self.is_unfiltered {
                 return;
             }
         }
@@ -237,7 +244,7 @@ impl CatalogUpdates {
             _ => (REST_FOR_EACH, update.content.item_count()),
         };
         let rest = each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
-        if rest < MIN_REST { Duration::ZERO } else { rest.min(MAX_REST) }
+        rest.clamp(MIN_REST, MAX_REST)
     }
 }
 

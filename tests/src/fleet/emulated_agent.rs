@@ -25,7 +25,8 @@ use super::{
     rpc_connection::{ANSWER, CALL, CHANGES, CREDIT, FAILURE, PING, ReceivedFrame, RpcConnection, SUBSCRIBE, UPDATE},
 };
 
-/// Ids of requests. Subscriptions have lower ones, and further writes have higher ones.
+/// Ids of requests. Those below `PROGRESS` are subscriptions.
+const NAMES: u64 = 1;
 const PROGRESS: u64 = 100;
 const COORDINATE: u64 = 101;
 const FIRST_WRITE: u64 = 102;
@@ -36,7 +37,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
 const PING_AFTER: Duration = Duration::from_secs(5);
 const MIN_COORDINATE_PAUSE: Duration = Duration::from_secs(15);
 const COORDINATES_PER_SECOND: u32 = 64;
-const MOVE_TIME_PER_HOST: Duration = Duration::from_micros(500);
+const MOVE_TIME_PER_HOST: Duration = Duration::from_millis(1);
 const MIN_MOVE_TIME: Duration = Duration::from_millis(100);
 /// Longer than any run.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -75,13 +76,15 @@ pub(super) struct EmulatedAgent {
     /// Instances whose check fails.
     failing: HashSet<u32>,
     next_write: u64,
+    /// Updates of the names for which the server has no new credit yet.
+    owed_credit: u32,
     /// Subscriptions without data from the current server; `None` between servers.
     unfilled: Option<HashSet<u64>>,
 }
 
 impl EmulatedAgent {
     pub(super) fn new(context: Arc<FleetContext>, host: u32) -> Self {
-        Self { context, host, failing: HashSet::new(), next_write: FIRST_WRITE, unfilled: None }
+        Self { context, host, failing: HashSet::new(), next_write: FIRST_WRITE, owed_credit: 0, unfilled: None }
     }
 
     /// Registers the node and its instances. Returns the connection.
@@ -188,8 +191,9 @@ impl EmulatedAgent {
         ];
         let used =
             (0..NAMES_PER_HOST).map(|name| json!({"Service": self.context.layout.service_used_by(self.host, name)}));
+        self.owed_credit = 0;
         let unfilled = self.unfilled.insert(HashSet::new());
-        for (id, key) in (1..).zip(always.into_iter().chain(used)) {
+        for (id, key) in (NAMES..).zip(always.into_iter().chain(used)) {
             let request = json!({"datacenter": "", "interest": key, "tokens": [token], "takes_changes": true});
             connection.queue(SUBSCRIBE, id, &WINDOW.to_be_bytes(), Some(&request))?;
             unfilled.insert(id);
@@ -205,7 +209,18 @@ impl EmulatedAgent {
                 if self.unfilled.as_mut().is_some_and(|unfilled| unfilled.remove(&frame.id) && unfilled.is_empty()) {
                     self.context.current_agents.fetch_add(1, Ordering::Relaxed);
                 }
-                connection.queue(CREDIT, frame.id, &1_u32.to_be_bytes(), None)?;
+                if frame.id != NAMES {
+                    connection.queue(CREDIT, frame.id, &1_u32.to_be_bytes(), None)?;
+                } else if self.owed_credit + 1 < WINDOW - 1 {
+                    self.owed_credit += 1;
+                } else {
+                    connection.queue(
+                        CREDIT,
+                        NAMES,
+                        &(std::mem::take(&mut self.owed_credit) + 1).to_be_bytes(),
+                        None,
+                    )?;
+                }
             }
             ANSWER => match rmp_serde::from_slice(&frame.body[1..])? {
                 CallResponse::View { as_of } => return Ok(Some(as_of)),

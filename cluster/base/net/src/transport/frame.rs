@@ -152,7 +152,8 @@ pub async fn send_frame<W: AsyncWrite + Unpin>(output: &mut W, frame: &RpcFrame)
 /// Writes frames in order until the senders are dropped or the peer stops reading. Flushes only when no frame waits, so
 /// that frames sent together share packets.
 pub async fn write_frames<W: AsyncWrite + Unpin>(output: W, mut frames: mpsc::Receiver<RpcFrame>) -> io::Result<()> {
-    let mut output = BufWriter::with_capacity(32 * 1024, output);
+    // The size of a TLS record. A server has such a buffer for each of its agents.
+    let mut output = BufWriter::with_capacity(16 * 1024, output);
     while let Some(frame) = frames.recv().await {
         with_write_deadline(write_frame(&mut output, &frame)).await?;
         while let Ok(frame) = frames.try_recv() {
