@@ -113,9 +113,14 @@ impl AgentError {
     }
 }
 
+/// A file that an agent with some configuration needs, and cannot use.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct UnusableFile(AgentError);
+
 /// Checks the files that an agent with this configuration needs. Returns a line for each certificate and each zone.
-pub fn check_files(config: &Config) -> Result<Vec<String>, String> {
-    let certificates = certificates::list(config).map_err(|error| error.to_string())?;
+pub fn check_files(config: &Config) -> Result<Vec<String>, UnusableFile> {
+    let certificates = certificates::list(config).map_err(UnusableFile)?;
     let zones = config.dns.policy.zones.iter().filter(|_| !config.dns.addrs.is_empty());
     let zones = zones.map(|zone| {
         let noun = if zone.record_count() == 1 { "record" } else { "records" };

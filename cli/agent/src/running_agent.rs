@@ -257,7 +257,7 @@ impl RunningAgent {
                     request => return AgentEnd::Exit(self.handle_termination(request).await),
                 },
                 Some(request) = self.control.recv() => match request {
-                    Control::Reload(sender) => reply(sender, self.reload().await.map_err(|it| it.to_string())),
+                    Control::Reload(sender) => reply(sender, self.reload().await.map_err(Into::into)),
                     Control::Leave(sender) => {
                         let left = self.leave().await;
                         reply(sender, ());

@@ -2,7 +2,7 @@
 
 use std::{
     fmt::Display,
-    fs,
+    fs, io,
     net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
     path::{Path, PathBuf},
 };
@@ -254,16 +254,16 @@ struct IncludedFiles {
 }
 
 impl IncludeFiles for IncludedFiles {
-    fn read(&mut self, path: &Path) -> Result<String, String> {
-        let metadata = fs::metadata(path).map_err(|error| error.to_string())?;
-        // Reading a pipe could take for ever.
+    fn read(&mut self, path: &Path) -> io::Result<String> {
+        let metadata = fs::metadata(path)?;
+        // Reading a pipe could block forever.
         if !metadata.is_file() {
-            return Err("it is not a file".into());
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a file"));
         }
+        let too_large = || format!("included files have at most {ZONE_FILE_MAX} bytes in all");
         let left = self.bytes_left.checked_sub(metadata.len());
-        self.bytes_left = left.ok_or(format!("included files have at most {ZONE_FILE_MAX} bytes in all"))?;
-        let bytes = fs::read(path).map_err(|error| error.to_string())?;
-        usher_syntax::decode_text(&bytes).map_err(|error| error.to_string())
+        self.bytes_left = left.ok_or_else(|| io::Error::new(io::ErrorKind::FileTooLarge, too_large()))?;
+        usher_syntax::decode_text(&fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 }
 

@@ -17,12 +17,12 @@ pub fn load(word: &str) -> Result<Vec<u8>, CommandError> {
     let failed =
         |source: &str, problem: String| CommandError::Other(format!("Error! Failed to read {source}: {problem}"));
     if word == "-" {
-        return read_limited(io::stdin(), SIZE_MAX).map_err(|problem| failed("stdin", problem));
+        return read_limited(io::stdin(), SIZE_MAX).map_err(|error| failed("stdin", error_text::io_error(&error)));
     }
     let Some(path) = word.strip_prefix('@') else { return Ok(word.as_bytes().to_vec()) };
     let file =
         File::open(path).map_err(|error| failed("file", format!("open {path}: {}", error_text::io_error(&error))))?;
-    read_limited(file, SIZE_MAX).map_err(|problem| failed("file", format!("{path}: {problem}")))
+    read_limited(file, SIZE_MAX).map_err(|error| failed("file", format!("{path}: {}", error_text::io_error(&error))))
 }
 
 /// Like [`load`], for text such as rules. Accepts all encodings in which editors save it.
@@ -32,13 +32,13 @@ pub fn load_text(word: &str) -> Result<String, CommandError> {
         .map_err(|problem| CommandError::Other(format!("Error! Failed to read text: {problem}")))
 }
 
-fn read_limited(source: impl Read, max: u64) -> Result<Vec<u8>, String> {
+fn read_limited(source: impl Read, max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let count = source.take(max + 1).read_to_end(&mut bytes).map_err(|error| error_text::io_error(&error))?;
+    let count = source.take(max + 1).read_to_end(&mut bytes)?;
     if u64::try_from(count).is_ok_and(|count| count <= max) {
         Ok(bytes)
     } else {
-        Err(format!("it holds more than {max} bytes"))
+        Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it holds more than {max} bytes")))
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn endless_input_is_an_error() {
-        assert_eq!(read_limited(&b"1234"[..], 4), Ok(b"1234".to_vec()));
-        assert_eq!(read_limited(io::repeat(0), 4), Err("it holds more than 4 bytes".into()));
+        assert_eq!(read_limited(&b"1234"[..], 4).unwrap(), b"1234");
+        assert_eq!(read_limited(io::repeat(0), 4).unwrap_err().to_string(), "it holds more than 4 bytes");
     }
 }

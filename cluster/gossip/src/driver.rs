@@ -72,7 +72,7 @@ pub(super) enum DriverCommand {
         name: String,
         prune: bool,
         signer: Option<ServerSigner>,
-        done: oneshot::Sender<Result<(), String>>,
+        done: oneshot::Sender<Result<(), crate::core::ForceLeaveError>>,
     },
 }
 

@@ -82,6 +82,7 @@ use usher_platform::{
 };
 
 pub use self::{
+    core::ForceLeaveError,
     core::PoolCoordinates,
     envelope::EncryptionPolicy,
     keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
@@ -436,12 +437,16 @@ impl Gossip {
     }
 
     /// Marks a failed member as left; with `prune` it is removed from the whole pool at once. A living member refutes
-    /// this. A server signs it in a cluster with access control. The error's text is Consul's (`agent: No node found with
-    /// name 'x'`).
-    pub async fn force_leave(&self, name: &str, prune: bool, signer: Option<ServerSigner>) -> Result<(), String> {
+    /// this. A server signs it in a cluster with access control.
+    pub async fn force_leave(
+        &self,
+        name: &str,
+        prune: bool,
+        signer: Option<ServerSigner>,
+    ) -> Result<(), ForceLeaveError> {
         let (sender, done) = oneshot::channel();
         self.command(DriverCommand::ForceLeave { name: name.to_owned(), prune, signer, done: sender }).await;
-        done.await.map_err(|_| "this agent has stopped".to_owned())?
+        done.await.map_err(|_| ForceLeaveError::Stopped)?
     }
 
     /// Sets an advertised tag; `None` removes it.
@@ -541,7 +546,7 @@ impl Gossip {
     }
 
     /// Asks a member how it is secured.
-    pub fn describe_security<'a>(&'a self, member: &'a Member) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+    pub fn describe_security<'a>(&'a self, member: &'a Member) -> BoxFuture<'a, std::io::Result<Vec<u8>>> {
         Box::pin(async move {
             if *member.name == *self.name {
                 return Ok(self.shared.security.describe());
@@ -550,8 +555,8 @@ impl Gossip {
             let request = ExchangeRequest::DescribeSecurity;
             match self.shared.transport.exchange(address, &request, KEYRING_TIMEOUT).await {
                 Ok(ExchangeReply::Security(settings)) => Ok(settings),
-                Ok(_) => Err("the reply belongs to another request".to_owned()),
-                Err(error) => Err(error.to_string()),
+                Ok(_) => Err(std::io::Error::other("the reply belongs to another request")),
+                Err(error) => Err(std::io::Error::other(error)),
             }
         })
     }

@@ -59,18 +59,18 @@ impl RegistrationStore {
         for directory in [&store.services, &store.checks, data_dir] {
             sync_directory(directory).map_err(|source| data_dir_error(directory, source.to_string()))?;
         }
-        store.finish_batch().map_err(|reason| data_dir_error(store.journal.path(), reason))?;
+        store.finish_batch().map_err(|error| data_dir_error(store.journal.path(), error.to_string()))?;
         Ok(store)
     }
 
-    fn finish_batch(&self) -> Result<(), String> {
-        if !self.journal.exists().map_err(|error| error.to_string())? {
+    fn finish_batch(&self) -> io::Result<()> {
+        if !self.journal.exists()? {
             return Ok(());
         }
-        // As long as the batch was, which had all changes of many callers.
-        let bytes = fs::read(self.journal.path()).map_err(|error| error.to_string())?;
-        let batch = decode("batch", &bytes)?;
-        self.apply(&batch).and_then(|()| self.journal.remove()).map_err(|error| error.to_string())
+        // No size limit applies: a batch has the changes of many callers.
+        let batch = decode("batch", &fs::read(self.journal.path())?).map_err(corrupt)?;
+        self.apply(&batch)?;
+        self.journal.remove()
     }
 
     /// Reads all registrations.
@@ -85,11 +85,11 @@ impl RegistrationStore {
     /// Makes a batch of operations durable, each with its changes. Of several for one file the last one counts.
     pub(crate) fn commit(&self, operations: Vec<Vec<FileChange>>) -> io::Result<()> {
         self.commit_inner(operations).map_err(|error| {
-            // The files are as they were. If this fails as well, the first error is still the one to report.
-            let _ = self.journal.remove();
-            for directory in [&self.services, &self.checks] {
-                // Syncs the restored files.
-                let _ = sync_directory(directory);
+            // Roll back, and sync the restored files. The first error is the one to return.
+            let removed = self.journal.remove();
+            let synced = [&self.services, &self.checks].map(|directory| sync_directory(directory));
+            for error in synced.into_iter().chain([removed]).filter_map(Result::err) {
+                tracing::debug!(target: "agent", %error, "cannot clean up after a failed write of registrations");
             }
             let folder = self.services.parent().unwrap_or(&self.services);
             io::Error::new(error.kind(), format!("{}: {error}", folder.display()))
@@ -198,7 +198,7 @@ fn load_directory<T: DeserializeOwned>(
             tracing::warn!(target: "agent", path = %path.display(), "Ignoring a file that is not a registration");
             continue;
         };
-        let stored: T = load_file(kind, &path).map_err(|reason| data_dir_error(&path, reason))?;
+        let stored: T = load_file(kind, &path).map_err(|error| data_dir_error(&path, error.to_string()))?;
         if name_of(&from_definition::fold_id(&id_of(&stored))) != name {
             return Err(data_dir_error(&path, format!("not the file of the {kind} \"{}\" it holds", id_of(&stored))));
         }
@@ -207,12 +207,16 @@ fn load_directory<T: DeserializeOwned>(
     Ok(all)
 }
 
-fn load_file<T: DeserializeOwned>(kind: &str, path: &Path) -> Result<T, String> {
-    let size = fs::metadata(path).map_err(|source| source.to_string())?.len();
+fn load_file<T: DeserializeOwned>(kind: &str, path: &Path) -> io::Result<T> {
+    let size = fs::metadata(path)?.len();
     if size > MAX_FILE_BYTES {
-        return Err(format!("corrupt: {size} bytes exceed the limit"));
+        return Err(corrupt(format!("corrupt: {size} bytes exceed the limit")));
     }
-    decode(kind, &fs::read(path).map_err(|source| source.to_string())?)
+    decode(kind, &fs::read(path)?).map_err(corrupt)
+}
+
+fn corrupt(problem: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
 fn name_of(key: &str) -> String {

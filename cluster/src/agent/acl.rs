@@ -18,7 +18,7 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
 };
 use usher_local::Proposer as _;
-use usher_platform::datadir::{DataDirError, data_dir_error, write_atomically};
+use usher_platform::datadir::{DataDirError, data_dir_error, read_optional, write_atomically};
 
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
 use crate::context::NodeContext;
@@ -249,8 +249,7 @@ impl Datacenter {
     pub fn bootstrap_acl(&self, token: AclToken) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
             let path = self.inner.node.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
-            let reset = path.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
-            let reset = reset.and_then(|text| text.trim().parse().ok());
+            let reset = path.as_ref().and_then(|path| read_optional(path));
             let change = AclChange::Bootstrap { token: Box::new(token), reset };
             let applied = self.change_acl(change).await?;
             if let (Some(path), Ok(_), Some(_)) = (path, &applied.outcome, reset)

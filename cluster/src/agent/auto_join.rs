@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use usher_gossip::Gossip;
 
-use super::join::{self, MAX_ADDRESSES};
+use super::join::{self, JoinFailure, MAX_ADDRESSES, TargetError};
 use crate::options::RetryJoinOptions;
 
 /// Time limit for one provider's reply.
@@ -39,7 +39,7 @@ impl JoinTargets {
 
     /// Joins every address. Returns how many agents were reached, or why none was. `Ok(0)` means that there is no other
     /// agent yet.
-    pub(super) async fn join(&self, gossip: &Gossip, port: u16) -> Result<usize, String> {
+    pub(super) async fn join(&self, gossip: &Gossip, port: u16) -> Result<usize, JoinFailure> {
         let (found, problems) = self.discover().await;
         let addresses: Vec<String> = self.options.addresses.iter().cloned().chain(found).collect();
         match join::join(gossip, port, &addresses).await {
@@ -49,8 +49,11 @@ impl JoinTargets {
                 }
                 Ok(joined)
             }
-            Ok(_) => Err(join::format_errors(&problems)),
-            Err(text) => Err(format!("{text}{}", problems.join("\n"))),
+            Ok(_) => Err(JoinFailure::NoneReached(problems)),
+            Err(JoinFailure::NoneReached(errors)) => {
+                Err(JoinFailure::NoneReached(errors.into_iter().chain(problems).collect()))
+            }
+            Err(failure) => Err(failure),
         }
     }
 
@@ -72,19 +75,19 @@ impl JoinTargets {
                 known.extend(new);
             }
         }
-        ServerCandidates { addresses: known, problems }
+        ServerCandidates { addresses: known, problems: problems.iter().map(ToString::to_string).collect() }
     }
 
     /// Addresses from all providers, and the errors of those that failed.
-    async fn discover(&self) -> (BTreeSet<String>, Vec<String>) {
+    async fn discover(&self) -> (BTreeSet<String>, Vec<TargetError>) {
         let mut found = BTreeSet::new();
         let mut problems = Vec::new();
         for provider in &self.options.providers {
-            let failed = |reason: &str| format!("Failed to find agents by {}: {reason}", provider.name());
+            let failed = |source| TargetError::Provider { name: provider.name().to_owned(), source };
             match tokio::time::timeout(ANSWER_TIME, provider.addresses()).await {
                 Ok(Ok(addresses)) => found.extend(addresses.into_iter().filter(|it| !self.is_own(it))),
-                Ok(Err(reason)) => problems.push(failed(&reason)),
-                Err(_) => problems.push(failed("no response in time")),
+                Ok(Err(error)) => problems.push(failed(error)),
+                Err(_) => problems.push(failed("no response in time".into())),
             }
         }
         while found.len() + self.options.addresses.len() > MAX_ADDRESSES {
@@ -116,8 +119,8 @@ mod tests {
             "a list"
         }
 
-        fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-            std::future::ready(self.0.clone()).boxed()
+        fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, usher_net::ProviderError>> {
+            std::future::ready(self.0.clone().map_err(Into::into)).boxed()
         }
     }
 
@@ -133,6 +136,7 @@ mod tests {
         let targets = JoinTargets { options, own: "10.0.0.1:8301".parse().unwrap() };
         let (found, problems) = targets.discover().await;
         assert_eq!(found.into_iter().collect::<Vec<_>>(), ["10.0.0.1:9301", "10.0.0.2"]);
+        let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
         assert_eq!(problems, ["Failed to find agents by a list: it is closed"]);
         assert_eq!(targets.names(), "a, a list, a list, a list");
     }

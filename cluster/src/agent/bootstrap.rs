@@ -21,6 +21,7 @@ use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
+use usher_catalog::proposal::ClusterError;
 use usher_gossip::{
     Gossip,
     membership::{MemberList, MemberStatus},
@@ -159,7 +160,7 @@ impl Bootstrap {
                 Ok(_) if alone && !server.bootstrap => {}
                 Ok(identity) if identity.datacenter == self.datacenter => found.push(identity.server),
                 Ok(_) => {}
-                Err(reason) => return BootstrapProgress::Waiting(reason),
+                Err(error) => return BootstrapProgress::Waiting(format!("{}: {error}", server.name)),
             }
         }
         if let Some([one, other]) = duplicate_raft_ids(&found) {
@@ -192,7 +193,7 @@ impl Bootstrap {
         calls.collect::<FuturesUnordered<_>>().any(|response| ready(is_in_cluster(response))).await
     }
 
-    async fn identify(&self, server: &ServerMember) -> Result<Identity, String> {
+    async fn identify(&self, server: &ServerMember) -> Result<Identity, ClusterError> {
         if server.node_id.eq_ignore_ascii_case(&self.own.node_id) {
             return Ok(Identity {
                 server: self.own.clone(),
@@ -202,10 +203,9 @@ impl Bootstrap {
                 is_disk_full: false,
             });
         }
-        match self.connections.call(server.address, &RpcRequest::Identify, ANSWER_TIME).await {
-            Ok(RpcResponse::Identity(identity)) => Ok(identity),
-            Ok(_) => Err(format!("{} does not report its identity", server.name)),
-            Err(error) => Err(format!("{}: {error}", server.name)),
+        match self.connections.call(server.address, &RpcRequest::Identify, ANSWER_TIME).await? {
+            RpcResponse::Identity(identity) => Ok(identity),
+            _ => Err(ClusterError::refused("it does not report its identity")),
         }
     }
 
@@ -239,16 +239,18 @@ impl Bootstrap {
         }
     }
 
-    async fn request_vote(&self, server: &ServerIdentity, initial_servers: &[ServerIdentity]) -> Result<(), String> {
+    async fn request_vote(
+        &self,
+        server: &ServerIdentity,
+        initial_servers: &[ServerIdentity],
+    ) -> Result<(), ClusterError> {
         if server.raft_id == self.own.raft_id {
-            return self.consensus.vote_for_bootstrap(initial_servers).await.map_err(|error| error.to_string());
+            return self.consensus.vote_for_bootstrap(initial_servers).await.map_err(ClusterError::refused);
         }
-        let address = server.address.parse().map_err(|_| format!("its address {:?} is invalid", server.address))?;
+        let invalid = |_| ClusterError::refused(format!("its address {:?} is invalid", server.address));
+        let address = server.address.parse().map_err(invalid)?;
         let request = RpcRequest::VoteForBootstrap { initial_servers: initial_servers.to_vec() };
-        match self.connections.call(address, &request, ANSWER_TIME).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(error.to_string()),
-        }
+        self.connections.call(address, &request, ANSWER_TIME).await.map(drop)
     }
 }
 

@@ -22,7 +22,10 @@ use usher_gossip::{
     membership::{Member, MemberList, MemberStatus},
 };
 use usher_platform::conditions::{ConditionKind, ConditionRegistry};
-use usher_platform::{clock, datadir::write_atomically};
+use usher_platform::{
+    clock,
+    datadir::{read_optional, write_atomically},
+};
 use usher_raft::{Consensus, RaftStatus};
 use uuid::{Builder, Uuid};
 
@@ -58,8 +61,8 @@ impl ClusterIdTracker {
     /// is learned again.
     pub(super) fn new(data_dir: Option<&Path>, tags: BTreeMap<String, String>, is_new: bool) -> Self {
         let path = data_dir.map(|path| path.join(FILE));
-        let stored = path.as_ref().filter(|_| !is_new).and_then(|path| std::fs::read_to_string(path).ok());
-        let id = stored.and_then(|text| Uuid::try_parse(text.trim()).ok()).map(|id| id.to_string());
+        let stored = path.as_ref().filter(|_| !is_new).and_then(|path| read_optional::<Uuid>(path));
+        let id = stored.map(|id| id.to_string());
         Self { path, id, tags, last_report: None, grace_until: None }
     }
 

@@ -35,6 +35,24 @@ use crate::{
     subscription::SubscriberAcl,
 };
 
+/// The reason why a server was not removed, or why leadership was not transferred.
+#[derive(Debug, thiserror::Error)]
+pub enum PeerChangeError {
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    /// With the address or the ID that was asked for.
+    #[error("{0} was not found in the Raft configuration")]
+    UnknownPeer(String),
+    #[error(transparent)]
+    Configuration(#[from] usher_raft::ConfigurationChangeError),
+    #[error("there is no other voter")]
+    NoOtherVoter,
+    #[error("there is no other voter with the id {0:?}")]
+    UnknownVoter(String),
+    #[error("no other server took over")]
+    NotTakenOver,
+}
+
 /// A datacenter with the permissions of one caller.
 #[derive(Clone)]
 pub struct Datacenter {
@@ -287,9 +305,9 @@ impl Datacenter {
     }
 
     /// Removes a server from the Raft configuration that can no longer leave by itself. Only the leader can.
-    pub fn remove_peer<'a>(&'a self, peer: PeerName<'a>) -> BoxFuture<'a, Result<(), String>> {
+    pub fn remove_peer<'a>(&'a self, peer: PeerName<'a>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {
-            let consensus = self.inner.role.consensus().ok_or_else(|| ClusterError::NoLeader.to_string())?;
+            let consensus = self.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
             let peers = consensus.status().peers;
             let (found, description) = match peer {
                 PeerName::Address(address) => {
@@ -297,27 +315,24 @@ impl Datacenter {
                 }
                 PeerName::Id(id) => (peers.iter().find(|it| it.node_id == id), format!("id {id:?}")),
             };
-            let found = found.ok_or_else(|| format!("{description} was not found in the Raft configuration"))?;
-            consensus.remove_server(found.raft_id).await.map_err(|error| error.to_string())
+            let found = found.ok_or(PeerChangeError::UnknownPeer(description))?;
+            Ok(consensus.remove_server(found.raft_id).await?)
         }
         .boxed()
     }
 
     /// Transfers leadership to the server with node id `to`, or to the one with the newest log. Only the leader can.
-    pub fn transfer_leadership<'a>(&'a self, to: Option<&'a str>) -> BoxFuture<'a, Result<(), String>> {
+    pub fn transfer_leadership<'a>(&'a self, to: Option<&'a str>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {
-            let consensus = self.inner.role.consensus().ok_or_else(|| ClusterError::NoLeader.to_string())?;
+            let consensus = self.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
             let peers = consensus.status().peers;
             let may_lead = |peer: &&RaftPeer| peer.voter && !peer.leader && to.is_none_or(|id| peer.node_id == id);
             let candidates: Vec<u64> = peers.iter().filter(may_lead).map(|peer| peer.raft_id).collect();
             if candidates.is_empty() {
-                return Err(match to {
-                    Some(id) => format!("there is no other voter with the id {id:?}"),
-                    None => "there is no other voter".to_owned(),
-                });
+                return Err(to.map_or(PeerChangeError::NoOtherVoter, |id| PeerChangeError::UnknownVoter(id.to_owned())));
             }
             consensus.transfer_leadership_to(&candidates).await;
-            if consensus.status().is_leader { Err("no other server took over".to_owned()) } else { Ok(()) }
+            if consensus.status().is_leader { Err(PeerChangeError::NotTakenOver) } else { Ok(()) }
         }
         .boxed()
     }

@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::{StreamExt, future::join_all, stream};
 use usher_gossip::{Gossip, JoinError};
+use usher_net::ProviderError;
 use usher_platform::net::resolver::{self, ResolveError};
 
 /// Addresses in one call; a longer list is refused.
@@ -19,10 +20,34 @@ const AT_ONCE: usize = 16;
 /// Time limit for resolving a name.
 const RESOLVE_TIME: Duration = Duration::from_secs(10);
 
+/// The reason why no agent was joined.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinFailure {
+    #[error("too many addresses to join: {0} (limit: {MAX_ADDRESSES})")]
+    TooManyAddresses(usize),
+    #[error("WAN federation is disabled")]
+    NoWanPool,
+    #[error("{}", format_errors(.0))]
+    NoneReached(Vec<TargetError>),
+}
+
+/// The reason why an address or a provider led to no agent.
+#[derive(Debug, thiserror::Error)]
+pub enum TargetError {
+    #[error("Failed to resolve {address}: {problem}")]
+    Syntax { address: String, problem: String },
+    #[error("Failed to resolve {address}: {source}")]
+    Resolve { address: String, source: ResolveError },
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    #[error("Failed to find agents by {name}: {source}")]
+    Provider { name: String, source: ProviderError },
+}
+
 /// Joins the agents at `addresses` (`host` or `host:port`). Returns how many were reached, or why none was.
-pub(super) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Result<usize, String> {
+pub(super) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Result<usize, JoinFailure> {
     if addresses.len() > MAX_ADDRESSES {
-        return Err(format!("too many addresses to join: {} (limit: {MAX_ADDRESSES})", addresses.len()));
+        return Err(JoinFailure::TooManyAddresses(addresses.len()));
     }
     let mut joined = 0;
     let mut failures = Vec::new();
@@ -37,28 +62,20 @@ pub(super) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Re
         failures.extend(errors);
     }
     if joined == 0 && !failures.is_empty() {
-        let texts: Vec<String> = failures.into_iter().map(|failure| failure.text).collect();
-        return Err(format_errors(&texts));
+        return Err(JoinFailure::NoneReached(failures));
     }
     // Logged even if other agents were joined: a wrong gossip key or a duplicate name needs an operator.
-    for failure in failures.iter().filter(|failure| failure.refused) {
-        tracing::warn!(target: "agent", "{}", failure.text);
+    for failure in failures.iter().filter(|failure| matches!(failure, TargetError::Join(JoinError::Refused { .. }))) {
+        tracing::warn!(target: "agent", "{failure}");
     }
     Ok(joined)
 }
 
-/// Failure to join one address.
-struct Problem {
-    text: String,
-    /// Whether one of the two agents refused the other.
-    refused: bool,
-}
-
 /// Joins every agent behind one address, which may be a DNS name with several addresses.
-async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usize, Vec<Problem>) {
+async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usize, Vec<TargetError>) {
     let candidates = match resolve(address, default_port).await {
         Ok(candidates) => candidates,
-        Err(text) => return (0, vec![Problem { text, refused: false }]),
+        Err(error) => return (0, vec![error]),
     };
     let mut joined = 0;
     let mut problems = Vec::new();
@@ -66,20 +83,19 @@ async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usi
     for result in join_all(candidates.into_iter().map(|candidate| gossip.join(candidate))).await {
         match result {
             Ok(()) => joined += 1,
-            Err(error) => {
-                let refused = matches!(error, JoinError::Refused { .. });
-                problems.push(Problem { text: error.to_string(), refused });
-            }
+            Err(error) => problems.push(error.into()),
         }
     }
     (joined, problems)
 }
 
-pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
-    let failed = |reason: &str| format!("Failed to resolve {address}: {reason}");
-    let (host, port) = split_host_port(address, default_port).map_err(|reason| failed(&reason))?;
+pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, TargetError> {
+    let (host, port) = split_host_port(address, default_port)
+        .map_err(|problem| TargetError::Syntax { address: address.to_owned(), problem })?;
     let found = tokio::time::timeout(RESOLVE_TIME, resolver::resolve(host, port)).await;
-    let mut found = found.unwrap_or(Err(ResolveError::Timeout)).map_err(|error| failed(&error.to_string()))?;
+    let mut found = found
+        .unwrap_or(Err(ResolveError::Timeout))
+        .map_err(|source| TargetError::Resolve { address: address.to_owned(), source })?;
     found.truncate(MAX_CANDIDATES);
     found.sort();
     Ok(found)
@@ -101,7 +117,7 @@ pub(super) fn split_host_port(address: &str, default_port: u16) -> Result<(&str,
 }
 
 /// Joins error texts in the format Consul's clients know.
-pub(super) fn format_errors(errors: &[String]) -> String {
+fn format_errors(errors: &[impl std::fmt::Display]) -> String {
     let head =
         if let [_] = errors { "1 error occurred:".to_owned() } else { format!("{} errors occurred:", errors.len()) };
     let list: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();
@@ -115,11 +131,11 @@ mod tests {
     #[tokio::test]
     async fn a_resolve_error_names_the_address() {
         assert_eq!(
-            resolve("10.0.0.1:99999", 7).await.unwrap_err(),
+            resolve("10.0.0.1:99999", 7).await.unwrap_err().to_string(),
             "Failed to resolve 10.0.0.1:99999: invalid port \"99999\""
         );
-        assert_eq!(resolve("10.0.0.1", 7).await, Ok(vec!["10.0.0.1:7".parse().unwrap()]));
-        assert_eq!(resolve("[::1]:8", 7).await, Ok(vec!["[::1]:8".parse().unwrap()]));
+        assert_eq!(resolve("10.0.0.1", 7).await.unwrap(), ["10.0.0.1:7".parse().unwrap()]);
+        assert_eq!(resolve("[::1]:8", 7).await.unwrap(), ["[::1]:8".parse().unwrap()]);
     }
 
     #[test]

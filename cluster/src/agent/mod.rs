@@ -49,7 +49,9 @@ use usher_catalog::{
     Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
     acl::AclToken, proposal::ClusterError,
 };
-use usher_gossip::{Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
+use usher_gossip::{
+    ForceLeaveError, Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member,
+};
 use usher_local::{
     self as local, LocalError, LocalRegistry, RegistrationSource,
     catalog_sync::comparison::SyncMode,
@@ -69,9 +71,10 @@ use self::{
     server_approval::ServerApproval, snapshot_service::SnapshotService,
 };
 pub use self::{
-    datacenter::{CommandObserver, Datacenter},
+    datacenter::{CommandObserver, Datacenter, PeerChangeError},
+    join::{JoinFailure, TargetError},
     rpc_handler::ServerPort,
-    secrets::{FirstStart, RotationError},
+    secrets::{FirstStart, RotationError, TicketsUnavailable},
     self_check::{CONDITIONS_TAG, published_conditions},
     snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
 };
@@ -439,14 +442,14 @@ impl Agent {
     }
 
     /// Joins the agents at `addresses` (`host` or `host:port`). Returns how many were reached, or why none was.
-    pub fn join<'a>(&'a self, addresses: &'a [String], wan: bool) -> BoxFuture<'a, Result<usize, String>> {
+    pub fn join<'a>(&'a self, addresses: &'a [String], wan: bool) -> BoxFuture<'a, Result<usize, JoinFailure>> {
         async move {
             let Inner { node, lan, wan: wan_gossip, .. } = &*self.inner;
             let options = &node.options;
             match (wan, wan_gossip, options.serf_wan_port) {
                 (false, ..) => join::join(lan, options.serf_lan_port, addresses).await,
                 (true, Some(wan_gossip), Some(port)) => join::join(wan_gossip, port, addresses).await,
-                (true, ..) => Err("WAN federation is disabled".to_owned()),
+                (true, ..) => Err(JoinFailure::NoWanPool),
             }
         }
         .boxed()
@@ -458,11 +461,15 @@ impl Agent {
     }
 
     /// Marks a failed member as left, in both pools or in that between datacenters alone; `prune` removes it at once.
-    /// The error's text is Consul's (`agent: No node found with name 'x'`).
-    pub fn force_leave<'a>(&'a self, name: &'a str, prune: bool, wan_only: bool) -> BoxFuture<'a, Result<(), String>> {
+    pub fn force_leave<'a>(
+        &'a self,
+        name: &'a str,
+        prune: bool,
+        wan_only: bool,
+    ) -> BoxFuture<'a, Result<(), ForceLeaveError>> {
         Box::pin(async move {
             let result = match wan_only {
-                true => Err(no_such_node(name)),
+                true => Err(ForceLeaveError::UnknownMember(name.to_owned())),
                 false => self.inner.lan.force_leave(name, prune, self.inner.approval.signer()).await,
             };
             if let Some(wan) = &self.inner.wan {
@@ -471,7 +478,7 @@ impl Agent {
                 let wan_name = format!("{name}.{}", self.inner.node.options.datacenter);
                 let local = wan.force_leave(&wan_name, prune, None).await;
                 let remote = wan.force_leave(name, prune, None).await;
-                return result.or(local).or(remote).map_err(|_| no_such_node(name));
+                return result.or(local).or(remote).map_err(|_| ForceLeaveError::UnknownMember(name.to_owned()));
             }
             result
         })
@@ -630,10 +637,6 @@ impl Agent {
             },
         }
     }
-}
-
-fn no_such_node(name: &str) -> String {
-    format!("agent: No node found with name '{name}'")
 }
 
 #[cfg(test)]

@@ -13,11 +13,19 @@ use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
 };
 
-use super::auto_join::JoinTargets;
+use super::{auto_join::JoinTargets, join::JoinFailure};
 use crate::server_member::ServerMember;
 
 /// Pauses after the first failed attempts, as long as they are shorter than the interval.
 const SOON: Backoff = Backoff::new(Duration::from_millis(250), Duration::MAX);
+
+/// All attempts have failed, and the agent has to exit.
+#[derive(Debug, thiserror::Error)]
+#[error("agent: max join retry exhausted, exiting ({pool}): {source}")]
+pub(super) struct RetriesExhausted {
+    pool: &'static str,
+    source: JoinFailure,
+}
 
 /// Repeats joining until an agent is reached.
 pub(super) struct RetryJoinTask {
@@ -33,7 +41,7 @@ pub(super) struct RetryJoinTask {
 
 impl RetryJoinTask {
     /// Runs until an agent is reached, or until `stop`. Fails after `max_attempts`.
-    pub(super) async fn run(&self, stop: CancellationToken) -> Result<(), String> {
+    pub(super) async fn run(&self, stop: CancellationToken) -> Result<(), RetriesExhausted> {
         stop.run_until_cancelled(self.until_joined()).await.unwrap_or(Ok(()))
     }
 
@@ -47,7 +55,7 @@ impl RetryJoinTask {
                 continue;
             }
             if let Err(error) = self.join_targets.join(&self.gossip, self.port).await {
-                tracing::debug!(target: "agent", error = %error.trim_end(), "No server is alive or can be joined");
+                tracing::debug!(target: "agent", error = %error.to_string().trim_end(), "No server is alive or can be joined");
             }
         }
     }
@@ -56,7 +64,7 @@ impl RetryJoinTask {
         self.join_targets.options.interval
     }
 
-    async fn until_joined(&self) -> Result<(), String> {
+    async fn until_joined(&self) -> Result<(), RetriesExhausted> {
         let pool = self.pool;
         tracing::info!(target: "agent", "Joining cluster...: cluster={pool}");
         let mut attempts = 0_usize;
@@ -79,14 +87,14 @@ impl RetryJoinTask {
                 }
                 Err(error) => error,
             };
-            failing.iter().for_each(|failing| failing.set(Some(error.clone())));
+            failing.iter().for_each(|failing| failing.set(Some(error.to_string())));
             attempts = attempts.saturating_add(1);
             if attempts == self.join_targets.options.max_attempts {
-                return Err(format!("agent: max join retry exhausted, exiting ({pool}): {error}"));
+                return Err(RetriesExhausted { pool, source: error });
             }
             tracing::warn!(
                 target: "agent",
-                error = %error.trim_end(),
+                error = %error.to_string().trim_end(),
                 "Join cluster failed, will retry: cluster={pool} retry_interval={}s",
                 self.interval().as_secs_f64()
             );

@@ -214,8 +214,8 @@ async fn writes_name_their_datacenter() {
 async fn an_agent_joins_itself_in_both_pools() {
     let agent = start(options("n1")).await;
     let (lan, wan) = (agent.options().serf_lan_port, agent.options().serf_wan_port.unwrap());
-    assert_eq!(agent.join(&[format!("127.0.0.1:{lan}")], false).await, Ok(1));
-    assert_eq!(agent.join(&["127.0.0.1".to_owned()], true).await, Ok(1));
+    assert_eq!(agent.join(&[format!("127.0.0.1:{lan}")], false).await.unwrap(), 1);
+    assert_eq!(agent.join(&["127.0.0.1".to_owned()], true).await.unwrap(), 1);
     assert!(agent.join(&[format!("127.0.0.1:{wan}")], false).await.is_err());
     agent.leave().await;
     agent.shutdown().await;

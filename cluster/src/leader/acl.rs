@@ -225,8 +225,11 @@ async fn replicate_once(context: &LeaderContext, primary: &str) -> Result<(u64, 
         .catalog(primary)
         .ok_or_else(|| DutyError::Blocked(format!("datacenter {primary:?} is not known")))?;
     let changed = catalog.watch(Topic::Acl);
-    let current = catalog.fetch_current(SubscriptionKey::Access).await.ok();
-    let (index, records) = current.and_then(|current| current.state.subscribed_acl()).ok_or_else(|| {
+    let current = catalog
+        .fetch_current(SubscriptionKey::Access)
+        .await
+        .map_err(|error| DutyError::Blocked(format!("cannot read the policies of datacenter {primary:?}: {error}")))?;
+    let (index, records) = current.state.subscribed_acl().ok_or_else(|| {
         DutyError::Blocked(format!(
             "datacenter {primary:?} does not return its policies: does acl.tokens.replication have permission to read \
              them?"

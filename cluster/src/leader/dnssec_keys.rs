@@ -125,7 +125,18 @@ async fn remote_keys(context: &LeaderContext) -> RemoteKeys {
     let others = &context.node.router;
     let read = |name: String| async move {
         let catalog = others.catalog(&name)?;
-        let found = timeout(READ_TIME, catalog.fetch_current(SubscriptionKey::Signing)).await.ok()?.ok()?;
+        let found = timeout(READ_TIME, catalog.fetch_current(SubscriptionKey::Signing)).await;
+        let found = match found {
+            Ok(Ok(found)) => found,
+            Ok(Err(error)) => {
+                tracing::debug!(target: "agent.server", datacenter = name, %error, "Cannot read DNSSEC keys");
+                return None;
+            }
+            Err(_elapsed) => {
+                tracing::debug!(target: "agent.server", datacenter = name, "Timeout reading DNSSEC keys");
+                return None;
+            }
+        };
         let keys = found.state.signing_keys().filter(|found| !found.keys.is_empty())?.keys.clone();
         Some((name, keys))
     };

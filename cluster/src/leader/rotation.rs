@@ -108,7 +108,10 @@ async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
     loop {
         if rotation.phase == RotationPhase::Hosts && reminded.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
             let event = NewEvent { name: RENEWAL_EVENT.to_owned(), ..NewEvent::default() };
-            reminded = context.gossip.fire(event, signer(context)).await.ok().map(|_| Instant::now());
+            match context.gossip.fire(event, signer(context)).await {
+                Ok(_) => reminded = Some(Instant::now()),
+                Err(error) => tracing::warn!(target: "agent.server", %error, "Cannot announce the rotation, retrying"),
+            }
         }
         let state = context.node.catalog.state();
         let members = context.gossip.members();

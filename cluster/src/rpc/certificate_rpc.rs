@@ -149,7 +149,7 @@ async fn answer(
         }
         _ => transport.sign_certificate(&request.body, caller, None),
     };
-    let certificate = certificate.map_err(ClusterError::Refused)?;
+    let certificate = certificate.map_err(ClusterError::refused)?;
     tracing::info!(target: "agent.rpc", "signed the certificate of the client agent at {caller}");
     Ok(RpcFrame::new(CERTIFICATE, 0, certificate))
 }

@@ -106,7 +106,10 @@ impl HostSecrets {
         {
             return None;
         }
-        let transport = ticket.transport().ok()?;
+        let transport = match ticket.transport() {
+            Ok(transport) => transport,
+            Err(error) => return Some(Err(error)),
+        };
         let mut result = None;
         for server in &ticket.servers {
             if result.insert(self.refresh_by(&transport, *server).await).is_ok() {

@@ -114,7 +114,7 @@ pub(crate) async fn ask_members(gossip: &Gossip, members: Vec<Member>) -> Vec<Me
         let started = Instant::now();
         let answer = match member.status {
             MemberStatus::Failed => Err("it is down".to_owned()),
-            _ => gossip.describe_security(&member).await,
+            _ => gossip.describe_security(&member).await.map_err(|error| error.to_string()),
         };
         let before = milliseconds(clock::since_1970(begin));
         let after = before.saturating_add(milliseconds(started.elapsed()));

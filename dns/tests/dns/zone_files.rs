@@ -18,8 +18,8 @@ use crate::common::DnsFixture;
 struct NoFiles;
 
 impl IncludeFiles for NoFiles {
-    fn read(&mut self, _: &Path) -> Result<String, String> {
-        Err("there is none".into())
+    fn read(&mut self, _: &Path) -> std::io::Result<String> {
+        Err(std::io::Error::other("there is none"))
     }
 }
 

@@ -61,8 +61,9 @@ struct IncludedText<'a> {
 }
 
 impl IncludeFiles for IncludedText<'_> {
-    fn read(&mut self, _: &Path) -> Result<String, String> {
-        self.inclusions_left = self.inclusions_left.checked_sub(1).ok_or("it is included too often")?;
+    fn read(&mut self, _: &Path) -> std::io::Result<String> {
+        self.inclusions_left =
+            self.inclusions_left.checked_sub(1).ok_or_else(|| std::io::Error::other("it is included too often"))?;
         Ok(self.text.to_owned())
     }
 }

@@ -9,12 +9,11 @@ use usher_net::{
         TimeLimit,
         tls_client::{Alpn, ClientTlsOptions, TlsClient},
     },
-    http::{HttpClient, HttpError, UrlRequest, parse_url},
+    http::{HttpClient, UrlRequest, parse_url},
     tls::CertificateAuthorities,
 };
-use usher_syntax::one_line;
 
-use super::args::ProviderArgs;
+use super::{args::ProviderArgs, lookup_error::LookupError};
 use crate::{
     address::{ApiAddress, ApiAddressError},
     request_target::RequestTarget,
@@ -48,24 +47,6 @@ impl AddressType {
             )),
             Some(other) => Err(format!("{name} is {other:?}: private_v4, public_v4 or public_v6 is expected")),
         }
-    }
-}
-
-/// A request without a successful response.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum CloudError {
-    /// No connection was made.
-    #[error("{0}")]
-    Unreachable(String),
-    #[error("Unexpected response code: {code} ({})", one_line(text))]
-    Status { code: u16, text: String },
-    #[error("{0}")]
-    Other(String),
-}
-
-impl From<CloudError> for String {
-    fn from(error: CloudError) -> Self {
-        error.to_string()
     }
 }
 
@@ -135,18 +116,18 @@ impl CloudApi {
     }
 
     /// Sends a GET request with a bearer token, unless that is empty, and parses the JSON response.
-    pub(super) async fn get<T: DeserializeOwned>(&self, token: &str, request: RequestTarget) -> Result<T, String> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, token: &str, request: RequestTarget) -> Result<T, LookupError> {
         let bearer = format!("Bearer {token}");
         let authorization = (!token.is_empty()).then_some(("authorization", bearer.as_str()));
         parse(&self.get_text(&request.target(), authorization.as_slice()).await?)
     }
 
-    pub(super) async fn get_text(&self, target: &str, headers: &[(&str, &str)]) -> Result<String, CloudError> {
+    pub(super) async fn get_text(&self, target: &str, headers: &[(&str, &str)]) -> Result<String, LookupError> {
         self.send(Method::GET, target, headers, "").await
     }
 
     /// Requests a token from the OAuth 2.0 server at this URL, with the fields of a form.
-    pub(super) async fn request_token(&self, fields: &[(&str, &str)]) -> Result<String, String> {
+    pub(super) async fn request_token(&self, fields: &[(&str, &str)]) -> Result<String, LookupError> {
         let response = self.send(Method::POST, "", &[FORM_TYPE], &form(fields)).await?;
         parse(&response).map(|token: AccessToken| token.access_token)
     }
@@ -158,27 +139,24 @@ impl CloudApi {
         target: &str,
         headers: &[(&str, &str)],
         body: &str,
-    ) -> Result<String, CloudError> {
+    ) -> Result<String, LookupError> {
         let url = format!("{}{target}", self.address);
-        let failed = |problem: &str| CloudError::Other(format!("{url}: {problem}"));
         let mut fields = HeaderMap::new();
         for (name, value) in headers {
             let field = HeaderName::try_from(*name).ok().zip(HeaderValue::from_str(value).ok());
-            let (name, mut value) = field.ok_or_else(|| failed(&format!("the header {name} is invalid")))?;
+            let (name, mut value) =
+                field.ok_or_else(|| LookupError::settings(format!("{url}: the header {name} is invalid")))?;
             // Most are credentials, which no redirect may take to another host.
             value.set_sensitive(true);
             fields.insert(name, value);
         }
         let request = parse_url(&url).and_then(|url| UrlRequest::new(url, method, fields, body.to_owned().into()));
-        let request = request.map_err(|error| failed(&error.to_string()))?;
+        let request = request.map_err(|source| LookupError::Url { url: url.clone(), source })?;
         let response = self.client.fetch(&request, MAX_ANSWER, TimeLimit::after(self.timeout)).await;
-        let response = response.map_err(|error| match error.source {
-            HttpError::Open(_) => CloudError::Unreachable(one_line(&error.to_string())),
-            _ => CloudError::Other(one_line(&error.to_string())),
-        });
-        let (head, body) = response?.into_parts();
-        let text = String::from_utf8(body).map_err(|_| failed("the answer is not text"))?;
-        if head.status.is_success() { Ok(text) } else { Err(CloudError::Status { code: head.status.as_u16(), text }) }
+        let (head, body) = response.map_err(|error| LookupError::Request(Box::new(error)))?.into_parts();
+        let text =
+            String::from_utf8(body).map_err(|_| LookupError::Content(format!("{url}: the response is not text")))?;
+        if head.status.is_success() { Ok(text) } else { Err(LookupError::Status { code: head.status.as_u16(), text }) }
     }
 }
 
@@ -195,14 +173,18 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
 }
 
 /// Parses the JSON response of an API.
-pub(super) fn parse<T: DeserializeOwned>(response: &str) -> Result<T, String> {
-    serde_json::from_str(response).map_err(|error| format!("unexpected answer: {error}"))
+pub(super) fn parse<T: DeserializeOwned>(response: &str) -> Result<T, LookupError> {
+    serde_json::from_str(response).map_err(LookupError::Json)
 }
 
 /// Reads a list. `page` returns the items at a position, and the position of the next page if there is one.
-pub(super) async fn read_pages<P, F>(provider: &str, first: P, page: impl Fn(P) -> F) -> Result<Vec<String>, String>
+pub(super) async fn read_pages<P, F>(
+    provider: &str,
+    first: P,
+    page: impl Fn(P) -> F,
+) -> Result<Vec<String>, LookupError>
 where
-    F: Future<Output = Result<(Vec<String>, Option<P>), String>>,
+    F: Future<Output = Result<(Vec<String>, Option<P>), LookupError>>,
 {
     let mut found = Vec::new();
     let mut position = first;

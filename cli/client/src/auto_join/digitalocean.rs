@@ -1,12 +1,13 @@
 //! Auto-join by droplets of DigitalOcean: `provider=digitalocean region=fra1 tag_name=usher api_token=…`.
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
-use usher_net::AddressProvider;
+use usher_net::{AddressProvider, ProviderError};
 
 use super::{
     args::ProviderArgs,
     cloud_api::{CloudApi, read_pages},
+    lookup_error::LookupError,
 };
 use crate::request_target::RequestTarget;
 
@@ -61,7 +62,7 @@ impl DigitalOcean {
         })
     }
 
-    async fn page(&self, number: usize) -> Result<(Vec<String>, Option<usize>), String> {
+    async fn page(&self, number: usize) -> Result<(Vec<String>, Option<usize>), LookupError> {
         let page = RequestTarget::new("/v2/droplets")
             .with("per_page", &PER_PAGE.to_string())
             .with("page", &number.to_string());
@@ -78,7 +79,7 @@ impl AddressProvider for DigitalOcean {
         "provider=digitalocean"
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        read_pages(self.name(), 1, |number| self.page(number)).boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        read_pages(self.name(), 1, |number| self.page(number)).err_into().boxed()
     }
 }

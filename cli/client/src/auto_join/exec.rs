@@ -1,9 +1,9 @@
 //! Auto-join by a program that prints the addresses of agents.
 
-use futures_util::{FutureExt, future::BoxFuture};
-use usher_net::AddressProvider;
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
+use usher_net::{AddressProvider, ProviderError};
 
-use super::local::output_of;
+use super::{local::output_of, lookup_error::LookupError};
 
 /// The program to run.
 pub(super) struct ExecProvider {
@@ -18,7 +18,7 @@ impl ExecProvider {
         Self { command: command.to_owned(), name }
     }
 
-    async fn run(&self) -> Result<Vec<String>, String> {
+    async fn run(&self) -> Result<Vec<String>, LookupError> {
         let text = output_of(usher_platform::process::shell(&self.command)).await?;
         Ok(text.split([' ', '\t', '\r', '\n', ',']).filter(|word| !word.is_empty()).map(str::to_owned).collect())
     }
@@ -29,8 +29,8 @@ impl AddressProvider for ExecProvider {
         &self.name
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        self.run().boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        self.run().err_into().boxed()
     }
 }
 
@@ -47,7 +47,7 @@ mod tests {
         );
         assert_eq!(ExecProvider::new("true").run().await.unwrap(), [""; 0]);
         assert_eq!(
-            ExecProvider::new("echo no rights >&2; exit 3").run().await.unwrap_err(),
+            ExecProvider::new("echo no rights >&2; exit 3").run().await.unwrap_err().to_string(),
             "exit status: 3: no rights"
         );
     }

@@ -2,13 +2,14 @@
 
 use std::net::Ipv4Addr;
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
-use usher_net::AddressProvider;
+use usher_net::{AddressProvider, ProviderError};
 
 use super::{
     args::ProviderArgs,
     cloud_api::{AddressType, CloudApi, read_pages},
+    lookup_error::LookupError,
 };
 use crate::{request_target::RequestTarget, settings::EnvLookup};
 
@@ -50,7 +51,7 @@ impl Linode {
         })
     }
 
-    async fn page(&self, number: usize) -> Result<(Vec<String>, Option<usize>), String> {
+    async fn page(&self, number: usize) -> Result<(Vec<String>, Option<usize>), LookupError> {
         let page = RequestTarget::new("/v4/linode/instances").with("page_size", &PER_PAGE.to_string());
         let page: LinodePage = self.api.get(&self.token, page.with("page", &number.to_string())).await?;
         let found = page.data.iter().filter(|it| self.is_selected(it)).filter_map(|it| self.address_of(it));
@@ -77,7 +78,7 @@ impl AddressProvider for Linode {
         "provider=linode"
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        read_pages(self.name(), 1, |number| self.page(number)).boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        read_pages(self.name(), 1, |number| self.page(number)).err_into().boxed()
     }
 }

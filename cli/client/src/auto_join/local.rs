@@ -8,6 +8,7 @@ use std::{
 
 use tokio::process::Command;
 
+use super::lookup_error::LookupError;
 use crate::settings::EnvLookup;
 
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
@@ -18,20 +19,21 @@ pub(super) fn home_folder(environment: EnvLookup<'_>) -> Option<PathBuf> {
 }
 
 /// The text of a file, without white space around it. Tokens are replaced every hour or so, so each lookup reads them.
-pub(super) async fn read_text(file: impl AsRef<Path>) -> Result<String, String> {
+pub(super) async fn read_text(file: impl AsRef<Path>) -> Result<String, LookupError> {
     let text = tokio::fs::read_to_string(file.as_ref()).await;
-    Ok(text.map_err(|error| format!("{}: {error}", file.as_ref().display()))?.trim().to_owned())
+    Ok(text.map_err(|source| LookupError::File { path: file.as_ref().to_owned(), source })?.trim().to_owned())
 }
 
 /// Runs a program and returns what it prints. The error has the first line of its standard error.
-pub(super) async fn output_of(mut command: Command) -> Result<String, String> {
+pub(super) async fn output_of(mut command: Command) -> Result<String, LookupError> {
     command.stdin(Stdio::null()).kill_on_drop(true);
     let ended = tokio::time::timeout(MAX_RUN_TIME, command.output()).await;
-    let output = ended.map_err(|_| format!("it took more than {} s", MAX_RUN_TIME.as_secs()))?;
-    let output = output.map_err(|error| format!("it cannot be started: {error}"))?;
+    let output = ended.map_err(|_| LookupError::CommandTimeout(MAX_RUN_TIME))?;
+    let output = output.map_err(LookupError::CommandStart)?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("{}: {}", output.status, message.trim_start().lines().next().unwrap_or_default()));
+        let message = message.trim_start().lines().next().unwrap_or_default().to_owned();
+        return Err(LookupError::CommandFailed { status: output.status, message });
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -14,6 +14,7 @@ mod gce;
 mod kubernetes;
 mod linode;
 mod local;
+mod lookup_error;
 #[cfg(test)]
 mod tests;
 

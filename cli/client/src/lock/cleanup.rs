@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    keys::LockKeys,
+    keys::{LockKeyError, LockKeys},
     procedure::{LockAction, LockEvent, Procedure, StoreFailure, StoreRequest},
 };
 
@@ -15,7 +15,15 @@ pub enum CleanupOutcome {
     InUse,
 }
 
-/// Procedure that deletes the key. Its error is a text for people.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CleanupError {
+    #[error(transparent)]
+    Key(#[from] LockKeyError),
+    #[error("failed to remove lock entry: {0}")]
+    Store(#[from] StoreFailure),
+}
+
+/// Procedure that deletes the key.
 #[derive(Debug)]
 pub struct Cleanup<'a> {
     keys: &'a LockKeys,
@@ -29,7 +37,7 @@ impl<'a> Cleanup<'a> {
 }
 
 impl Procedure for Cleanup<'_> {
-    type Outcome = Result<CleanupOutcome, String>;
+    type Outcome = Result<CleanupOutcome, CleanupError>;
 
     fn next(&mut self, event: LockEvent, _elapsed: Duration) -> LockAction<Self::Outcome> {
         match event {
@@ -45,14 +53,12 @@ impl Procedure for Cleanup<'_> {
                     .keys
                     .delete_request(&state)
                     .map_or(LockAction::Finish(Ok(CleanupOutcome::Gone)), LockAction::Request),
-                Err(error) => LockAction::Finish(Err(error.to_string())),
+                Err(error) => LockAction::Finish(Err(error.into())),
             },
             LockEvent::Done(done) => {
                 LockAction::Finish(Ok(if done { CleanupOutcome::Gone } else { CleanupOutcome::InUse }))
             }
-            LockEvent::Failed(StoreFailure { text, .. }) => {
-                LockAction::Finish(Err(format!("failed to remove lock entry: {text}")))
-            }
+            LockEvent::Failed(failure) => LockAction::Finish(Err(failure.into())),
         }
     }
 }

@@ -31,7 +31,8 @@ pub enum LockEvent {
 }
 
 /// Error of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub struct StoreFailure {
     pub text: String,
     /// Whether a retry may succeed: there was no response or no leader.

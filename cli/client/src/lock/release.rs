@@ -7,7 +7,11 @@ use super::{
     procedure::{LockAction, LockEvent, Procedure, StoreFailure, StoreRequest},
 };
 
-/// Procedure that releases a lock. Its error is a text for people.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("failed to release lock: {0}")]
+pub struct ReleaseError(#[source] pub StoreFailure);
+
+/// Procedure that releases a lock.
 #[derive(Debug)]
 pub struct Release<'a> {
     keys: &'a LockKeys,
@@ -20,7 +24,7 @@ impl<'a> Release<'a> {
         Self { keys, leaving: false }
     }
 
-    fn read_lock(&self) -> LockAction<Result<(), String>> {
+    fn read_lock(&self) -> LockAction<Result<(), ReleaseError>> {
         LockAction::Request(StoreRequest::Read {
             what: self.keys.read_target(),
             after: 0,
@@ -29,20 +33,18 @@ impl<'a> Release<'a> {
         })
     }
 
-    fn leave(&mut self) -> LockAction<Result<(), String>> {
+    fn leave(&mut self) -> LockAction<Result<(), ReleaseError>> {
         self.leaving = true;
         self.keys.remove_contender().map_or(LockAction::Finish(Ok(())), LockAction::Request)
     }
 }
 
 impl Procedure for Release<'_> {
-    type Outcome = Result<(), String>;
+    type Outcome = Result<(), ReleaseError>;
 
     fn next(&mut self, event: LockEvent, _elapsed: Duration) -> LockAction<Self::Outcome> {
         match event {
-            LockEvent::Failed(StoreFailure { text, .. }) => {
-                LockAction::Finish(Err(format!("failed to release lock: {text}")))
-            }
+            LockEvent::Failed(failure) => LockAction::Finish(Err(ReleaseError(failure))),
             LockEvent::Done(_) if self.leaving => LockAction::Finish(Ok(())),
             LockEvent::Done(true) => self.leave(),
             // The lock is not held any more, or another contender has changed the list of holders.

@@ -193,7 +193,7 @@ fn keys_of_others_are_left_alone() {
         let error = run_alone(&mut store, "s1", Acquire::new(&keys, None)).0.unwrap_err().to_string();
         assert_eq!(error, expected);
         assert_eq!(run_alone(&mut store, "s1", Release::new(&keys)).0, Ok(()));
-        assert_eq!(run_alone(&mut store, "s1", Cleanup::new(&keys)).0, Err(error));
+        assert_eq!(run_alone(&mut store, "s1", Cleanup::new(&keys)).0.unwrap_err().to_string(), error);
         assert_eq!(store.pairs.into_values().collect::<Vec<_>>(), [pair]);
     }
     // Consul's own client fails on this value.

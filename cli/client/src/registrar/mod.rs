@@ -105,6 +105,8 @@ pub enum RegistrarError {
     Docker(ClientError),
     #[error("Docker has closed the connection")]
     DockerStopped,
+    #[error("Docker sent an invalid event: {0}")]
+    InvalidEvent(#[source] serde_json::Error),
     #[error("{0}")]
     Agent(#[from] ClientError),
 }
@@ -298,7 +300,10 @@ impl DockerEvents {
         loop {
             while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.rest.drain(..=end).collect();
-                let event: DockerEvent = serde_json::from_slice(&line).unwrap_or_default();
+                if line.trim_ascii().is_empty() {
+                    continue;
+                }
+                let event: DockerEvent = serde_json::from_slice(&line).map_err(RegistrarError::InvalidEvent)?;
                 if let Some(container) = event.into_container() {
                     return Ok(container);
                 }

@@ -112,7 +112,10 @@ async fn read_all(
 /// Reads the next bytes of a stream. At the end, the stream becomes `None`.
 async fn read_some(stream: &mut Option<impl AsyncRead + Unpin>, buffer: &mut [u8]) -> usize {
     let Some(open) = stream else { return 0 };
-    let count = open.read(buffer).await.unwrap_or(0);
+    let count = open.read(buffer).await.unwrap_or_else(|error| {
+        tracing::warn!(target: "agent.watch", %error, "Cannot read the output of a watch handler");
+        0
+    });
     if count == 0 {
         *stream = None;
     }

@@ -76,8 +76,11 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         }
         warnings.into_iter().for_each(|warning| out.problem(warning));
         if is_missing {
-            let known = client.get(client.agent_request("/v1/agent/services")).await.unwrap_or_default();
-            out.problem(format!("This agent has no service \"{id}\". {}", advice_for_missing(&id, &known)));
+            let advice = match client.get(client.agent_request("/v1/agent/services")).await {
+                Ok(known) => advice_for_missing(&id, &known),
+                Err(error) => format!("Cannot list its services: {error}"),
+            };
+            out.problem(format!("This agent has no service \"{id}\". {advice}"));
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -137,8 +137,10 @@ fn address_warning(address: &str) -> Option<String> {
 
 /// Explains why there may be no leader. `error` is that of the request for it.
 async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
-    let members = client.members().await;
-    let members = members.unwrap_or_default();
+    let members = match client.members().await {
+        Ok(members) => members,
+        Err(error) => return format!("Cannot list the members of the cluster: {error}"),
+    };
     let is_server = |member: &AgentMember| member.tags.get("role").is_some_and(|role| role == "consul");
     if let Some(error) = error.filter(|_| members.iter().any(is_server)) {
         return format!("This agent cannot ask its servers for the leader: {error}");

@@ -90,11 +90,11 @@ pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
     }
     let is_node = |name: &str| name.eq_ignore_ascii_case(&action.node);
     if is_node(&agent.options().node_name) {
-        perform(agent, &action, &cx.authorizer).await.map_err(ApiError::internal)?;
+        perform(agent, &action, &cx.authorizer).await.map_err(ApiError::failed)?;
         return Ok(Reply::empty());
     }
     if agent.members_lan().iter().any(|it| is_node(&it.name) && it.status == MemberStatus::Alive) {
-        let payload = serde_json::to_vec(&action).map_err(|error| ApiError::internal(error.to_string()))?;
+        let payload = serde_json::to_vec(&action).map_err(ApiError::failed)?;
         cx.datacenter()?.fire(NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() }).await?;
         return Ok(Reply::empty());
     }
@@ -218,29 +218,36 @@ pub(crate) async fn handle_event(agent: &Agent, payload: &[u8]) {
             tracing::info!(target: "agent", service_id, deed = kind.name(), reason, "Changed a registration")
         }
         Err(error) => {
-            tracing::error!(target: "agent", service_id, deed = kind.name(), error, "Cannot change a registration")
+            tracing::error!(target: "agent", service_id, deed = kind.name(), %error, "Cannot change a registration")
         }
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+enum ActionError {
+    Local(#[from] usher_local::LocalError),
+    Cluster(#[from] usher_catalog::proposal::ClusterError),
+}
+
 /// Performs an action on this agent.
-async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) -> Result<(), String> {
+async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) -> Result<(), ActionError> {
     let local = agent.local();
     let service = Some(action.service_id.as_str()).filter(|id| !id.is_empty());
     match action.kind {
         ActionKind::Remove => {
-            let was_here = local.deregister_service(&action.service_id).await.map_err(|error| error.to_string())?;
+            let was_here = local.deregister_service(&action.service_id).await?;
             if !was_here {
                 // It is registered in the catalog alone.
-                let datacenter = agent.datacenter("", authorizer).map_err(|error| error.to_string())?;
-                datacenter.write(deregister_command(action)).await.map_err(|error| error.to_string())?;
+                let datacenter = agent.datacenter("", authorizer)?;
+                datacenter.write(deregister_command(action)).await?;
             }
             Ok(())
         }
         kind => {
-            let set =
-                local.set_maintenance(service, kind == ActionKind::Maintain, &action.reason, authorizer.secret()).await;
-            set.map(|_| ()).map_err(|error| error.to_string())
+            let enable = kind == ActionKind::Maintain;
+            local.set_maintenance(service, enable, &action.reason, authorizer.secret()).await?;
+            Ok(())
         }
     }
 }

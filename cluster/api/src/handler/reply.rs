@@ -217,6 +217,11 @@ impl ApiError {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     }
 
+    /// Status 500 with the text of an error.
+    pub(crate) fn failed(error: impl fmt::Display) -> Self {
+        Self::internal(error.to_string())
+    }
+
     /// Status 404 without a body, as for an unknown path.
     pub(crate) fn not_found() -> Self {
         Self::new(StatusCode::NOT_FOUND, "")

@@ -40,7 +40,7 @@ pub struct ApiState {
 /// A command to the agent's process, with the channel for its result.
 #[derive(Debug)]
 pub enum Control {
-    Reload(oneshot::Sender<Result<ReloadedSettings, String>>),
+    Reload(oneshot::Sender<Result<ReloadedSettings, Box<dyn std::error::Error + Send + Sync>>>),
     Leave(oneshot::Sender<()>),
 }
 

@@ -449,7 +449,7 @@ async fn control_commands_return_their_result() {
     let mut commands = std::mem::replace(&mut server.control, mpsc::channel(1).1);
     let process = tokio::spawn(async move {
         let Some(Control::Reload(done)) = commands.recv().await else { panic!("no reload") };
-        done.send(Err("file c.json: line 3".to_owned())).unwrap();
+        done.send(Err("file c.json: line 3".into())).unwrap();
         let Some(Control::Leave(done)) = commands.recv().await else { panic!("no leave") };
         done.send(()).unwrap();
     });

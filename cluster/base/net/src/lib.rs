@@ -14,11 +14,14 @@ pub mod transport;
 
 use futures_util::future::BoxFuture;
 
+/// The error of an [`AddressProvider`], whose type its crate defines.
+pub type ProviderError = Box<dyn std::error::Error + Send + Sync>;
+
 /// A source of agent addresses.
 pub trait AddressProvider: Send + Sync {
     /// Its name for logs, without secrets.
     fn name(&self) -> &str;
 
     /// The current addresses, each with or without a port.
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>>;
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>>;
 }

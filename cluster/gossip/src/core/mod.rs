@@ -105,6 +105,16 @@ pub(super) enum CoreOutput {
     Left,
 }
 
+/// The reason why a member was not marked as left.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ForceLeaveError {
+    /// Consul's clients match the text.
+    #[error("agent: No node found with name '{0}'")]
+    UnknownMember(String),
+    #[error("this agent has stopped")]
+    Stopped,
+}
+
 /// State of one pool member.
 pub(super) struct GossipCore {
     settings: CoreSettings,
@@ -319,14 +329,14 @@ impl GossipCore {
         name: &str,
         prune: bool,
         signer: Option<&ServerSigner>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ForceLeaveError> {
         if name == self.settings.name {
             return Ok(());
         }
         self.table.lock().set_now(now);
         let record = self.table.lock().named(name).map(|entry| entry.record.clone());
         let Some(record) = record else {
-            return Err(format!("agent: No node found with name '{name}'"));
+            return Err(ForceLeaveError::UnknownMember(name.to_owned()));
         };
         let leave_intent = if prune { LeaveIntent::Pruned } else { LeaveIntent::Left };
         let mut record = MemberRecord { leave_intent: record.leave_intent.max(leave_intent), ..(*record).clone() };

@@ -157,7 +157,7 @@ async fn members_meet_and_part() {
     one.until("n2 is forgotten", |members| status_of(members, "n2").is_none()).await;
     assert_eq!(
         one.gossip.force_leave("nosuch", false, None).await,
-        Err("agent: No node found with name 'nosuch'".to_owned())
+        Err(crate::ForceLeaveError::UnknownMember("nosuch".to_owned()))
     );
 }
 

@@ -299,8 +299,10 @@ impl Wal {
     /// Closes the log. Every commit is on disk already.
     pub(super) fn close(self) {
         self.reader.close();
-        // The mark stays at an earlier commit if this fails.
-        let _ = self.commit_mark.sync();
+        // Not fatal: after a restart the leader reports the commits that an outdated mark lacks.
+        if let Err(error) = self.commit_mark.sync() {
+            tracing::warn!(target: "agent.server.raft", %error, "Cannot flush the commit mark");
+        }
     }
 }
 

@@ -7,7 +7,10 @@ use std::{
 };
 
 use tokio::time::Instant;
-use usher_platform::{blocking, clock, datadir::StagedFile};
+use usher_platform::{
+    blocking, clock,
+    datadir::{StagedFile, read_optional},
+};
 use usher_raft::Consensus;
 
 use super::LeaderContact;
@@ -34,8 +37,8 @@ impl ServerContact {
     pub(super) async fn new(agent: &Inner, consensus: Consensus) -> Self {
         let path = agent.node.options.data_dir.as_ref().map(|path| path.join(FILE));
         let stored = path.clone().filter(|_| !consensus.is_pristine());
-        let text = blocking::run(move || std::fs::read_to_string(stored?).ok()).await.ok().flatten();
-        let time = text.and_then(|text| UNIX_EPOCH.checked_add(Duration::from_secs(text.trim().parse().ok()?)));
+        let seconds = blocking::run(move || read_optional(&stored?)).await.ok().flatten();
+        let time = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
         let age = time.and_then(|time| clock::now().duration_since(time).ok()).unwrap_or_default();
         Self { consensus, path, known: (Instant::now(), age), saved: None, has_news: false }
     }

@@ -58,8 +58,19 @@ pub(super) async fn maintain(secrets: Arc<HostSecrets>) {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum CertificateError {
+    #[error(transparent)]
+    Request(#[from] std::io::Error),
+    #[error(transparent)]
+    Unusable(#[from] usher_net::tls::TlsError),
+    /// The server's reason for refusing a new token.
+    #[error("{0}")]
+    Refused(String),
+}
+
 /// Requests a certificate and puts it into use. If its token is refused, the agent tries to get another one.
-async fn obtain(secrets: &HostSecrets, server: SocketAddr) -> Result<(), String> {
+async fn obtain(secrets: &HostSecrets, server: SocketAddr) -> Result<(), CertificateError> {
     let node = secrets.node();
     let identity = node.identity();
     match certificate_rpc::obtain_certificate(&node.transport, server, identity.clone()).await {
@@ -67,14 +78,14 @@ async fn obtain(secrets: &HostSecrets, server: SocketAddr) -> Result<(), String>
         Ok(_) if node.identity() != identity => Ok(()),
         Ok(signed) => {
             tracing::info!(target: "agent.client", "a server has signed this agent's certificate");
-            node.transport.set_signed_identity(signed).map_err(|error| error.to_string())
+            Ok(node.transport.set_signed_identity(signed)?)
         }
         Err(error) if secrets.is_renewable() => match secrets.refresh(server).await {
             Ok(_) if node.identity() != identity => Ok(()),
-            Err(SecureError::Refused(reason)) => Err(reason),
-            _ => Err(error.to_string()),
+            Err(SecureError::Refused(reason)) => Err(CertificateError::Refused(reason)),
+            _ => Err(error.into()),
         },
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -18,7 +18,10 @@ use std::sync::Arc;
 
 use usher_platform::supervisor;
 
-pub use self::{first_start::FirstStart, operator::RotationError};
+pub use self::{
+    first_start::FirstStart,
+    operator::{RotationError, TicketsUnavailable},
+};
 use super::Inner;
 use crate::{
     role::AgentRole,

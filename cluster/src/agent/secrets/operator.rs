@@ -39,6 +39,14 @@ const MIN_REVOCATION_MS: u64 = 72 * 60 * 60 * 1000;
 /// Time for the servers to drop the former authority, after which a rotation is reported as ended all the same.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
+/// This server cannot admit hosts by a ticket.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "tickets need encrypted connections between agents, with certificates that servers sign (auto_encrypt.allow_tls, \
+     auto_encrypt.ca_key_file): see docs/security.md"
+)]
+pub struct TicketsUnavailable;
+
 /// Reason why a rotation or a revocation has not begun or ended.
 #[derive(Debug, thiserror::Error)]
 pub enum RotationError {
@@ -81,13 +89,11 @@ impl Agent {
         ask_members(&self.inner.lan, members.collect()).await
     }
 
-    /// The ticket with that secret, for hosts of this datacenter. The error says what this server lacks.
-    pub fn join_ticket(&self, ticket: Secret) -> Result<JoinTicket, String> {
+    /// The ticket with that secret, for hosts of this datacenter.
+    pub fn join_ticket(&self, ticket: Secret) -> Result<JoinTicket, TicketsUnavailable> {
         let tls = self.inner.node.connections.transport().current();
         if tls.signing_authority().is_none() {
-            return Err("tickets need encrypted connections between agents, with certificates that servers sign \
-                        (auto_encrypt.allow_tls, auto_encrypt.ca_key_file): see docs/security.md"
-                .to_owned());
+            return Err(TicketsUnavailable);
         }
         let members = self.members_lan();
         let servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);

@@ -177,8 +177,8 @@ impl Inner {
 
     /// Joins a pool. Ends the agent if that uses up its attempts.
     async fn join_or_fail(&self, retry: &RetryJoinTask) {
-        if let Err(reason) = retry.run(self.node.stop.clone()).await {
-            self.node.fail(reason);
+        if let Err(error) = retry.run(self.node.stop.clone()).await {
+            self.node.fail(error.to_string());
         }
     }
 }

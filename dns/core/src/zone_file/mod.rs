@@ -127,7 +127,7 @@ struct EmptyFileRecorder<'a> {
 }
 
 impl IncludeFiles for EmptyFileRecorder<'_> {
-    fn read(&mut self, path: &Path) -> Result<String, String> {
+    fn read(&mut self, path: &Path) -> std::io::Result<String> {
         let text = self.includes.read(path)?;
         self.empty_files.extend(text.trim().is_empty().then(|| path.to_owned()));
         Ok(text)
@@ -137,5 +137,5 @@ impl IncludeFiles for EmptyFileRecorder<'_> {
 /// Reads included files.
 pub trait IncludeFiles {
     /// The text of a file, or why it cannot be read.
-    fn read(&mut self, path: &Path) -> Result<String, String>;
+    fn read(&mut self, path: &Path) -> std::io::Result<String>;
 }

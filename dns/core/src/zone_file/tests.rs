@@ -12,9 +12,9 @@ use crate::wire::{name::encoded_name, rtype};
 struct Files(HashMap<&'static str, &'static str>);
 
 impl IncludeFiles for Files {
-    fn read(&mut self, path: &Path) -> Result<String, String> {
+    fn read(&mut self, path: &Path) -> std::io::Result<String> {
         let text = path.to_str().and_then(|path| self.0.get(path));
-        text.map(|text| (*text).to_owned()).ok_or_else(|| "no such file".to_owned())
+        text.map(|text| (*text).to_owned()).ok_or_else(|| std::io::Error::other("no such file"))
     }
 }
 

@@ -9,6 +9,7 @@ use super::{
     super::{
         args::ProviderArgs,
         local::{output_of, read_text},
+        lookup_error::LookupError,
     },
     chain::{CredentialChain, KeySource},
     endpoint::ServiceEndpoint,
@@ -37,14 +38,17 @@ impl CredentialFinder {
         })
     }
 
-    pub(super) fn chain(&self, profiles: Result<&AwsProfiles, &String>) -> Result<CredentialChain, String> {
+    pub(super) fn chain(&self, profiles: Result<AwsProfiles, LookupError>) -> Result<CredentialChain, LookupError> {
         let source = match (self.key.clone(), self.token_file.clone()) {
             (Some(key), _) => KeySource::Given(key),
             (None, Some(token_file)) => {
-                let role = self.role.clone().ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set, but AWS_ROLE_ARN is not")?;
+                let role = self.role.clone();
+                let role = role.ok_or_else(|| {
+                    LookupError::settings("AWS_WEB_IDENTITY_TOKEN_FILE is set, but AWS_ROLE_ARN is not")
+                })?;
                 KeySource::WebIdentity { role, token_file }
             }
-            (None, None) => return CredentialChain::of_profile(profiles?),
+            (None, None) => return CredentialChain::of_profile(&profiles?).map_err(LookupError::Settings),
         };
         Ok(CredentialChain { source, roles: Vec::new() })
     }
@@ -79,14 +83,14 @@ pub(super) async fn access_key(
     chain: CredentialChain,
     metadata: &MetadataServers,
     sts: &ServiceEndpoint,
-) -> Result<AccessKey, String> {
+) -> Result<AccessKey, LookupError> {
     let mut key = match chain.source {
         KeySource::Given(key) => key,
         KeySource::WebIdentity { role, token_file } => {
             role.assume_with_token(sts, &read_text(token_file).await?).await?
         }
         KeySource::Process(command) => {
-            key_of_process(&command).await.map_err(|problem| format!("credential_process: {problem}"))?
+            key_of_process(&command).await.map_err(|error| error.in_step("credential_process"))?
         }
         KeySource::Container => metadata.container_key().await?,
         KeySource::Host if metadata.has_container_role() => metadata.container_key().await?,
@@ -98,8 +102,9 @@ pub(super) async fn access_key(
     Ok(key)
 }
 
-async fn key_of_process(command: &str) -> Result<AccessKey, String> {
+async fn key_of_process(command: &str) -> Result<AccessKey, LookupError> {
     let output = output_of(usher_platform::process::shell(command)).await?;
     // The parser's message could contain the secret.
-    serde_json::from_str(&output).map_err(|_| "it printed no JSON with AccessKeyId and SecretAccessKey".to_owned())
+    serde_json::from_str(&output)
+        .map_err(|_| LookupError::Content("it printed no JSON with AccessKeyId and SecretAccessKey".to_owned()))
 }

@@ -3,7 +3,10 @@
 use roxmltree::Document;
 
 use super::{
-    super::cloud_api::{AddressType, form, read_pages},
+    super::{
+        cloud_api::{AddressType, form, read_pages},
+        lookup_error::LookupError,
+    },
     endpoint::{PROVIDER, ServiceEndpoint, child_text, parse_xml},
     signature::AccessKey,
 };
@@ -13,7 +16,7 @@ pub(super) async fn find_instances(
     key: &AccessKey,
     (tag_key, tag_value): &(String, String),
     address: AddressType,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, LookupError> {
     let page = |next: String| async move {
         // In the order that the signature needs.
         let query = form(&[

@@ -4,7 +4,10 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::{
-    super::cloud_api::{parse, read_pages},
+    super::{
+        cloud_api::{parse, read_pages},
+        lookup_error::LookupError,
+    },
     endpoint::{PROVIDER, ServiceEndpoint},
     signature::AccessKey,
 };
@@ -60,7 +63,7 @@ pub(super) async fn find_tasks(
     key: &AccessKey,
     tag: &(String, String),
     scope: &TaskScope,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, LookupError> {
     let ecs = EcsClient { endpoint, key };
     let clusters = match &scope.cluster {
         Some(cluster) => vec![cluster.clone()],
@@ -94,7 +97,7 @@ struct EcsClient<'a> {
 }
 
 impl EcsClient<'_> {
-    async fn list(&self, action: &str, request: Value) -> Result<Vec<String>, String> {
+    async fn list(&self, action: &str, request: Value) -> Result<Vec<String>, LookupError> {
         let page = |next: Option<String>| {
             let mut request = request.clone();
             if let Value::Object(fields) = &mut request {
@@ -109,13 +112,13 @@ impl EcsClient<'_> {
     }
 
     /// Fields of the request that are `null` are left out.
-    async fn call<T: DeserializeOwned>(&self, action: &str, mut request: Value) -> Result<T, String> {
+    async fn call<T: DeserializeOwned>(&self, action: &str, mut request: Value) -> Result<T, LookupError> {
         if let Value::Object(fields) = &mut request {
             fields.retain(|_, value| !value.is_null());
         }
         let target = format!("AmazonEC2ContainerServiceV20141113.{action}");
         let headers = [("content-type", "application/x-amz-json-1.1"), ("x-amz-target", target.as_str())];
         let response = self.endpoint.post(Some(self.key), &headers, &request.to_string()).await;
-        parse(&response.map_err(|problem| format!("{action}: {problem}"))?)
+        parse(&response.map_err(|error| error.in_step(action))?)
     }
 }

@@ -7,7 +7,10 @@ use jiff::Timestamp;
 use roxmltree::{Document, Node};
 
 use super::{
-    super::cloud_api::{CloudApi, trusting_file},
+    super::{
+        cloud_api::{CloudApi, trusting_file},
+        lookup_error::LookupError,
+    },
     profile::ProfileSettings,
     signature::{AccessKey, SignedRequest},
 };
@@ -78,16 +81,17 @@ pub(super) struct ServiceEndpoint {
 }
 
 impl ServiceEndpoint {
-    pub(super) fn new(options: &EndpointOptions, profile: &ProfileSettings, region: &str) -> Result<Self, String> {
+    pub(super) fn new(options: &EndpointOptions, profile: &ProfileSettings, region: &str) -> Result<Self, LookupError> {
         let service = options.service;
         let api = CloudApi::at(&options.url(profile, region));
-        let api = api.map_err(|problem| format!("the endpoint of {service} in {region:?}: {problem}"))?;
+        let api = api
+            .map_err(|problem| LookupError::settings(format!("the endpoint of {service} in {region:?}: {problem}")))?;
         let ca_file = options.ca_file.clone().or_else(|| profile.get("ca_bundle").map(PathBuf::from));
         Ok(Self { api: api.with_tls(trusting_file(ca_file)), service, region: region.to_owned() })
     }
 
     /// Sends a GET request. The parameters of `query` are escaped and in ascending order.
-    pub(super) async fn get(&self, key: &AccessKey, query: &str) -> Result<String, String> {
+    pub(super) async fn get(&self, key: &AccessKey, query: &str) -> Result<String, LookupError> {
         self.send_signed(key, Method::GET, query, &[], "").await
     }
 
@@ -97,10 +101,10 @@ impl ServiceEndpoint {
         key: Option<&AccessKey>,
         headers: &[(&'static str, &str)],
         body: &str,
-    ) -> Result<String, String> {
+    ) -> Result<String, LookupError> {
         match key {
             Some(key) => self.send_signed(key, Method::POST, "", headers, body).await,
-            None => Ok(self.api.send(Method::POST, "/", headers, body).await?),
+            None => self.api.send(Method::POST, "/", headers, body).await,
         }
     }
 
@@ -111,7 +115,7 @@ impl ServiceEndpoint {
         query: &str,
         headers: &[(&'static str, &str)],
         body: &str,
-    ) -> Result<String, String> {
+    ) -> Result<String, LookupError> {
         let Self { api, service, region } = self;
         let host = &api.host();
         let path = &format!("{}/", api.prefix());
@@ -119,13 +123,13 @@ impl ServiceEndpoint {
         let signed = request.headers(key, Timestamp::now());
         let headers: Vec<_> = signed.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let target = if query.is_empty() { "/".to_owned() } else { format!("/?{query}") };
-        Ok(api.send(method, &target, &headers, body).await?)
+        api.send(method, &target, &headers, body).await
     }
 }
 
 /// Parses a response of EC2 or STS.
-pub(super) fn parse_xml(response: &str) -> Result<Document<'_>, String> {
-    Document::parse(response).map_err(|error| format!("unexpected answer: {error}"))
+pub(super) fn parse_xml(response: &str) -> Result<Document<'_>, LookupError> {
+    Ok(Document::parse(response)?)
 }
 
 pub(super) fn child_text<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {

@@ -7,8 +7,9 @@ use serde::Deserialize;
 
 use super::{
     super::{
-        cloud_api::{CloudApi, CloudError, parse},
+        cloud_api::{CloudApi, parse},
         local::read_text,
+        lookup_error::LookupError,
     },
     signature::AccessKey,
 };
@@ -61,76 +62,77 @@ impl MetadataServers {
     }
 
     /// The region of this task of ECS, or else of this instance.
-    pub(super) async fn region(&self) -> Result<String, String> {
+    pub(super) async fn region(&self) -> Result<String, LookupError> {
         let (asked, region) = match &self.task {
             Some(server) => ("task", region_of_task(server).await),
             None => ("instance", async { self.session().await?.get("placement/region").await }.await),
         };
-        region.map_err(|problem| format!("region is missing, and the {asked} does not know it: {problem}"))
+        region.map_err(|error| error.in_step(format!("region is missing, and the {asked} does not know it")))
     }
 
     pub(super) fn has_container_role(&self) -> bool {
         self.container_role.is_some()
     }
 
-    pub(super) async fn container_key(&self) -> Result<AccessKey, String> {
+    pub(super) async fn container_key(&self) -> Result<AccessKey, LookupError> {
         let key = async {
-            let server = self.container_role.as_ref().ok_or("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is not set")?;
+            let server = self.container_role.as_ref();
+            let server =
+                server.ok_or_else(|| LookupError::settings("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is not set"))?;
             let token = match &self.authorization_file {
                 Some(file) => Some(read_text(file).await?),
                 None => self.authorization.clone(),
             };
             parse(&server.get_text("", token.as_deref().map(|token| ("authorization", token)).as_slice()).await?)
         };
-        key.await.map_err(|problem| format!("the container's role: {problem}"))
+        key.await.map_err(|error| error.in_step("the container's role"))
     }
 
-    pub(super) async fn instance_key(&self) -> Result<AccessKey, String> {
+    pub(super) async fn instance_key(&self) -> Result<AccessKey, LookupError> {
         let key = async {
             let session = self.session().await?;
             let roles = "iam/security-credentials/";
             let names = session.get(roles).await?;
             parse(&session.get(&format!("{roles}{}", names.lines().next().unwrap_or_default())).await?)
         };
-        key.await.map_err(|problem| format!("no access key is set, and the instance's role has none: {problem}"))
+        key.await.map_err(|error| error.in_step("no access key is set, and the instance's role has none"))
     }
 
     /// Asks the instance for a token (IMDSv2). Its response has a hop limit, by default 1, and then never reaches a container
     /// behind a bridge. Such a container may still ask without a token.
-    async fn session(&self) -> Result<InstanceSession<'_>, String> {
-        let server = self.instance.as_ref().ok_or("AWS_EC2_METADATA_DISABLED is set")?;
+    async fn session(&self) -> Result<InstanceSession<'_>, LookupError> {
+        let server = self.instance.as_ref().ok_or_else(|| LookupError::settings("AWS_EC2_METADATA_DISABLED is set"))?;
         let lifetime = [("x-aws-ec2-metadata-token-ttl-seconds", "60")];
         match server.send(Method::PUT, "/latest/api/token", &lifetime, "").await {
             Ok(token) => Ok(InstanceSession { server, token: Ok(token) }),
-            Err(error @ (CloudError::Other(_) | CloudError::Status { code: 403..=405, .. })) if !self.needs_token => {
-                Ok(InstanceSession { server, token: Err(error) })
-            }
-            Err(error) => Err(error.into()),
+            Err(error) if self.needs_token || error.is_unreachable() => Err(error),
+            Err(error @ LookupError::Status { code, .. }) if !(403..=405).contains(&code) => Err(error),
+            Err(error) => Ok(InstanceSession { server, token: Err(error) }),
         }
     }
 }
 
-async fn region_of_task(server: &CloudApi) -> Result<String, String> {
+async fn region_of_task(server: &CloudApi) -> Result<String, LookupError> {
     let TaskMetadata { arn } = parse(&server.get_text("/task", &[]).await?)?;
     // arn:aws:ecs:REGION:ACCOUNT:task/…
     let region = arn.split(':').nth(3).filter(|region| !region.is_empty());
-    region.map(str::to_owned).ok_or_else(|| format!("its ARN is {arn:?}"))
+    region.map(str::to_owned).ok_or_else(|| LookupError::Content(format!("its ARN is {arn:?}")))
 }
 
 struct InstanceSession<'a> {
     server: &'a CloudApi,
-    token: Result<String, CloudError>,
+    token: Result<String, LookupError>,
 }
 
 impl InstanceSession<'_> {
-    async fn get(&self, path: &str) -> Result<String, String> {
+    async fn get(&self, path: &str) -> Result<String, LookupError> {
         let token = self.token.as_deref().ok().map(|token| ("x-aws-ec2-metadata-token", token));
         match (self.server.get_text(&format!("/latest/meta-data/{path}"), token.as_slice()).await, &self.token) {
-            (Err(CloudError::Status { code: 401, .. }), Err(reason)) => Err(format!(
+            (Err(LookupError::Status { code: 401, .. }), Err(reason)) => Err(LookupError::Settings(format!(
                 "the metadata server demands a token, but sent none ({reason}). For containers, set the instance's \
                  HttpPutResponseHopLimit to 2"
-            )),
-            (response, _) => Ok(response?),
+            ))),
+            (response, _) => response,
         }
     }
 }

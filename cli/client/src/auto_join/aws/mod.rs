@@ -16,19 +16,20 @@ mod sts;
 
 use std::path::PathBuf;
 
-use futures_util::{FutureExt, future::BoxFuture};
-use usher_net::AddressProvider;
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
+use usher_net::{AddressProvider, ProviderError};
 
 use self::{
     credentials::CredentialFinder,
     ecs::TaskScope,
     endpoint::{EndpointOptions, ServiceEndpoint},
     metadata::MetadataServers,
-    profile::{ProfileFiles, ProfileSettings},
+    profile::ProfileFiles,
 };
 use super::{
     args::ProviderArgs,
     cloud_api::{AddressType, CloudApi},
+    lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;
 
@@ -77,16 +78,15 @@ impl Aws {
         })
     }
 
-    async fn find_addresses(&self) -> Result<Vec<String>, String> {
+    async fn find_addresses(&self) -> Result<Vec<String>, LookupError> {
         // Files that cannot be read are an error only if the credentials depend on them.
         let profiles = self.profile_files.read().await;
-        let no_settings = ProfileSettings::new();
-        let settings = profiles.as_ref().ok().and_then(|all| all.get(all.selected())).unwrap_or(&no_settings);
+        let settings = &profiles.as_ref().ok().and_then(|all| all.get(all.selected()).cloned()).unwrap_or_default();
         let region = match self.region.as_ref().or(settings.get("region")) {
             Some(region) => region.clone(),
             None => self.metadata.region().await?,
         };
-        let chain = self.credentials.chain(profiles.as_ref())?;
+        let chain = self.credentials.chain(profiles)?;
         let sts = ServiceEndpoint::new(&self.sts_endpoint, settings, &region)?;
         let key = credentials::access_key(chain, &self.metadata, &sts).await?;
         let endpoint = ServiceEndpoint::new(&self.endpoint, settings, &region)?;
@@ -102,7 +102,7 @@ impl AddressProvider for Aws {
         endpoint::PROVIDER
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        self.find_addresses().boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        self.find_addresses().err_into().boxed()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, path::PathBuf};
 
-use super::super::local::home_folder;
+use super::super::{local::home_folder, lookup_error::LookupError};
 use crate::settings::EnvLookup;
 
 /// Settings of a profile by their names. None is empty.
@@ -32,7 +32,7 @@ impl ProfileFiles {
         }
     }
 
-    pub(super) async fn read(&self) -> Result<AwsProfiles, String> {
+    pub(super) async fn read(&self) -> Result<AwsProfiles, LookupError> {
         let config = read(self.config.as_ref()).await?;
         let credentials = read(self.credentials.as_ref()).await?;
         Ok(AwsProfiles::parse(&config, &credentials, self.selected.clone()))
@@ -40,11 +40,11 @@ impl ProfileFiles {
 }
 
 /// A missing file is empty.
-async fn read(file: Option<&PathBuf>) -> Result<String, String> {
+async fn read(file: Option<&PathBuf>) -> Result<String, LookupError> {
     let Some(file) = file else { return Ok(String::new()) };
     match tokio::fs::read_to_string(file).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        text => text.map_err(|error| format!("{}: {error}", file.display())),
+        text => text.map_err(|source| LookupError::File { path: file.clone(), source }),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Access keys of roles, from AWS's Security Token Service.
 
 use super::{
-    super::cloud_api::{FORM_TYPE, form},
+    super::{
+        cloud_api::{FORM_TYPE, form},
+        lookup_error::LookupError,
+    },
     endpoint::{ServiceEndpoint, child_text, parse_xml},
     signature::AccessKey,
 };
@@ -19,13 +22,13 @@ pub(super) struct IamRole {
 
 impl IamRole {
     /// Exchanges a key that may assume the role.
-    pub(super) async fn assume(&self, sts: &ServiceEndpoint, key: &AccessKey) -> Result<AccessKey, String> {
+    pub(super) async fn assume(&self, sts: &ServiceEndpoint, key: &AccessKey) -> Result<AccessKey, LookupError> {
         let external_id = ("ExternalId", self.external_id.as_deref().unwrap_or_default());
         self.request_key(sts, "AssumeRole", Some(key), external_id).await
     }
 
     /// Exchanges a token of an issuer that the role trusts, such as a cluster of Kubernetes.
-    pub(super) async fn assume_with_token(&self, sts: &ServiceEndpoint, token: &str) -> Result<AccessKey, String> {
+    pub(super) async fn assume_with_token(&self, sts: &ServiceEndpoint, token: &str) -> Result<AccessKey, LookupError> {
         self.request_key(sts, "AssumeRoleWithWebIdentity", None, ("WebIdentityToken", token)).await
     }
 
@@ -35,20 +38,21 @@ impl IamRole {
         action: &str,
         key: Option<&AccessKey>,
         field: (&str, &str),
-    ) -> Result<AccessKey, String> {
+    ) -> Result<AccessKey, LookupError> {
         let session = ("RoleSessionName", self.session_name.as_deref().unwrap_or(DEFAULT_SESSION_NAME));
         let body = form(&[("Action", action), ("Version", "2011-06-15"), ("RoleArn", &self.arn), session, field]);
         let key = sts.post(key, &[FORM_TYPE], &body).await.and_then(|response| key_in(&response));
-        key.map_err(|problem| format!("{action} for {}: {problem}", self.arn))
+        key.map_err(|error| error.in_step(format!("{action} for {}", self.arn)))
     }
 }
 
-fn key_in(response: &str) -> Result<AccessKey, String> {
+fn key_in(response: &str) -> Result<AccessKey, LookupError> {
     let document = parse_xml(response)?;
     let credentials = document.descendants().find(|node| node.has_tag_name("Credentials"));
     let text = |name: &str| {
         let text = credentials.and_then(|node| child_text(node, name));
-        text.map(|text| text.trim().to_owned()).ok_or_else(|| format!("the answer has no {name}"))
+        text.map(|text| text.trim().to_owned())
+            .ok_or_else(|| LookupError::Content(format!("the response has no {name}")))
     };
     Ok(AccessKey {
         access_key_id: text("AccessKeyId")?,

@@ -19,6 +19,7 @@ use super::super::{
     args::ProviderArgs,
     cloud_api::{AccessToken, CloudApi, form, parse},
     local::read_text,
+    lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;
 
@@ -108,7 +109,7 @@ impl AzureLogin {
     }
 
     /// A token for the API on this host.
-    pub(super) async fn token(&self, host: &str) -> Result<String, String> {
+    pub(super) async fn token(&self, host: &str) -> Result<String, LookupError> {
         match self {
             Self::Application { token_url, client_id, proof } => {
                 let (name, value) = match proof {
@@ -116,7 +117,7 @@ impl AzureLogin {
                     ClientProof::Federated(file) => ("client_assertion", read_text(file).await?),
                     ClientProof::Certificate(file) => {
                         let assertion = sign_assertion(Path::new(file), client_id, token_url);
-                        ("client_assertion", assertion.map_err(|problem| format!("{file}: {problem}"))?)
+                        ("client_assertion", assertion.map_err(|error| error.in_step(file))?)
                     }
                 };
                 let scope = format!("https://{host}/.default");
@@ -129,7 +130,7 @@ impl AzureLogin {
                 if !matches!(proof, ClientProof::Secret(_)) {
                     fields.push(("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"));
                 }
-                CloudApi::at(token_url)?.request_token(&fields).await
+                CloudApi::at(token_url).map_err(LookupError::Settings)?.request_token(&fields).await
             }
             Self::Managed { server, version, header: (name, value), client_id } => {
                 let resource = format!("https://{host}/");
@@ -137,28 +138,28 @@ impl AzureLogin {
                 let token: AccessToken = parse(&server.get_text(&format!("?{query}"), &[(name, value)]).await?)?;
                 Ok(token.access_token)
             }
-            Self::Refused(reason) => Err(reason.clone()),
+            Self::Refused(reason) => Err(LookupError::settings(reason)),
         }
     }
 }
 
 /// A token by which an application shows that it has the key of its certificate (RFC 7523 section 2.2).
-fn sign_assertion(file: &Path, client_id: &str, audience: &str) -> Result<String, String> {
-    let certificates = pem::read_certificates(file).map_err(|error| error.to_string())?;
-    let key = pem::read_private_key(file).map_err(|error| error.to_string())?;
+fn sign_assertion(file: &Path, client_id: &str, audience: &str) -> Result<String, LookupError> {
+    let certificates = pem::read_certificates(file)?;
+    let key = pem::read_private_key(file)?;
     let label = if matches!(key, PrivateKeyDer::Pkcs1(_)) { "RSA PRIVATE KEY" } else { "PRIVATE KEY" };
     let key = base64::prelude::BASE64_STANDARD.encode(key.secret_der());
     let key = EncodingKey::from_rsa_pem(format!("-----BEGIN {label}-----\n{key}\n-----END {label}-----\n").as_bytes());
-    let key = key.map_err(|_| "its key is no RSA key")?;
+    let key = key.map_err(|_| LookupError::settings("its key is not an RSA key"))?;
     let thumbprint = certificates.first().map(|own| digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, own));
     let header =
         Header { x5t: thumbprint.map(|it| BASE64_URL_SAFE_NO_PAD.encode(it)), ..Header::new(Algorithm::RS256) };
     let mut id = [0; 16];
-    rand::fill(&mut id).map_err(|error| error.to_string())?;
+    rand::fill(&mut id)?;
     let now = Timestamp::now().as_second();
     let claims = json!({
         "iss": client_id, "sub": client_id, "aud": audience, "jti": usher_syntax::hex(&id),
         "nbf": now, "exp": now + ASSERTION_LIFETIME,
     });
-    jsonwebtoken::encode(&header, &claims, &key).map_err(|error| error.to_string())
+    Ok(jsonwebtoken::encode(&header, &claims, &key)?)
 }

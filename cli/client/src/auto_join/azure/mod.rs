@@ -5,14 +5,15 @@ mod login;
 
 use std::collections::BTreeMap;
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
-use usher_net::AddressProvider;
+use usher_net::{AddressProvider, ProviderError};
 
 use self::login::AzureLogin;
 use super::{
     args::ProviderArgs,
     cloud_api::{CloudApi, read_pages},
+    lookup_error::LookupError,
 };
 use crate::{request_target::RequestTarget, settings::EnvLookup};
 
@@ -86,9 +87,8 @@ impl Azure {
         })
     }
 
-    async fn find_addresses(&self) -> Result<Vec<String>, String> {
-        let token =
-            self.login.token(&self.api.host()).await.map_err(|problem| format!("no access token: {problem}"))?;
+    async fn find_addresses(&self) -> Result<Vec<String>, LookupError> {
+        let token = self.login.token(&self.api.host()).await.map_err(|error| error.in_step("no access token"))?;
         let subscription = RequestTarget::new("/subscriptions").segment(&self.subscription);
         let first = match &self.selection {
             InterfaceSelection::Tag { .. } => {
@@ -108,7 +108,11 @@ impl Azure {
         read_pages(self.name(), first, |request| self.page(&token, request)).await
     }
 
-    async fn page(&self, token: &str, request: RequestTarget) -> Result<(Vec<String>, Option<RequestTarget>), String> {
+    async fn page(
+        &self,
+        token: &str,
+        request: RequestTarget,
+    ) -> Result<(Vec<String>, Option<RequestTarget>), LookupError> {
         let page: InterfacePage = self.api.get(token, request).await?;
         let interfaces = page.value.into_iter().filter(|interface| self.selection.includes(interface));
         let configurations = interfaces.flat_map(|interface| interface.properties.ip_configurations);
@@ -134,7 +138,7 @@ impl AddressProvider for Azure {
         "provider=azure"
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        self.find_addresses().boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        self.find_addresses().err_into().boxed()
     }
 }

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::super::{
     cloud_api::{CloudApi, parse},
     local::{home_folder, read_text},
+    lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;
 
@@ -92,16 +93,18 @@ pub(super) fn file_of_gcloud(environment: EnvLookup<'_>) -> Option<PathBuf> {
 }
 
 /// Returns an access token, and the project that the file names.
-pub(super) async fn log_in(file: &Path) -> Result<(String, Option<String>), String> {
+pub(super) async fn log_in(file: &Path) -> Result<(String, Option<String>), LookupError> {
     let text = read_text(file).await?;
-    exchange(&text).await.map_err(|problem| format!("{}: {problem}", file.display()))
+    exchange(&text).await.map_err(|error| error.in_step(file.display().to_string()))
 }
 
-async fn exchange(text: &str) -> Result<(String, Option<String>), String> {
+async fn exchange(text: &str) -> Result<(String, Option<String>), LookupError> {
     // The parser's message could contain a part of the key.
-    let credentials = serde_json::from_str(text).map_err(
-        |_| "complete credentials of the type service_account, authorized_user or external_account are expected",
-    )?;
+    let credentials = serde_json::from_str(text).map_err(|_| {
+        LookupError::settings(
+            "expected complete credentials of the type service_account, authorized_user or external_account",
+        )
+    })?;
     match credentials {
         CredentialsFile::ServiceAccount(key) => Ok((key.token().await?, key.project_id)),
         CredentialsFile::ExternalAccount(account) => Ok((account.token().await?, None)),
@@ -112,29 +115,33 @@ async fn exchange(text: &str) -> Result<(String, Option<String>), String> {
                 ("client_secret", &client_secret),
                 ("refresh_token", &refresh_token),
             ];
-            Ok((CloudApi::at(token_uri.as_deref().unwrap_or(TOKEN_URL))?.request_token(&fields).await?, None))
+            Ok((api_at(token_uri.as_deref().unwrap_or(TOKEN_URL))?.request_token(&fields).await?, None))
         }
     }
 }
 
+fn api_at(url: &str) -> Result<CloudApi, LookupError> {
+    CloudApi::at(url).map_err(LookupError::Settings)
+}
+
 impl ServiceAccountKey {
-    async fn token(&self) -> Result<String, String> {
+    async fn token(&self) -> Result<String, LookupError> {
         let url = self.token_uri.as_deref().unwrap_or(TOKEN_URL);
         let now = Timestamp::now().as_second();
         let claims = json!({
             "iss": self.client_email, "scope": SCOPE, "aud": url, "iat": now, "exp": now + ASSERTION_LIFETIME,
         });
         let key = EncodingKey::from_rsa_pem(self.private_key.as_bytes());
-        let key = key.map_err(|_| "private_key is no RSA key in PEM")?;
+        let key = key.map_err(|_| LookupError::settings("private_key is not an RSA key in PEM"))?;
         let header = Header { kid: self.private_key_id.clone(), ..Header::new(Algorithm::RS256) };
-        let assertion = jsonwebtoken::encode(&header, &claims, &key).map_err(|error| error.to_string())?;
+        let assertion = jsonwebtoken::encode(&header, &claims, &key)?;
         let fields = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &assertion)];
-        CloudApi::at(url)?.request_token(&fields).await
+        api_at(url)?.request_token(&fields).await
     }
 }
 
 impl ExternalAccount {
-    async fn token(&self) -> Result<String, String> {
+    async fn token(&self) -> Result<String, LookupError> {
         let subject_token = self.credential_source.token().await?;
         let impersonation = self.service_account_impersonation_url.as_deref();
         let fields = [
@@ -145,33 +152,35 @@ impl ExternalAccount {
             ("subject_token_type", &self.subject_token_type),
             ("subject_token", &subject_token),
         ];
-        let token = CloudApi::at(&self.token_url)?.request_token(&fields).await?;
+        let token = api_at(&self.token_url)?.request_token(&fields).await?;
         let Some(url) = impersonation else { return Ok(token) };
         let bearer = format!("Bearer {token}");
         let request = json!({"scope": [SCOPE]}).to_string();
         let headers = [("authorization", bearer.as_str()), ("content-type", "application/json")];
-        let response = CloudApi::at(url)?.send(Method::POST, "", &headers, &request).await?;
+        let response = api_at(url)?.send(Method::POST, "", &headers, &request).await?;
         parse(&response).map(|token: ImpersonatedToken| token.access_token)
     }
 }
 
 impl SubjectTokenSource {
-    async fn token(&self) -> Result<String, String> {
+    async fn token(&self) -> Result<String, LookupError> {
         let text = match (&self.file, &self.url, &self.environment_id) {
             (Some(file), _, None) => read_text(file).await?,
             (None, Some(url), None) => {
                 let headers: Vec<_> = self.headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-                CloudApi::metadata_server(url)?.get_text("", &headers).await?
+                CloudApi::metadata_server(url).map_err(LookupError::Settings)?.get_text("", &headers).await?
             }
             _ => {
-                return Err(
-                    "this credential_source is not supported: use one with a token in a file or at a url".into()
-                );
+                return Err(LookupError::settings(
+                    "this credential_source is not supported: use one with a token in a file or at a url",
+                ));
             }
         };
         let Some(field) = &self.format.subject_token_field_name else { return Ok(text.trim().to_owned()) };
         let fields: Value = serde_json::from_str(&text).unwrap_or_default();
         let token = fields.get(field).and_then(Value::as_str);
-        token.map(str::to_owned).ok_or_else(|| format!("credential_source gives no JSON with the field {field:?}"))
+        token
+            .map(str::to_owned)
+            .ok_or_else(|| LookupError::Content(format!("credential_source gives no JSON with the field {field:?}")))
     }
 }

@@ -4,14 +4,15 @@ mod login;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use regex::Regex;
 use serde::Deserialize;
-use usher_net::AddressProvider;
+use usher_net::{AddressProvider, ProviderError};
 
 use super::{
     args::ProviderArgs,
-    cloud_api::{AccessToken, CloudApi, CloudError, parse, read_pages},
+    cloud_api::{AccessToken, CloudApi, parse, read_pages},
+    lookup_error::LookupError,
 };
 use crate::{request_target::RequestTarget, settings::EnvLookup};
 
@@ -87,7 +88,7 @@ impl GoogleCloud {
         })
     }
 
-    async fn find_addresses(&self) -> Result<Vec<String>, String> {
+    async fn find_addresses(&self) -> Result<Vec<String>, LookupError> {
         let (token, project_of_key) = match &self.credentials_file {
             Some(file) => login::log_in(file).await?,
             None => (self.token_of_instance().await?, None),
@@ -103,7 +104,7 @@ impl GoogleCloud {
         read_pages(self.name(), String::new(), page).await
     }
 
-    async fn page(&self, token: &str, request: RequestTarget) -> Result<(Vec<String>, Option<String>), String> {
+    async fn page(&self, token: &str, request: RequestTarget) -> Result<(Vec<String>, Option<String>), LookupError> {
         let page: InstancePage = self.api.get(token, request).await?;
         let zones = page.items.into_iter().filter(|(zone, _)| self.is_zone_selected(zone));
         let instances = zones.flat_map(|(_, zone)| zone.instances).filter(|instance| self.is_selected(instance));
@@ -124,27 +125,27 @@ impl GoogleCloud {
             && self.label.as_ref().is_none_or(|(key, value)| instance.labels.get(key) == Some(value))
     }
 
-    async fn token_of_instance(&self) -> Result<String, String> {
+    async fn token_of_instance(&self) -> Result<String, LookupError> {
         let token = self.metadata("instance/service-accounts/default/token").await;
-        let token =
-            token.map_err(|error| format!("credentials_file is missing, and the instance has none: {error}"))?;
+        let token = token.map_err(|error| error.in_step("credentials_file is missing, and the instance has none"))?;
         parse(&token).map(|token: AccessToken| token.access_token)
     }
 
     /// The project of the entry, or else of this instance. That of the key counts only outside Google Cloud, because
     /// service accounts are often kept in a project of their own.
-    async fn project(&self, of_key: Option<String>) -> Result<String, String> {
+    async fn project(&self, of_key: Option<String>) -> Result<String, LookupError> {
         if let Some(project) = &self.project {
             return Ok(project.clone());
         }
         match (self.metadata("project/project-id").await, of_key) {
             (Ok(project), _) => Ok(project),
-            (Err(CloudError::Unreachable(_) | CloudError::Status { code: 404, .. }), Some(project)) => Ok(project),
-            (Err(error), _) => Err(format!("project_name is missing, and the instance does not know it: {error}")),
+            (Err(LookupError::Status { code: 404, .. }), Some(project)) => Ok(project),
+            (Err(error), Some(project)) if error.is_unreachable() => Ok(project),
+            (Err(error), _) => Err(error.in_step("project_name is missing, and the instance does not know it")),
         }
     }
 
-    async fn metadata(&self, path: &str) -> Result<String, CloudError> {
+    async fn metadata(&self, path: &str) -> Result<String, LookupError> {
         self.metadata.get_text(&format!("/computeMetadata/v1/{path}"), &[("metadata-flavor", "Google")]).await
     }
 }
@@ -154,7 +155,7 @@ impl AddressProvider for GoogleCloud {
         "provider=gce"
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        self.find_addresses().boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        self.find_addresses().err_into().boxed()
     }
 }

@@ -11,6 +11,7 @@ use super::{
         args::ProviderArgs,
         cloud_api::{CloudApi, trusting_file},
         local::{home_folder, read_text},
+        lookup_error::LookupError,
     },
     kubeconfig,
 };
@@ -53,14 +54,13 @@ impl ClusterAccess {
     }
 
     /// The API and a bearer token, which is empty if the client has none.
-    pub(super) async fn log_in(&self) -> Result<(CloudApi, String), String> {
+    pub(super) async fn log_in(&self) -> Result<(CloudApi, String), LookupError> {
         match self {
             Self::Token { url, ca_file, token_file } => {
-                Ok((CloudApi::at(url)?.with_tls(trusting_file(Some(ca_file.clone()))), read_text(token_file).await?))
+                let api = CloudApi::at(url).map_err(LookupError::Settings)?;
+                Ok((api.with_tls(trusting_file(Some(ca_file.clone()))), read_text(token_file).await?))
             }
-            Self::Kubeconfig(files) => {
-                kubeconfig::log_in(files).await.map_err(|reason| format!("kubeconfig: {reason}"))
-            }
+            Self::Kubeconfig(files) => kubeconfig::log_in(files).await.map_err(|error| error.in_step("kubeconfig")),
         }
     }
 }

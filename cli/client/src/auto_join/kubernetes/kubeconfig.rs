@@ -9,6 +9,7 @@ use tokio::process::Command;
 use super::super::{
     cloud_api::{CloudApi, trusting_file},
     local::{output_of, read_text},
+    lookup_error::LookupError,
 };
 use crate::yaml;
 
@@ -35,17 +36,18 @@ struct UserCredentials {
 }
 
 /// The API and a bearer token. Of several files, the first that has a setting or a name decides.
-pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), String> {
+pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), LookupError> {
     let mut documents = Vec::new();
     for path in paths {
         let document = yaml::parse(&read_text(path).await?);
-        documents.push((document.map_err(|problem| format!("{}: {problem}", path.display()))?, path.parent()));
+        let document = document.map_err(|problem| LookupError::settings(format!("{}: {problem}", path.display())))?;
+        documents.push((document, path.parent()));
     }
     let files =
         documents.iter().map(|(settings, folder)| ConfigSection { settings, folder: folder.unwrap_or(Path::new("")) });
     let files: Vec<_> = files.collect();
     let current = files.iter().find_map(|file| file.text("current-context"));
-    let context = find(&files, "context", current.ok_or("current-context is not set")?)?;
+    let context = find(&files, "context", current.ok_or_else(|| LookupError::settings("current-context is not set"))?)?;
     let cluster = find(&files, "cluster", context.text("cluster").unwrap_or_default())?;
     let user = match context.text("user") {
         Some(name) => find(&files, "user", name)?,
@@ -53,9 +55,10 @@ pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), Stri
     };
     let is_used = |name: &str| cluster.is_set(name) || user.is_set(name);
     if let Some((name, advice)) = UNSUPPORTED.into_iter().find(|(name, _)| is_used(name)) {
-        return Err(format!("{name} is not supported: {advice}"));
+        return Err(LookupError::settings(format!("{name} is not supported: {advice}")));
     }
-    let api = CloudApi::at(cluster.text("server").ok_or("the cluster has no server")?)?;
+    let server = cluster.text("server").ok_or_else(|| LookupError::settings("the cluster has no server"))?;
+    let api = CloudApi::at(server).map_err(LookupError::Settings)?;
     let authorities = cluster.pem("certificate-authority").await?;
     let UserCredentials { token, certificate, key } = user.credentials(cluster, &authorities).await?;
     let tls = trusting_file(None)
@@ -63,16 +66,16 @@ pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), Stri
         .presenting(&certificate, &key)
         .skip_verify(cluster.is_true("insecure-skip-tls-verify"))
         .named(cluster.text("tls-server-name").unwrap_or_default());
-    Ok((api.with_tls(tls.map_err(|error| format!("tls-server-name: {error}"))?), token))
+    Ok((api.with_tls(tls.map_err(|error| LookupError::settings(format!("tls-server-name: {error}")))?), token))
 }
 
 /// The context, cluster or user with this name.
-fn find<'a>(files: &[ConfigSection<'a>], kind: &str, name: &str) -> Result<ConfigSection<'a>, String> {
+fn find<'a>(files: &[ConfigSection<'a>], kind: &str, name: &str) -> Result<ConfigSection<'a>, LookupError> {
     let found = files.iter().find_map(|file| {
         let entry = file.list(&format!("{kind}s")).find(|entry| entry.text("name") == Some(name))?;
         Some(entry.child(kind))
     });
-    found.ok_or_else(|| format!("there is no {kind} {name:?}"))
+    found.ok_or_else(|| LookupError::settings(format!("there is no {kind} {name:?}")))
 }
 
 impl<'a> ConfigSection<'a> {
@@ -97,12 +100,12 @@ impl<'a> ConfigSection<'a> {
     }
 
     /// The text in `NAME-data`, or else in the file `NAME`. Empty if there is neither.
-    async fn pem(self, name: &str) -> Result<String, String> {
+    async fn pem(self, name: &str) -> Result<String, LookupError> {
         match (self.text(&format!("{name}-data")), self.text(name)) {
             (Some(data), _) => {
                 let bytes = BASE64_STANDARD.decode(usher_syntax::without_line_ends(data)).ok();
                 let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-                text.ok_or_else(|| format!("{name}-data is not PEM in base64"))
+                text.ok_or_else(|| LookupError::settings(format!("{name}-data is not PEM in base64")))
             }
             (None, Some(file)) => read_text(self.folder.join(file)).await,
             (None, None) => Ok(String::new()),
@@ -110,7 +113,7 @@ impl<'a> ConfigSection<'a> {
     }
 
     /// The credentials of this user: those in the file, or else those of its plugin.
-    async fn credentials(self, cluster: Self, authorities: &str) -> Result<UserCredentials, String> {
+    async fn credentials(self, cluster: Self, authorities: &str) -> Result<UserCredentials, LookupError> {
         let token = match self.text("tokenFile") {
             Some(file) => read_text(self.folder.join(file)).await?,
             None => self.text("token").unwrap_or_default().to_owned(),
@@ -121,9 +124,9 @@ impl<'a> ConfigSection<'a> {
             return Ok(UserCredentials { token, certificate, key });
         }
         let plugin = self.child("exec");
-        let name = plugin.text("command").ok_or("exec has no command")?;
+        let name = plugin.text("command").ok_or_else(|| LookupError::settings("exec has no command"))?;
         let output = output_of(plugin.plugin_command(name, cluster, authorities)).await;
-        output.and_then(|output| credentials_in(&output)).map_err(|problem| format!("exec {name}: {problem}"))
+        output.and_then(|output| credentials_in(&output)).map_err(|error| error.in_step(format!("exec {name}")))
     }
 
     /// The command of a credential plugin, such as `aws eks get-token`.
@@ -148,13 +151,15 @@ impl<'a> ConfigSection<'a> {
 }
 
 /// The credentials in the output of a plugin.
-fn credentials_in(output: &str) -> Result<UserCredentials, String> {
+fn credentials_in(output: &str) -> Result<UserCredentials, LookupError> {
     let output: Value = serde_json::from_str(output).unwrap_or_default();
     let text = |name| output.pointer(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let token = text("/status/token");
     let certificate = text("/status/clientCertificateData");
     if token.is_empty() && certificate.is_empty() {
-        return Err("it printed no ExecCredential in JSON with a token or a certificate".to_owned());
+        return Err(LookupError::Content(
+            "it printed no ExecCredential in JSON with a token or a certificate".to_owned(),
+        ));
     }
     Ok(UserCredentials { token, certificate, key: text("/status/clientKeyData") })
 }

@@ -5,13 +5,13 @@ mod kubeconfig;
 
 use std::collections::BTreeMap;
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
-use usher_net::AddressProvider;
+use usher_net::{AddressProvider, ProviderError};
 use usher_syntax::values::go_bool;
 
 use self::access::ClusterAccess;
-use super::args::ProviderArgs;
+use super::{args::ProviderArgs, lookup_error::LookupError};
 use crate::{request_target::RequestTarget, settings::EnvLookup};
 
 /// Annotation with the port to join, by its number or its name in the pod.
@@ -97,7 +97,7 @@ impl Kubernetes {
         })
     }
 
-    async fn find_addresses(&self) -> Result<Vec<String>, String> {
+    async fn find_addresses(&self) -> Result<Vec<String>, LookupError> {
         let (api, token) = self.access.log_in().await?;
         let request = RequestTarget::new("/api/v1/namespaces").segment(&self.namespace);
         let request = RequestTarget::new(format!("{}/pods", request.target()));
@@ -139,7 +139,7 @@ impl AddressProvider for Kubernetes {
         "provider=k8s"
     }
 
-    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        self.find_addresses().boxed()
+    fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>> {
+        self.find_addresses().err_into().boxed()
     }
 }

@@ -76,7 +76,7 @@ pub(super) async fn found_with(entry: &str, variables: &[(&str, &str)]) -> Resul
         variables.find(|(variable, _)| *variable == name).map(|(_, value)| (*value).to_owned())
     };
     match parse_entry_in(entry, &value) {
-        Ok(JoinEntry::Provider(provider)) => provider.addresses().await,
+        Ok(JoinEntry::Provider(provider)) => provider.addresses().await.map_err(|error| error.to_string()),
         Ok(_) => panic!("{entry} asks nobody"),
         Err(problem) => panic!("{problem}"),
     }

@@ -99,7 +99,10 @@ pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
     match method.kind.as_str() {
         "jwt" => {
             let config = JwtConfig::read(&config).map_err(invalid)?;
-            Box::pin(issuer_keys::check_server(&config)).await.map_err(invalid)?;
+            if let Some(server) = config.key_server() {
+                let checked = Box::pin(issuer_keys::check_server(server)).await;
+                checked.map_err(|error| invalid(format!("error checking {}: {error}", server.setting())))?;
+            }
         }
         "kubernetes" if !config.contains_key("Host") => return Err(invalid("Config.Host is required".to_owned())),
         "" => return Err(invalid("no Type is set: expected \"jwt\"".to_owned())),

@@ -22,7 +22,7 @@ use usher_net::{
         TimeLimit,
         tls_client::{Alpn, ClientTlsOptions, TlsClient},
     },
-    http::{HttpClient, UrlRequest, parse_url, status_line},
+    http::{FailedRequest, HttpClient, UrlError, UrlRequest, parse_url, status_line},
 };
 
 use crate::jwt::{Claims, JwtConfig, JwtError, KeyServer, KeySet};
@@ -58,14 +58,14 @@ struct FetchedKeys {
 struct Attempt {
     at: Instant,
     /// Reason if it failed.
-    problem: Option<String>,
+    problem: Option<KeyFetchError>,
 }
 
 /// Verifies the token of a login, and returns its claims.
 pub(super) async fn verify(config: &JwtConfig, bearer: &str) -> Result<Claims, JwtError> {
     let Some(server) = config.key_server() else { return config.verify(None, bearer, SystemTime::now()) };
     let issuer = Issuer::of(server);
-    let keys = issuer.current_keys().await.map_err(JwtError::NoKeys)?;
+    let keys = issuer.current_keys().await.map_err(|error| JwtError::NoKeys(error.to_string()))?;
     match config.verify(Some(&keys.set), bearer, SystemTime::now()) {
         Err(JwtError::UnknownKey) => {
             let newer = issuer.fetch_newer(Some(&keys), MIN_INTERVAL).await;
@@ -76,16 +76,34 @@ pub(super) async fn verify(config: &JwtConfig, bearer: &str) -> Result<Claims, J
     }
 }
 
+/// The reason why the keys of an issuer are not available.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum KeyFetchError {
+    #[error("{url}: {source}")]
+    Url { url: String, source: Arc<UrlError> },
+    #[error(transparent)]
+    Request(Arc<FailedRequest>),
+    /// The response is not the expected document.
+    #[error("{url}: {problem}")]
+    Response { url: String, problem: String },
+    #[error("the keys at {0} were fetched just now; try again soon")]
+    TooSoon(String),
+}
+
+impl KeyFetchError {
+    fn response(url: &str, problem: impl Into<String>) -> Self {
+        Self::Response { url: url.to_owned(), problem: problem.into() }
+    }
+}
+
 /// Checks that the issuer publishes its keys where the configuration says.
-pub(super) async fn check_server(config: &JwtConfig) -> Result<(), String> {
-    let Some(server) = config.key_server() else { return Ok(()) };
+pub(super) async fn check_server(server: &KeyServer) -> Result<(), KeyFetchError> {
     let issuer = Issuer::of(server);
     let known = issuer.keys.load_full();
-    let fetched = issuer.fetch_newer(known.as_ref(), Duration::ZERO).await;
-    let no_key = || format!("{}: the key set has no public key that verifies signatures", server.url);
-    fetched
-        .and_then(|keys| if keys.set.is_empty() { Err(no_key()) } else { Ok(()) })
-        .map_err(|problem| format!("error checking {}: {problem}", server.setting()))
+    if issuer.fetch_newer(known.as_ref(), Duration::ZERO).await?.set.is_empty() {
+        return Err(KeyFetchError::response(&server.url, "the key set has no public key that verifies signatures"));
+    }
+    Ok(())
 }
 
 impl Issuer {
@@ -105,7 +123,7 @@ impl Issuer {
     }
 
     /// The keys in memory, or those of the issuer if there are none or they are outdated.
-    async fn current_keys(&self) -> Result<Arc<FetchedKeys>, String> {
+    async fn current_keys(&self) -> Result<Arc<FetchedKeys>, KeyFetchError> {
         let Some(known) = self.keys.load_full() else { return self.fetch_newer(None, MIN_INTERVAL).await };
         if known.fetched.elapsed() < MAX_AGE {
             return Ok(known);
@@ -119,7 +137,7 @@ impl Issuer {
         &self,
         known: Option<&Arc<FetchedKeys>>,
         min_interval: Duration,
-    ) -> Result<Arc<FetchedKeys>, String> {
+    ) -> Result<Arc<FetchedKeys>, KeyFetchError> {
         let mut last_attempt = self.last_attempt.lock().await;
         if let Some(current) = self.keys.load_full()
             && known.is_none_or(|known| !Arc::ptr_eq(known, &current))
@@ -129,7 +147,7 @@ impl Issuer {
         if let Some(Attempt { at, problem }) = &*last_attempt
             && at.elapsed() < min_interval
         {
-            let just_fetched = || format!("the keys at {} were fetched just now; try again soon", self.server.url);
+            let just_fetched = || KeyFetchError::TooSoon(self.server.url.clone());
             return Err(problem.clone().unwrap_or_else(just_fetched));
         }
         let fetched = fetch(&self.server).await;
@@ -142,44 +160,43 @@ impl Issuer {
             }
             Err(problem) => {
                 let kept = if known.is_some() { ", the last ones stay valid" } else { "" };
-                tracing::warn!(target: "agent.server", problem, "The keys of an issuer cannot be fetched{kept}");
+                tracing::warn!(target: "agent.server", %problem, "The keys of an issuer cannot be fetched{kept}");
                 Err(problem)
             }
         }
     }
 }
 
-/// The error names the URL and the reason.
-async fn fetch_document(url: &str, authorities: &str) -> Result<Vec<u8>, String> {
+async fn fetch_document(url: &str, authorities: &str) -> Result<Vec<u8>, KeyFetchError> {
     // Kubernetes has its keys only in their own type.
     let types = HeaderValue::from_static("application/json, application/jwk-set+json, */*;q=0.1");
     let headers = HeaderMap::from_iter([(ACCEPT, types)]);
     let request = parse_url(url).and_then(|url| UrlRequest::new(url, Method::GET, headers, Bytes::new()));
-    let request = request.map_err(|error| format!("{url}: {error}"))?;
+    let request = request.map_err(|source| KeyFetchError::Url { url: url.to_owned(), source: source.into() })?;
     let client = HttpClient::new(TlsClient::new(ClientTlsOptions::default(), Alpn::Http1).trusting(authorities));
     let client = HttpClient { may_leave_tls: false, ..client };
     let response = client.fetch(&request, MAX_BYTES + 1, TimeLimit::after(TIMEOUT)).await;
-    match response.map_err(|error| error.to_string())? {
-        response if !response.status().is_success() => Err(format!("{url}: {}", status_line(&response))),
+    match response.map_err(|error| KeyFetchError::Request(error.into()))? {
+        response if !response.status().is_success() => Err(KeyFetchError::response(url, status_line(&response))),
         response if response.body().len() > MAX_BYTES => {
-            Err(format!("{url}: the document is larger than {MAX_BYTES} bytes"))
+            Err(KeyFetchError::response(url, format!("the document is larger than {MAX_BYTES} bytes")))
         }
         response => Ok(response.into_body()),
     }
 }
 
-async fn fetch(server: &KeyServer) -> Result<KeySet, String> {
+async fn fetch(server: &KeyServer) -> Result<KeySet, KeyFetchError> {
     let get = |url: String| async move {
         let document = fetch_document(&url, &server.authorities).await?;
-        Ok::<_, String>((url, document))
+        Ok::<_, KeyFetchError>((url, document))
     };
     let url = match server.discovery_url() {
         None => server.url.clone(),
         Some(url) => {
             let (url, document) = get(url).await?;
-            server.key_set_url(&document).map_err(|problem| format!("{url}: {problem}"))?
+            server.key_set_url(&document).map_err(|problem| KeyFetchError::response(&url, problem))?
         }
     };
     let (url, document) = get(url).await?;
-    KeySet::parse(&document).map_err(|problem| format!("{url}: {problem}"))
+    KeySet::parse(&document).map_err(|problem| KeyFetchError::response(&url, problem))
 }

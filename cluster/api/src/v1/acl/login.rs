@@ -76,7 +76,12 @@ fn apply_binding_rules(
     let mut token = AclToken::default();
     let rules = state.binding_rules().value;
     for rule in rules.iter().filter(|rule| rule.method == method.name) {
-        if jwt::selector_matches(&rule.selector, claims).unwrap_or(false) {
+        // Like Consul, skip a rule with an invalid selector: it must not lock out the users of the other rules.
+        let matches = jwt::selector_matches(&rule.selector, claims).unwrap_or_else(|error| {
+            tracing::warn!(target: "agent.acl", rule = %rule.id, error, "Skipping a binding rule with an invalid selector");
+            false
+        });
+        if matches {
             apply_binding_rule(state, rule, claims, datacenter, &mut token)
                 .map_err(|problem| ApiError::new(StatusCode::FORBIDDEN, problem))?;
         }

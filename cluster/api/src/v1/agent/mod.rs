@@ -61,7 +61,7 @@ fn member_node(member: &Member) -> &str {
 /// `PUT /v1/agent/join/:address`.
 pub(crate) async fn join(cx: AgentContext) -> Result<Reply, ApiError> {
     let wan = !cx.params.value("wan").is_empty();
-    cx.api.agent.join(std::slice::from_ref(&cx.path_param), wan).await.map_err(ApiError::internal)?;
+    cx.api.agent.join(std::slice::from_ref(&cx.path_param), wan).await.map_err(ApiError::failed)?;
     Ok(Reply::empty())
 }
 
@@ -72,7 +72,7 @@ pub(crate) async fn force_leave(cx: AgentContext) -> Result<Reply, ApiError> {
     if !cx.api.agent.is_server() && cx.api.agent.has_access_control() {
         confirm_by_server(&cx, prune).await?;
     }
-    cx.api.agent.force_leave(&cx.path_param, prune, wan_alone).await.map_err(ApiError::internal)?;
+    cx.api.agent.force_leave(&cx.path_param, prune, wan_alone).await.map_err(ApiError::failed)?;
     Ok(Reply::empty())
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn leave(cx: AgentContext) -> Result<Reply, ApiError> {
 pub(crate) async fn reload(cx: AgentContext) -> Result<Reply, ApiError> {
     let (done, reloaded) = oneshot::channel();
     send_control(&cx, Control::Reload(done)).await?;
-    let changed = reloaded.await.map_err(|_| stopping_error())?.map_err(ApiError::internal)?;
+    let changed = reloaded.await.map_err(|_| stopping_error())?.map_err(ApiError::failed)?;
     if cx.params.has("changes") { Reply::json(&changed) } else { Ok(Reply::empty()) }
 }
 

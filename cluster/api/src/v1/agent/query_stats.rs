@@ -92,12 +92,14 @@ async fn top_names_in(cx: &AgentContext, scope: QueryScope<'_>, limit: usize) ->
     };
     if !top.missing.is_empty() {
         // Only servers know all names. If they cannot be reached, there are no suggestions.
-        let (services, nodes) = tokio::join!(
+        let names = tokio::try_join!(
             fetch::<BTreeMap<String, Vec<String>>>(cx, "/v1/catalog/services?stale"),
             fetch::<Vec<CatalogNode>>(cx, "/v1/catalog/nodes?stale"),
         );
-        let services = services.unwrap_or_default();
-        let nodes = nodes.unwrap_or_default();
+        let (services, nodes) = names.unwrap_or_else(|error| {
+            tracing::debug!(target: "agent.http", ?error, "Cannot read the catalog to suggest names");
+            Default::default()
+        });
         for entry in &mut top.missing {
             let nodes = nodes.iter().map(|node| node.node.as_str());
             entry.nearest = suggest_name(&entry.name, services.keys().map(String::as_str), nodes);

@@ -44,14 +44,14 @@ pub(crate) async fn remove_peer(cx: RequestContext) -> Result<Reply, ApiError> {
             ));
         }
     };
-    cx.datacenter()?.remove_peer(peer).await.map_err(ApiError::internal)?;
+    cx.datacenter()?.remove_peer(peer).await.map_err(ApiError::failed)?;
     Ok(Reply::empty())
 }
 
 /// `POST /v1/operator/raft/transfer-leader?id=…`: transfers leadership to another server.
 pub(crate) async fn transfer_leader(cx: RequestContext) -> Result<Reply, ApiError> {
     let to = Some(cx.params.value("id")).filter(|id| !id.is_empty());
-    cx.datacenter()?.transfer_leadership(to).await.map_err(ApiError::internal)?;
+    cx.datacenter()?.transfer_leadership(to).await.map_err(ApiError::failed)?;
     Reply::json(&json!({"Success": true}))
 }
 

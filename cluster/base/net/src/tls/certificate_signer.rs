@@ -26,6 +26,27 @@ use super::{issuing, pem, provider};
 /// Validity of a signed certificate.
 const LIFETIME: Duration = Duration::from_secs(72 * 3600);
 
+/// The reason why a server cannot sign a client agent's certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum SigningError {
+    #[error(transparent)]
+    File(#[from] pem::PemError),
+    #[error(transparent)]
+    Key(#[from] rustls::Error),
+    #[error("it does not belong to an authority in ca_file")]
+    NoAuthority,
+    #[error(transparent)]
+    Certificate(#[from] rcgen::Error),
+    #[error("this server does not sign certificates (auto_encrypt.allow_tls, auto_encrypt.ca_key_file)")]
+    Disabled,
+    #[error(
+        "this server signs certificates only for agents that prove by their token that they may write their node \
+         (auto_encrypt.require_token, acl.tokens.agent). Agents of earlier versions cannot: update this one, or set \
+         cert_file and key_file (docs/security.md)"
+    )]
+    TokenRequired,
+}
+
 /// Signs with an authority's key.
 pub(super) struct CertificateSigner {
     issuer: Issuer<'static, KeyPair>,
@@ -41,16 +62,15 @@ impl fmt::Debug for CertificateSigner {
 
 impl CertificateSigner {
     /// Reads the key, and finds the authority it belongs to. Blocks.
-    pub(super) fn read(key: &Path, authorities: &[CertificateDer<'static>]) -> Result<Self, String> {
-        let key = pem::read_private_key(key).map_err(|error| error.to_string())?;
-        let signing = provider().key_provider.load_private_key(key.clone_key());
-        let signing = signing.map_err(|error| error.to_string())?;
+    pub(super) fn read(key: &Path, authorities: &[CertificateDer<'static>]) -> Result<Self, SigningError> {
+        let key = pem::read_private_key(key)?;
+        let signing = provider().key_provider.load_private_key(key.clone_key())?;
         let matches_key = |authority: &&CertificateDer<'static>| {
             CertifiedKey::new(vec![(*authority).clone()], signing.clone()).keys_match().is_ok()
         };
-        let authority = authorities.iter().find(matches_key).ok_or("it does not belong to an authority in ca_file")?;
-        let key = KeyPair::try_from(&key).map_err(|error| error.to_string())?;
-        let issuer = issuing::issuer(authority, key).map_err(|error| error.to_string())?;
+        let authority = authorities.iter().find(matches_key).ok_or(SigningError::NoAuthority)?;
+        let key = KeyPair::try_from(&key)?;
+        let issuer = issuing::issuer(authority, key)?;
         Ok(Self { issuer, authority: authority.clone() })
     }
 
@@ -126,6 +146,7 @@ mod tests {
         assert!(
             CertificateSigner::read(&path, &[other.der().clone()])
                 .unwrap_err()
+                .to_string()
                 .contains("does not belong to an authority")
         );
 

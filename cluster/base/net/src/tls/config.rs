@@ -23,7 +23,7 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use super::{
     CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots,
     certificate::{self, CertificateFiles},
-    certificate_signer::CertificateSigner,
+    certificate_signer::{CertificateSigner, SigningError},
     provider,
 };
 
@@ -72,7 +72,7 @@ impl TlsConfig {
         let expires_at = identity.as_ref().and_then(|identity| certificate::expires_at(&identity.cert));
         let authorities = options.authorities.read()?;
         let signer = options.signing_key.as_ref().map(|key| {
-            let signing_error = |reason| TlsError::Signing { path: key.display().to_string(), reason };
+            let signing_error = |source| TlsError::Signing { path: key.display().to_string(), source };
             CertificateSigner::read(key, &authorities.certificates).map(Arc::new).map_err(signing_error)
         });
         let TrustedRoots { roots, certificates } = authorities;
@@ -124,11 +124,8 @@ impl TlsConfig {
     }
 
     /// Signs the certificate of the client agent at `caller`, which has these names.
-    pub fn sign_certificate(&self, request: &[u8], caller: IpAddr, names: &[String]) -> Result<Vec<u8>, String> {
-        let signer = self.signer.as_ref();
-        let signer = signer
-            .ok_or("this server does not sign certificates (auto_encrypt.allow_tls, auto_encrypt.ca_key_file)")?;
-        signer.sign(request, caller, names).map_err(|error| error.to_string())
+    pub fn sign_certificate(&self, request: &[u8], caller: IpAddr, names: &[String]) -> Result<Vec<u8>, SigningError> {
+        Ok(self.signer.as_ref().ok_or(SigningError::Disabled)?.sign(request, caller, names)?)
     }
 
     /// The name in the certificates of a datacenter's servers.
@@ -168,8 +165,10 @@ impl TlsConfigurator {
     pub fn replace(&self, config: TlsConfig) {
         let signed_identity = self.0.signed_identity.load_full().filter(|_| config.options.auto_encrypt);
         // A signed certificate stays in use with the new configuration.
-        let with_identity =
-            signed_identity.and_then(|signed_identity| config.with_identity(Some(signed_identity)).ok());
+        let with_identity = signed_identity.and_then(|identity| {
+            let kept = config.with_identity(Some(identity));
+            kept.inspect_err(|error| tracing::warn!(target: "agent", %error, "Cannot keep the signed certificate")).ok()
+        });
         self.0.config.store(Arc::new(with_identity.unwrap_or(config)));
     }
 

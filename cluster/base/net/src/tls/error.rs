@@ -19,8 +19,8 @@ pub enum TlsError {
     Identity { settings: [&'static str; 2], source: CertificateError },
     #[error("{setting}: {path}: {reason}")]
     Authorities { setting: &'static str, path: String, reason: String },
-    #[error("auto_encrypt.ca_key_file: {path}: {reason}")]
-    Signing { path: String, reason: String },
+    #[error("auto_encrypt.ca_key_file: {path}: {source}")]
+    Signing { path: String, source: super::certificate_signer::SigningError },
     /// The files can be read, but do not fit together.
     #[error("TLS cannot be set up: {0}")]
     Unusable(String),

@@ -33,7 +33,7 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use usher_platform::{net::TcpStream, optional_call::TCP_NODELAY};
 use uuid::Uuid;
 
-use crate::tls::{FIRST_BYTE, SignedIdentity, TlsConfig, TlsConfigurator, TlsError, certificate};
+use crate::tls::{FIRST_BYTE, SignedIdentity, SigningError, TlsConfig, TlsConfigurator, TlsError, certificate};
 
 /// Label before the datacenter in the name that a certificate has for its agent's token.
 const TOKEN_LABEL: &str = "token";
@@ -146,15 +146,10 @@ impl AgentTransport {
         request: &[u8],
         caller: IpAddr,
         holder: Option<CertificateHolder>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, SigningError> {
         let config = self.tls.current();
         if holder.is_none() && config.options().signing_requires_token {
-            return Err(
-                "this server signs certificates only for agents that prove by their token that they may write \
-                        their node (auto_encrypt.require_token, acl.tokens.agent). Agents of earlier versions cannot: \
-                        update this one, or set cert_file and key_file (docs/security.md)"
-                    .to_owned(),
-            );
+            return Err(SigningError::TokenRequired);
         }
         let parent = format!("{}.{}", self.datacenter, config.options().domain);
         let mut names = vec![format!("client.{parent}")];

@@ -18,9 +18,11 @@ mod space_monitor;
 
 use std::{
     ffi::OsString,
+    fmt::Display,
     fs::{self, File, TryLockError},
     io::{self, Read, Seek, Write},
     path::{Path, PathBuf},
+    str::FromStr,
 };
 
 use uuid::Uuid;
@@ -149,6 +151,19 @@ pub fn create_file(path: &Path) -> io::Result<File> {
     system::create(path, IfExists::Truncate, PRIVATE)
 }
 
+/// Reads the value in a file that the agent can do without. A file that exists but cannot be read or parsed is logged
+/// and treated as missing.
+pub fn read_optional<T: FromStr<Err: Display>>(path: &Path) -> Option<T> {
+    let error = match fs::read_to_string(path).map(|text| text.trim_start_matches('\u{feff}').trim().parse::<T>()) {
+        Ok(Ok(value)) => return Some(value),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!(target: "agent", path = %path.display(), error, "Ignoring a file that cannot be read");
+    None
+}
+
 /// Replaces a file atomically: after a crash either the old or the new content is there, whole. Writes a temporary
 /// file, syncs it, renames it, and syncs the directory.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -245,13 +260,15 @@ impl StagedFile {
 
 impl Drop for StagedFile {
     fn drop(&mut self) {
-        // If this fails a temporary file is removed at the next start.
-        let _ = match self.placement {
+        let undone = match self.placement {
             StagedPlacement::Beside => fs::remove_file(&self.temporary),
             StagedPlacement::Exchanged => system::rename(&self.temporary, &self.path),
             StagedPlacement::New => fs::remove_file(&self.path),
             StagedPlacement::Kept => Ok(()),
         };
+        if let Some(error) = undone.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+            tracing::warn!(target: "agent", path = %self.path.display(), %error, "Cannot roll back a failed write");
+        }
     }
 }
 
