@@ -16,7 +16,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No server leads: names are answered as they were last known, nothing can be changed"
-          action: "Start servers until a majority runs. If they are lost for good, see 'A majority of the servers is lost' in docs/recovery.md"
+          action: "Start servers until there is a quorum. If they are lost for good, see 'A majority of the servers is lost' in docs/recovery.md"
       - alert: UsherNoServerMayFail
         expr: max(consul_autopilot_failure_tolerance) < 1 and max(consul_members_servers) > 1
         for: 10m
@@ -70,7 +70,7 @@ groups:
         expr: consul_usher_members_held_back > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} hosts are silent for the leader, {{ $labels.instance }}, and stay in DNS"
+          summary: "{{ $value }} hosts are unreachable from the leader, {{ $labels.instance }}, and stay in DNS"
           action: "Check the network of the servers. See 'The servers lose their hosts' in docs/outages.md"
       - alert: UsherHostsReachNoServer
         expr: consul_usher_members_cut_off > 0
@@ -84,7 +84,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The agent at {{ $labels.instance }} reaches no server: it answers from what it last knew"
+          summary: "The agent at {{ $labels.instance }} reaches no server: it answers from its cache"
           action: "usher status on that host gives the reason. Mostly retry_join, or a firewall or TLS at the server port"
       - alert: UsherAgentHasCondition
         expr: consul_usher_condition > 0

@@ -11,8 +11,7 @@ use usher_gossip::membership::API_VERSION;
 
 /// Whether this is a build of cargo's profile `dev`, which `cargo run` makes.
 const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
-const UNOPTIMISED_NOTE: &str =
-    "unoptimised and slow; for real use run 'cargo install --locked --path cli', or a release";
+const UNOPTIMISED_NOTE: &str = "not optimized; for production run 'cargo install --locked --path cli', or a release";
 /// Address that commands use without `-http-addr`.
 const DEFAULT_HTTP_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8500);
 
@@ -68,7 +67,7 @@ pub(crate) fn next_steps(config: &Config) -> Vec<String> {
     lines.push("    Next, in another terminal:".to_owned());
     lines.push(format!("        usher services register{flag} -name=web -port=8080"));
     lines.extend(config.dns.port.map(|_| format!("        usher dns check{flag} web")));
-    lines.push("    Ctrl-C stops the agent, which forgets everything.\n".to_owned());
+    lines.push("    Ctrl-C stops the agent and discards its state.\n".to_owned());
     lines
 }
 

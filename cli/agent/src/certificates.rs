@@ -320,11 +320,11 @@ fn report_expiry(uses: &[Arc<CertificateUse>]) {
         let date = date(ends);
         match left(ends).as_secs() / DAY {
             0 if ends <= now => {
-                error!(target: "agent", %certificate, ends = date, "A certificate has expired, and clients refuse it")
+                error!(target: "agent", %certificate, ends = date, "A certificate has expired, so clients reject it")
             }
             days => warn!(
                 target: "agent", %certificate, ends = date, days,
-                "A certificate ends soon: replace its file, which is then reloaded automatically"
+                "A certificate expires soon: replace its file, and the agent reloads it"
             ),
         }
     }

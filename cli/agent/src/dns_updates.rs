@@ -37,7 +37,7 @@ impl UpdateForwarder for DnsUpdateForwarder {
     async fn forward(&self, message: &[u8]) -> Result<Vec<u8>, UpdateRefusal> {
         let response = self.0.forward_dns_update(message.to_vec()).await;
         let response = response.map_err(|error| UpdateRefusal::failed(error.to_string()))?;
-        response.ok_or_else(|| UpdateRefusal::denied("the servers' version takes no updates from client agents"))
+        response.ok_or_else(|| UpdateRefusal::denied("the servers' version does not accept updates from client agents"))
     }
 
     async fn forward_query(&self, message: &[u8], is_stream: bool) -> Option<Vec<u8>> {

@@ -70,10 +70,16 @@ pub(crate) fn watch(
         loop {
             sleep(POLL_INTERVAL).await;
             let lost = watched.iter().find(|address| !is_assigned(**address));
-            conditions.set(ConditionKind::AddressLost, "", lost.map(|address| format!("{address} is on no interface")));
+            conditions.set(
+                ConditionKind::AddressLost,
+                "",
+                lost.map(|address| format!("{address} is not assigned to any interface")),
+            );
             match (std::mem::replace(&mut was_lost, lost.is_some()), lost) {
-                (false, Some(address)) => error!(target: "agent", %address, "This host has lost the agent's address"),
-                (true, None) => info!(target: "agent", "This host has the agent's address again"),
+                (false, Some(address)) => {
+                    error!(target: "agent", %address, "The agent's address is not assigned to this host")
+                }
+                (true, None) => info!(target: "agent", "The agent's address is assigned to this host again"),
                 _ => {}
             }
             if lost.is_none() {

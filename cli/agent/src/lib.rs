@@ -266,7 +266,7 @@ fn run_with(
     });
     let _unwritten_events = log.audit_log().and_then(|audit| {
         let error = audit.flush().err()?;
-        tracing::warn!(target: "agent", %error, "The audit log may lack its last events");
+        tracing::warn!(target: "agent", %error, "The last events may be missing from the audit log");
         Some(audit.begin_change())
     });
     if let Err(error) = audit_gaps.close() {

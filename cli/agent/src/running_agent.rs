@@ -434,7 +434,7 @@ async fn reopen_audit_log(
 fn keep_audit_gaps(log: &LogHub, agent: &Agent) {
     let Some((audit, data_dir)) = log.audit_log().zip(agent.options().data_dir.as_ref()) else { return };
     if let Err(error) = tokio::task::block_in_place(|| audit.keep_gaps_in(&data_dir.join("audit-gaps.json"))) {
-        warn!(target: "agent", %error, "Gaps in the audit log will not be told after a restart");
+        warn!(target: "agent", %error, "Gaps in the audit log will not be reported after a restart");
     }
 }
 

@@ -45,13 +45,13 @@ pub(crate) fn listen_error_hint(endpoint: &str, error: &io::Error, config: &Conf
 fn permission_hint(system: &str, port: u16, other_port: &str) -> Option<String> {
     Some(match system {
         "windows" => format!(
-            "another process has the port to itself, or Windows reserves it: set a different one with {other_port}"
+            "another process has exclusive use of the port, or Windows reserves it: set a different one with {other_port}"
         ),
         _ if port >= FIRST_FREE_PORT => return None,
         "linux" => format!(
             "ports below {FIRST_FREE_PORT} need the capability CAP_NET_BIND_SERVICE: \
              AmbientCapabilities=CAP_NET_BIND_SERVICE in the systemd unit, or 'setcap cap_net_bind_service=+ep' on the \
-             program; or set a higher {other_port}"
+             binary; or set a higher {other_port}"
         ),
         _ => {
             format!("ports below {FIRST_FREE_PORT} need root: start the agent with sudo, or set a higher {other_port}")

@@ -191,7 +191,7 @@ mod tests {
         }
         let encrypted = "ports { dns_tls = 853 } cert_file = \"c\" key_file = \"k\"";
         let error = load_error(&format!("{encrypted} {}", tokens("\"cert:a.test\" = \"a\"")));
-        assert!(error.contains("need trusted authorities"), "{error}");
+        assert!(error.contains("need trusted CAs"), "{error}");
         let error = load_error("dns_config { keys { laptop = \"hmac-md5:MDEyMzQ1Njc4OWFiY2RlZg==\" } }");
         assert!(error.contains("key \"laptop\": its algorithm is none of") && !error.contains("MDEy"), "{error}");
         let error = load_error(&keys.replace("keys", "compat = \"consul\" keys"));

@@ -174,8 +174,8 @@ fn data_dir(given: &str, dev: bool, warnings: &mut Vec<Warning>) -> Result<Optio
     }
     if given.is_empty() {
         return Err(invalid(
-            "data_dir cannot be empty: name a folder for the agent's state with it or with -data-dir. To try Usher \
-             without one: usher agent -dev",
+            "data_dir cannot be empty: set it or -data-dir to a directory for the agent's state. To try Usher without \
+             one: usher agent -dev",
         ));
     }
     let path = PathBuf::from(given);
@@ -214,7 +214,10 @@ fn bootstrap(settings: &Settings, dev: bool, warnings: &mut Vec<Warning>) -> Res
         _ => {}
     }
     if alone {
-        warn("This server starts a cluster alone. Start further servers without bootstrap and bootstrap_expect".into());
+        warn(
+            "This server starts a cluster alone. Start additional servers without bootstrap and bootstrap_expect"
+                .into(),
+        );
     }
     if expect > 1 {
         warn(format!("bootstrap_expect > 0: expecting {expect} servers"));

@@ -105,7 +105,7 @@ pub(crate) fn add_join_entries(
             JoinEntry::Address => join.addresses.push(entry.to_owned()),
             JoinEntry::Provider(provider) => join.providers.push(provider),
             JoinEntry::UnknownProvider(provider) => warnings.push(Warning(format!(
-                "{key}: 'provider={provider}' is not supported and has no effect. Use 'exec=COMMAND' with a program \
+                "{key}: 'provider={provider}' is not supported and has no effect. Use 'exec=COMMAND' with a command \
                  that prints addresses"
             ))),
         }

@@ -40,7 +40,7 @@ pub(crate) fn report_of_invalid(refused: &[String]) -> Option<CheckSpec> {
     let line = |reason: &String| reason.replace('\n', " ").chars().take(MAX_REPORTED_CHARS).collect::<String>();
     (!refused.is_empty()).then(|| CheckSpec {
         id: INVALID_DEFINITIONS.to_owned(),
-        name: "Invalid definitions are left out".to_owned(),
+        name: "Skipping invalid definitions".to_owned(),
         notes: refused.iter().take(MAX_REPORTED).map(line).collect::<Vec<_>>().join("\n"),
         status: Some(HealthStatus::Passing),
         ttl: Some(REPORT_TTL),

@@ -239,7 +239,7 @@ pub(crate) fn check_emptied_zones(before: &[ZoneFile], after: &[ZoneFile]) -> Re
         };
         let if_meant = if *path == zone.path { "remove the zone from zones" } else { "write a comment into the file" };
         return Err(ConfigError::Invalid(format!(
-            "zone {:?}: {} has no records, so the zone would lose {lost} of its {}. If that is meant, {if_meant}",
+            "zone {:?}: {} has no records, so the zone would lose {lost} of its {}. If that is intended, {if_meant}",
             zone.name,
             path.display(),
             old.record_count()
@@ -358,8 +358,8 @@ fn authorities(settings: &Settings) -> Result<CertificateAuthorities, ConfigErro
     if authorities.is_configured() {
         return Ok(authorities);
     }
-    let text = "clients with cert: in acl.tokens.dns_clients or dns_config.transfers need trusted authorities: set \
-                ca_file or ca_path";
+    let text = "clients with cert: in acl.tokens.dns_clients or dns_config.transfers need trusted CAs: set ca_file or \
+                ca_path";
     Err(ConfigError::Invalid(text.to_owned()))
 }
 

@@ -55,7 +55,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 8] = [
     ("Security", &["secure", "encrypt", "disable-keyring", "enable-", "allow-"]),
     ("Log", &["log-", "syslog"]),
     ("Other options", &[]),
-    ("Accepted for scripts of Consul, without effect", &[]),
+    ("Accepted for compatibility with Consul, without effect", &[]),
 ];
 const OTHER_GROUP: usize = FLAG_GROUPS.len() - 2;
 const INEFFECTIVE_GROUP: usize = FLAG_GROUPS.len() - 1;
@@ -152,10 +152,10 @@ impl clap::Args for AgentFlags {
             .arg(
                 value_arg("config-dir")
                     .value_name("folder")
-                    .help("Folder of configuration files, read in order of their names; may be repeated"),
+                    .help("Directory of configuration files, read in alphabetical order; may be repeated"),
             )
-            .arg(value_arg("config-format").help("Read files as 'hcl' or 'json' whatever their names"))
-            .arg(value_arg("hcl").value_name("text").help("A piece of HCL configuration; may be repeated"));
+            .arg(value_arg("config-format").help("Read files as 'hcl' or 'json' regardless of their extension"))
+            .arg(value_arg("hcl").value_name("text").help("Inline HCL configuration; may be repeated"));
         for flag in FLAGS.iter() {
             let arg = match flag.kind {
                 ValueType::Bool => switch(flag.name),
@@ -215,7 +215,7 @@ fn nonempty_list(texts: Vec<String>) -> Option<Value> {
     (!texts.is_empty()).then(|| Value::from(texts))
 }
 
-/// Files and folders in the order of the command line.
+/// Files and directories in the order of the command line.
 fn config_files(matches: &ArgMatches) -> Vec<PathBuf> {
     let mut files: Vec<(usize, String)> = Vec::new();
     for name in ["config-file", "config-dir"] {
@@ -270,7 +270,7 @@ mod tests {
         assert_eq!(help("dns-port"), "Port of DNS. -1 disables it [default: 8600]");
         assert_eq!(help("data-dir"), "Directory in which the agent stores its state. Required without -dev");
         assert_eq!(help("recursor"), "DNS servers for names outside the domains of this server; may be repeated");
-        assert_eq!(help("segment"), "Has no effect: it belongs to Consul Enterprise or its cloud");
+        assert_eq!(help("segment"), "Has no effect: it belongs to Consul Enterprise or HCP");
         assert!(FLAGS.iter().all(|flag| !flag.help.contains('`')));
     }
 

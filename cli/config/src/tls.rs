@@ -193,7 +193,7 @@ fn require_authorities(setting: &str, options: &Options) -> Result<(), ConfigErr
     if options.authorities.is_configured() {
         return Ok(());
     }
-    Err(invalid(format!("{setting} = true needs trusted authorities: set ca_file or ca_path")))
+    Err(invalid(format!("{setting} = true needs trusted CAs: set ca_file or ca_path")))
 }
 
 /// Certificate and key. One without the other counts as none.
@@ -331,6 +331,6 @@ mod tests {
             assert_eq!(built(json.clone()), expected, "{json}");
         }
         let error = internal_rpc_options(&settings(serde_json::json!({"verify_outgoing": true})), &mut Vec::new());
-        assert!(error.unwrap_err().to_string().contains("verify_outgoing = true needs trusted authorities"));
+        assert!(error.unwrap_err().to_string().contains("verify_outgoing = true needs trusted CAs"));
     }
 }

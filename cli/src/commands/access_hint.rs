@@ -23,7 +23,7 @@ pub async fn explain_empty(client: &ApiClient, out: &mut Output) {
     };
     if is_closed {
         out.problem(
-            "This cluster has access control, so without a token the result may be incomplete. Set one with -token or \
+            "This cluster has ACLs enabled, so without a token the result may be incomplete. Set one with -token or \
              USHER_HTTP_TOKEN.",
         );
     }

@@ -44,7 +44,7 @@ pub struct Args {
     /// Name of the archive without its extension, .tar.gz. The default is usher-debug- and a time.
     #[arg(long, value_name = "path")]
     output: Option<PathBuf>,
-    /// Pack the recorded folder into an archive.
+    /// Pack the recorded directory into an archive.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, default_value_t = true, default_missing_value = "true")]
     archive: bool,
     #[command(flatten)]
@@ -134,7 +134,7 @@ fn cannot_write(path: &Path) -> impl Fn(io::Error) -> CommandError {
 fn with_hint(error: CommandError) -> CommandError {
     match error {
         CommandError::Request { source: ClientError::Status { code: ..500, .. }, .. } => {
-            CommandError::Other(format!("{error}: without access control, profiles need enable_debug = true"))
+            CommandError::Other(format!("{error}: without ACLs, profiles need enable_debug = true"))
         }
         other => other,
     }

@@ -11,9 +11,8 @@ use crate::output::Output;
 
 /// Send an event to all agents
 ///
-/// An event has a name and an optional payload. Agents list it at /v1/event/list,
-/// and 'usher watch -type=event' runs a command for it. An event is sent once and
-/// not stored: an agent that is down does not receive it.
+/// An event has a name and an optional payload. Agents list it at /v1/event/list, and 'usher watch -type=event' runs a
+/// command for it. Delivery is best effort. Agents keep recent events in memory only.
 ///
 /// Examples:
 ///     usher event -name=deploy v1.2.3

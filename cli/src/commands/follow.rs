@@ -28,7 +28,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// With -both the data of Usher is mirrored into Consul as well, so that hosts
 /// can move one by one while both clusters answer every name. Runs until it is
 /// interrupted. The check of the service "usher-follow", which it registers at
-/// its agent, shows how far the mirror is behind.
+/// its agent, shows the lag of the mirror.
 ///
 /// Examples:
 ///     usher follow -both http://consul.example:8500
@@ -46,7 +46,7 @@ pub struct Args {
     /// Mirror the keys with this prefix into Consul. They belong to Usher. May be given several times.
     #[arg(long, value_name = "prefix", action = clap::ArgAction::Append)]
     keys_back: Vec<String>,
-    /// Exit as soon as both sides are equal.
+    /// Exit as soon as both sides are in sync.
     #[arg(long)]
     once: bool,
     /// ACL token to send to Consul. It needs permission to read all nodes, services and keys, and with -both to write
@@ -86,7 +86,7 @@ pub async fn run(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exi
         fetch_node_id(usher).await.context("Error querying agent")?,
     ];
     if consul_id == usher_id {
-        let text = "Both addresses are of the same agent. Set the address of Usher's agent with -http-addr or \
+        let text = "Both addresses belong to the same agent. Set the address of Usher's agent with -http-addr or \
                     USHER_HTTP_ADDR.";
         return Err(CommandError::Usage(text.into()));
     }

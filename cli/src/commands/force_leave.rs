@@ -10,7 +10,7 @@ use crate::output::Output;
 /// Force a failed member into the status "left"
 ///
 /// Use this for hosts that will not come back: otherwise agents try to reach them
-/// for days. A member that is alive after all joins again by itself.
+/// for days. A member that is still alive rejoins automatically.
 ///
 /// Examples:
 ///     usher force-leave web-17
@@ -22,7 +22,7 @@ pub struct Args {
     /// Remove the member completely, so that it is not listed as left either.
     #[arg(long)]
     prune: bool,
-    /// Look for the member only among the servers of all datacenters, where names end in that of the datacenter.
+    /// Remove the member from the WAN pool, where names have the form NODE.DATACENTER.
     #[arg(long)]
     wan: bool,
     /// Node name of the member.

@@ -26,12 +26,10 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Without arguments, lists the ports that the agent forwards (the setting
 /// 'forward'), with their instances, connections and clients.
 ///
-/// With arguments, forwards ports itself until it is interrupted, for hosts
-/// without an agent. The agent or server that -http-addr names finds the
-/// instances. Each argument is PORT=NAME, ADDRESS:PORT=NAME or
-/// /PATH/OF/SOCKET=NAME, where NAME is a service or its DNS name. For UDP, put
-/// udp:// in front. With NAME,send-proxy or NAME,send-proxy-v2 instances get a
-/// PROXY protocol header.
+/// With arguments, forwards ports itself until it is interrupted, for hosts without an agent. Instances are resolved
+/// through the agent at -http-addr. Each argument is PORT=NAME, ADDRESS:PORT=NAME or /PATH/OF/SOCKET=NAME, where NAME
+/// is a service or its DNS name. For UDP, add the prefix udp://. With NAME,send-proxy or NAME,send-proxy-v2 instances
+/// get a PROXY protocol header.
 ///
 /// Examples:
 ///     usher forward

@@ -8,8 +8,8 @@ use clap::{Arg, ArgAction, Command};
 use crate::output::style::{StyledText, TextStyle};
 
 /// Description of the program in two lines.
-pub const ABOUT: &str = "Usher is a discovery server: programs register with the agent on their host and are found by \
-                         DNS.\nIt works with the clients, files and scripts made for Consul.";
+pub const ABOUT: &str = "Usher is a service discovery server: applications register with the agent on their host and \
+    are resolved by DNS.\nIt works with the clients, files and scripts made for Consul.";
 
 /// First steps.
 pub const TOUR: &str = "\
@@ -17,7 +17,7 @@ Examples:
     usher agent -dev                                # start an agent for development
     usher services register -name=web -port=8080    # in another terminal: register a service
     dig @127.0.0.1 -p 8600 web.service.consul SRV   # query it
-    usher dns check web                             # let curl and other programs find it
+    usher dns check web                             # check that the system resolver finds it
 
 'usher <command> -help' describes a command and has examples. Flags have one dash or two.
 A switch is turned off with -switch=false.";
@@ -90,7 +90,13 @@ pub fn render(root: &Command, path: &str) -> String {
     if path.is_empty() {
         return [about, usage, command_groups(root), part("Options:\n{options}"), TOUR.to_owned()].join("\n\n");
     }
-    [about, usage, part("{all-args}")].join("\n\n").trim_end().to_owned()
+    let mut arguments = part("{all-args}");
+    // Some commands parse any number of words to refuse surplus ones as Consul does. Their usage line has the true
+    // number.
+    if !usage.contains("...") {
+        arguments = arguments.replace("]...", "]   ");
+    }
+    [about, usage, arguments].join("\n\n").trim_end().to_owned()
 }
 
 /// A line of clap with one dash for flags. A description beside a flag stays in its column.

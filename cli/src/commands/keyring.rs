@@ -16,9 +16,8 @@ const RELAY_FACTORS: std::ops::RangeInclusive<i64> = 0..=5;
 
 /// List or rotate gossip encryption keys
 ///
-/// A key is changed in three steps, without an interruption: install the new key,
-/// use it, remove the old one. The request goes to a server. The exit code is 1
-/// if a member did not carry it out.
+/// Rotate a key in three steps, without downtime: install the new key, use it, remove the old one. The request goes to
+/// a server. The exit code is 1 if the operation failed on a member.
 ///
 /// Examples:
 ///     usher keyring -list
@@ -26,7 +25,7 @@ const RELAY_FACTORS: std::ops::RangeInclusive<i64> = 0..=5;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Install a further key on all members.
+    /// Install an additional key on all members.
     #[arg(long, value_name = "key", default_value = "", hide_default_value = true)]
     install: String,
     /// Make all members encrypt with this installed key.

@@ -44,11 +44,9 @@ const CHILD_FAILED: u8 = 2;
 
 /// Run a command under a distributed lock
 ///
-/// Waits until the lock at the given prefix is free, and runs the program with
-/// the environment variable CONSUL_LOCK_HELD. If the lock is lost, the program
-/// and all processes that it has started get a SIGTERM, and five seconds later a
-/// SIGKILL. Locks of Consul's own clients and those of this command exclude each
-/// other.
+/// Waits until the lock at the given prefix is free, and runs the command with the environment variable
+/// CONSUL_LOCK_HELD. If the lock is lost, the command and all its child processes get SIGTERM, and SIGKILL five seconds
+/// later. The lock is compatible with those of Consul's clients.
 ///
 /// Examples:
 ///     usher lock jobs/backup /usr/local/bin/backup
@@ -59,29 +57,29 @@ pub struct Args {
     /// Maximum number of holders.
     #[arg(long, value_name = "number", value_parser = go_int, default_value = "1")]
     n: i64,
-    /// Name of the session. The default contains the program and the prefix.
+    /// Name of the session. The default contains the command and the prefix.
     #[arg(long, value_name = "name", default_value = "", hide_default_value = true)]
     name: String,
-    /// Number of failed requests in a row, a second apart, after which the lock counts as lost.
+    /// Number of consecutive failed requests, one second apart, after which the lock is considered lost.
     #[arg(long, value_name = "number", value_parser = go_int, default_value = "3")]
     monitor_retry: i64,
     /// Maximum time to wait for the lock, such as 30s. The default is no limit.
     #[arg(long, alias = "try", value_name = "time", value_parser = nanoseconds, default_value = "0",
           hide_default_value = true)]
     timeout: i64,
-    /// Pass this command's standard input to the program.
+    /// Pass standard input to the child process.
     #[arg(long)]
     pass_stdin: bool,
-    /// Exit with 2 if the program fails.
+    /// Exit with 2 if the child process fails.
     #[arg(long)]
     child_exit_code: bool,
-    /// Run the program in a shell. Otherwise the words are a program and its arguments.
+    /// Run the command in a shell. Otherwise it is executed directly.
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = true, default_missing_value = "true")]
     shell: bool,
     /// Print each step.
     #[arg(long)]
     verbose: bool,
-    /// Prefix of the lock, and the program to run.
+    /// Prefix of the lock, and the command to run.
     #[arg(last = true, value_name = "prefix")]
     words: Vec<String>,
     #[command(flatten)]
@@ -268,9 +266,9 @@ impl LockRun<'_> {
             cleaned.map(Some).map_err(|error| format!("Lock cleanup failed: {error}"))
         };
         let released = timeout(RELEASE_TIMEOUT, releasing).await;
-        match released
-            .unwrap_or_else(|_| Err("Lock release failed: no response in time; it ends with its session".into()))
-        {
+        match released.unwrap_or_else(|_| {
+            Err("Lock release failed: timeout; the lock is released when its session expires".into())
+        }) {
             Ok(None) => Ok(()),
             Ok(Some(CleanupOutcome::Gone)) => self.print_verbose("Cleanup succeeded"),
             Ok(Some(CleanupOutcome::InUse)) => self.print_verbose("Cleanup aborted, lock in use"),

@@ -17,10 +17,9 @@ const SERVICE_CHECK: &str = "_service_maintenance:";
 
 /// Put a service or the whole node into maintenance mode
 ///
-/// Maintenance adds a critical check, so that DNS and the API's lists of healthy
-/// services omit the service or node. Programs and their checks continue to run.
-/// It lasts until it is disabled, even if the agent restarts. Without flags this
-/// lists the node and services in maintenance, with the reasons.
+/// Maintenance adds a critical check, so that DNS and the API's lists of healthy services omit the service or node. The
+/// service and its health checks keep running. It lasts until it is disabled, even if the agent restarts. Without flags
+/// this lists the node and services in maintenance, with the reasons.
 ///
 /// Examples:
 ///     usher maint -enable -reason='kernel upgrade'

@@ -17,7 +17,7 @@ use crate::output::Output;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, arg_required_else_help = true)]
 pub struct Args {
-    /// Folder for the pages. It is created if it does not exist.
+    /// Directory for the man pages. It is created if it does not exist.
     #[arg(value_name = "folder")]
     folder: PathBuf,
 }

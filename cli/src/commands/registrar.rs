@@ -31,12 +31,10 @@ pub enum Command {
 
 /// Register this host's running containers as services
 ///
-/// Each published port is a service, named after its image. Variables and labels
-/// of a container configure it: SERVICE_NAME, SERVICE_TAGS,
-/// SERVICE_CHECK_HTTP=/health and others, or SERVICE_80_NAME for one of several
-/// ports. SERVICE_IGNORE=true omits the container. A health check of the
-/// container also applies to its services. Runs until it is interrupted. The
-/// services remain.
+/// Each published port is a service, named after its image. Environment variables and labels of the container configure
+/// it: SERVICE_NAME, SERVICE_TAGS, SERVICE_CHECK_HTTP=/health and others, or SERVICE_80_NAME for one of several ports.
+/// SERVICE_IGNORE=true omits the container. A health check of the container also applies to its services. Runs until it
+/// is interrupted, and leaves the services registered.
 ///
 /// Examples:
 ///     usher registrar docker

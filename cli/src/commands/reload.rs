@@ -10,8 +10,7 @@ use crate::output::Output;
 
 /// Tell the agent to reload its configuration
 ///
-/// Does the same as the signal SIGHUP, and names the settings that have changed.
-/// Those that need a restart keep their value.
+/// Equivalent to SIGHUP, and also lists the settings that have changed. Those that need a restart keep their value.
 ///
 /// Examples:
 ///     usher reload
@@ -45,7 +44,7 @@ pub async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> Result<E
 
 fn describe(changed: &ChangedSettings) -> Vec<String> {
     let lists = [
-        ("Changed and in force", &changed.in_force),
+        ("Changed and applied", &changed.in_force),
         ("Changed, but needs a restart", &changed.after_restart),
         ("Deregistered services", &changed.removed_services),
     ];

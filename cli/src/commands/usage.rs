@@ -159,7 +159,7 @@ const TRANSLATE_RULES: &str = "Usher does not have the rules of Consul before 1.
                                'usher acl policy create -help' shows the current format.";
 const EXEC: &str = "Usher does not run commands on other hosts. Let each host run its own when it receives an event: \
                     'usher watch -type=event -name=deploy ./deploy.sh' there, and 'usher event -name=deploy' anywhere.";
-const AUTOCOMPLETE: &str = "Usher does not change the shell's start file. Save the output of 'usher completion bash' \
+const AUTOCOMPLETE: &str = "Usher does not edit the shell's startup file. Save the output of 'usher completion bash' \
                             (zsh, fish, elvish, powershell) where your shell loads completions";
 
 /// Path of the command in `argv`, such as `catalog nodes`.

@@ -11,15 +11,13 @@ use crate::output::{Output, style::counted};
 
 /// Validate configuration files and directories
 ///
-/// Reads all of them together, as 'usher agent' would, and reports errors. Give
-/// all files and folders of the agent, because parts of a configuration are not
-/// valid alone. Files with only services and checks, as for 'usher services
-/// register', are: there an invalid definition is an error.
+/// Reads all of them together, as 'usher agent' would, and reports errors. Give all files and directories of the agent,
+/// because a partial configuration may be invalid. Files with only services and checks, as for 'usher services
+/// register', can be validated alone: an invalid definition in them is an error.
 ///
 /// Lists what each file defines. Files that the agent needs, such as certificates
-/// and zones, are read as well. Invalid services and checks are reported: an
-/// agent leaves them out, so as in Consul the configuration counts as valid. With
-/// -quiet it does not.
+/// and zones, are read as well. Invalid services and checks are reported: an agent skips them, so as in Consul the
+/// configuration is still valid. With -quiet they are errors.
 ///
 /// Examples:
 ///     usher validate /etc/usher.d
@@ -36,7 +34,7 @@ pub struct Args {
     quiet: bool,
     #[command(flatten)]
     format: FormatFlags,
-    /// Files and folders.
+    /// Files and directories.
     #[arg(value_name = "path")]
     paths: Vec<PathBuf>,
 }

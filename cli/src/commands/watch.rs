@@ -58,7 +58,7 @@ pub struct Args {
     /// Filter expression, for the types services, nodes, service and checks.
     #[arg(long, value_name = "expression", default_value = "", hide_default_value = true)]
     filter: String,
-    /// Run the command in a shell. Otherwise the words are a program and its arguments.
+    /// Run the command in a shell. Otherwise it is executed directly.
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = true, default_missing_value = "true")]
     shell: bool,
     /// Command to run.

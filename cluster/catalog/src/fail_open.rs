@@ -1,4 +1,4 @@
-//! Rules by which services fail open: while too few instances of a name are healthy, DNS returns failing ones, too.
+//! Rules by which services fail open: while too few instances of a name are healthy, DNS also returns unhealthy ones.
 //!
 //! A rule is for one service, or for all whose names begin alike (`web*`). The most specific one applies.
 
@@ -79,7 +79,7 @@ impl FailOpenRule {
             return Some(format!("the name of a service must have 1 to {MAX_PATTERN_BYTES} bytes"));
         }
         if Self::prefix_of(pattern).unwrap_or(pattern).contains('*') {
-            return Some(format!("{pattern:?} has a * before its end: give a name, or its beginning and one *"));
+            return Some(format!("{pattern:?} has a * before its end: give a name, or a prefix followed by one *"));
         }
         (!(1..=100).contains(below)).then(|| format!("the percentage must be 1 to 100, not {below}"))
     }

@@ -24,7 +24,7 @@ pub(super) enum WireError {
     #[error("unknown {0} {1}")]
     Unknown(&'static str, u8),
     /// A text that is not UTF-8.
-    #[error("a text is not UTF-8")]
+    #[error("a string is not UTF-8")]
     NotUtf8,
     /// Longer than its limit.
     #[error("{0} is too long")]

@@ -323,7 +323,7 @@ async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: &GossipShared) -
         ExchangeRequest::Keyring { operation, signature }
             if !shared.keyring_guard.allows(&operation, signature).await =>
         {
-            let reason = "no server of this cluster has allowed it: whoever asks has no access control";
+            let reason = "no server of this cluster has allowed it: the sender has ACLs disabled";
             pool_log!(shared.pool, warn, "a key operation of {peer} is refused: {reason}");
             ExchangeReply::Refused(reason.to_owned())
         }

@@ -65,7 +65,7 @@ pub(super) struct OpenedPacket {
 pub(super) enum RejectReason {
     #[error("it is not gossip")]
     NotGossip,
-    #[error("it is gossip of Consul, whose agents cannot be members of a cluster of Usher")]
+    #[error("it is Consul's gossip, and Consul agents cannot join an Usher cluster")]
     Consul,
     #[error("it is gossip of version {0}, and this agent uses version 1")]
     Version(u8),

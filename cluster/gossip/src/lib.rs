@@ -339,7 +339,7 @@ impl Gossip {
                     if self.shared.transport.is_allowed(address.ip())
                         && consul_detection::is_consul_agent_at(address).await =>
                 {
-                    let reason = "it is an agent of Consul, which cannot be a member of a cluster of Usher".to_owned();
+                    let reason = "it is a Consul agent, which cannot join an Usher cluster".to_owned();
                     return Err(JoinError::Refused { address, reason });
                 }
                 Err(ExchangeError::Refused(reason) | ExchangeError::Unopened(reason)) => {
@@ -419,7 +419,7 @@ impl Gossip {
         let (sender, done) = oneshot::channel();
         self.command(DriverCommand::Leave(signature, sender)).await;
         if timeout(LEAVE_TIMEOUT, done).await.is_err() {
-            pool_log!(self.shared.pool, debug, "leaving took too long");
+            pool_log!(self.shared.pool, debug, "timeout while leaving");
         }
     }
 

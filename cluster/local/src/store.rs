@@ -245,7 +245,7 @@ fn decode<T: DeserializeOwned>(expected_kind: &str, bytes: &[u8]) -> Result<T, S
         return Err(format!("holds a {kind}, not a {expected_kind}"));
     }
     if version != VERSION.to_string() {
-        return Err(format!("of version {version}, but this program supports {VERSION}"));
+        return Err(format!("of version {version}, but this version of Usher supports {VERSION}"));
     }
     if checksum != format!("{:08x}", crc32fast::hash(body)) {
         return Err("corrupt: its checksum differs".to_owned());

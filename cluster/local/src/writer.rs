@@ -164,7 +164,7 @@ impl RegistrationWriter {
         };
         let store = store.clone();
         let under_way = self.conditions.guard(ConditionKind::DiskHung, SUBJECT);
-        under_way.set(Some("a write of registrations does not return".to_owned()));
+        under_way.set(Some("a write of registrations is stalled".to_owned()));
         let written = usher_platform::blocking::run(move || store.commit(files)).await?;
         for (kind, is_for_full) in [(ConditionKind::DiskFull, true), (ConditionKind::DiskError, false)] {
             let error = written.as_ref().err().filter(|error| is_disk_full(error) == is_for_full);

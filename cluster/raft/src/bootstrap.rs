@@ -31,7 +31,7 @@ pub enum BootstrapError {
     NotPristine,
     #[error(
         "this server has voted to bootstrap a cluster with other servers: {initial_servers:?}. If one of these is \
-         gone for good, stop this server and remove {file}"
+         permanently gone, stop this server and remove {file}"
     )]
     VotedForOthers {
         /// Raft ids of the initial servers it voted for.

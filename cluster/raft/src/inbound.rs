@@ -199,7 +199,7 @@ async fn committed_conflict(mut log: LogStore, request: &AppendEntriesRequest<Ty
     Some(format!(
         "entry {} of term {} is committed here, but not on the other servers (their leader has entry {} of term {}): \
          this server was part of another cluster in the meantime, or was missing when this one was recovered. To add \
-         it as a new server, remove the folder raft in its data directory",
+         it as a new server, remove raft/ from its data directory",
         committed.index,
         term_of(&committed),
         other.index,

@@ -144,7 +144,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<PeersFileEntry>, String> {
     }
     match named.iter().any(|server| !server.non_voter) {
         true => Ok(named),
-        false => Err("has no server that votes".to_owned()),
+        false => Err("has no voting server".to_owned()),
     }
 }
 
@@ -426,7 +426,7 @@ mod tests {
         for (text, expected) in [
             ("{", "is not a JSON list of servers"),
             ("{}", "is not a JSON list of servers"),
-            ("[]", "has no server that votes"),
+            ("[]", "has no voting server"),
             (r#"["10.1.0.1:8300"]"#, "server 1: invalid type"),
             (r#"[{"id": "a"}]"#, "server 1: missing field `address`"),
             (r#"[{"id": "", "address": "10.1.0.1:1"}]"#, "server 1: id: is empty"),
@@ -435,7 +435,7 @@ mod tests {
                 r#"server 1: address: "nonsense" is not an address with a port"#,
             ),
             (r#"[{"id": "a", "address": "10.1.0.1:1", "voter": true}]"#, "server 1: unknown field `voter`"),
-            (r#"[{"id": "a", "address": "10.1.0.1:1", "non_voter": true}]"#, "has no server that votes"),
+            (r#"[{"id": "a", "address": "10.1.0.1:1", "non_voter": true}]"#, "has no voting server"),
             (
                 r#"[{"id": "a", "address": "10.1.0.1:1"}, {"id": "b", "address": "10.1.0.1:1"}]"#,
                 "server 2: address: 10.1.0.1:1 is repeated",

@@ -209,7 +209,7 @@ impl SnapshotData {
                 match found == *meta {
                     true => Ok(state),
                     false => {
-                        Err(SnapshotReadError::Damaged("is another snapshot than was announced".to_owned()).of(&path))
+                        Err(SnapshotReadError::Damaged("is not the snapshot that was announced".to_owned()).of(&path))
                     }
                 }
             }

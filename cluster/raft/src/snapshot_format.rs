@@ -72,7 +72,7 @@ pub(super) fn from_bytes(meta: &SnapshotMeta, bytes: &[u8]) -> io::Result<Catalo
     let damaged = |reason: String| io::Error::new(io::ErrorKind::InvalidData, format!("the snapshot {reason}"));
     match SnapshotReader::new(bytes, bytes.len() as u64).and_then(read_whole) {
         Ok((found, state)) if found == *meta => Ok(state),
-        Ok(_) => Err(damaged("is another than was announced".to_owned())),
+        Ok(_) => Err(damaged("is not the one that was announced".to_owned())),
         Err(SnapshotReadError::Damaged(reason)) => Err(damaged(reason)),
         Err(SnapshotReadError::Io(error)) => Err(error),
     }
@@ -187,7 +187,7 @@ impl<R: Read> SnapshotReader<R> {
     fn new(file: R, left: u64) -> Result<Self, SnapshotReadError> {
         let mut input = Self { file, left, checksum: crc32fast::Hasher::new() };
         if input.take(MAGIC.len())? != MAGIC {
-            return Err(SnapshotReadError::Damaged("is not a snapshot of this program".to_owned()));
+            return Err(SnapshotReadError::Damaged("is not an Usher snapshot".to_owned()));
         }
         let format = input.number()?;
         if format != FORMAT {

@@ -179,7 +179,7 @@ impl SnapshotReceiver {
             None => (receive_state(frames, &meta, length).await?, None),
         };
         let installed = timeout(INSTALL_DEADLINE, raft.install_full_snapshot(offered, Snapshot { meta, snapshot }));
-        let installed = installed.await.map_err(|_| io::Error::other("installing it took too long"))?;
+        let installed = installed.await.map_err(|_| io::Error::other("timeout while installing it"))?;
         let answer = installed.map_err(io::Error::other)?;
         Ok(SnapshotOfferAnswer { vote: StoredVote::from(&answer.vote), accepted: true })
     }

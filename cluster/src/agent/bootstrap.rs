@@ -165,8 +165,8 @@ impl Bootstrap {
         }
         if let Some([one, other]) = duplicate_raft_ids(&found) {
             return BootstrapProgress::Waiting(format!(
-                "{one} and {other} have the same Raft id, as machines of one image do: stop one of them, remove the folder \
-                 raft in its data directory and start it again"
+                "{one} and {other} have the same Raft id, as machines of one image do: stop one of them, remove raft/ \
+                 from its data directory and start it again"
             ));
         }
         let failed = self.servers(MemberStatus::Failed).into_iter().map(|server| server.address).collect();

@@ -193,7 +193,7 @@ impl ClusterIdTracker {
                 target: "agent",
                 "There is another cluster among the members: this agent belongs to {}, but {} to {id}. Their catalogs \
                  are separate. To add such a server to this cluster, stop it, remove its data directory and start it \
-                 again. If these servers are gone for good, make them leave (`usher force-leave`): until then new \
+                 again. If these servers are permanently gone, remove them (`usher force-leave`): until then new \
                  servers join the older cluster",
                 own.unwrap_or("none yet"),
                 servers.join(", ")
@@ -204,8 +204,8 @@ impl ClusterIdTracker {
                 members.iter().filter(|it| cluster_of(it) == Some(own)).map(|it| it.name.as_str()).collect();
             tracing::warn!(
                 target: "agent",
-                "No server of this agent's cluster {own} is alive. If they are gone for good, make them leave (`usher \
-                 force-leave`), and this agent changes to the other one: {}",
+                "No server of this agent's cluster {own} is alive. If they are permanently gone, remove them (`usher \
+                 force-leave`), and this agent switches to the other one: {}",
                 lost.join(", ")
             );
         }

@@ -407,7 +407,9 @@ impl Datacenter {
                 }
                 let newer = self.catalog().wait_for_index(applied.index);
                 if timeout_at(deadline, newer).await.is_err() || Instant::now() >= deadline {
-                    return Ok(Err(CommandRefusal::Conflict("others keep changing the same data".to_owned())));
+                    return Ok(Err(CommandRefusal::Conflict(
+                        "too many concurrent changes of the same data".to_owned(),
+                    )));
                 }
                 is_current = true;
             }

@@ -57,7 +57,7 @@ impl EventService {
             event_name = event.name,
             event_id = %id,
             "An event is ignored, because no server has authorized it: it comes from an agent with the gossip key, but \
-             without access control"
+             with ACLs disabled"
         );
     }
 

@@ -108,7 +108,7 @@ impl Inner {
         if node.options.server {
             self.accept_query_report(request);
         } else {
-            let no_server = || ClusterError::Unreachable("gossip knows no living server".to_owned());
+            let no_server = || ClusterError::Unreachable("gossip knows no live server".to_owned());
             let server = node.servers.pick().ok_or_else(no_server)?;
             node.connections.call_aside(server, &RpcRequest::ReportQueries(request), CALL_TIME).await?;
         }
@@ -140,7 +140,7 @@ impl Inner {
             });
             let calls = others.map(|server| node.connections.call_aside(server.address, &relayed, CALL_TIME));
             for error in futures_util::future::join_all(calls).await.into_iter().filter_map(Result::err) {
-                tracing::debug!(target: "agent.server", %error, "cannot pass on a report of DNS queries");
+                tracing::debug!(target: "agent.server", %error, "cannot forward a report of DNS queries");
             }
         });
     }

@@ -150,7 +150,7 @@ impl RpcHandler for ServerRpcHandler {
                 self.require(request.token.reveal(), &Permission::write(Resource::Node, &request.node))?;
                 if !self.server.node.servers.has_member(&request.node, &request.node_id) {
                     let node = &request.node;
-                    return Err(ClusterError::Refused(format!("the server does not know {node:?} as a living member")));
+                    return Err(ClusterError::Refused(format!("the server does not know {node:?} as a live member")));
                 }
                 self.agent.accept_query_report(request);
                 Ok(RpcResponse::Done)

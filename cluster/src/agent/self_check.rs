@@ -81,7 +81,7 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     let options = &agent.node.options;
     if let Some(consensus) = agent.role.consensus() {
         conditions.set(ConditionKind::DiskFull, "raft", consensus.disk_shortage().map(|reason| reason.to_string()));
-        let stalled = consensus.is_disk_stalled().then(|| "a write to the Raft log does not return".to_owned());
+        let stalled = consensus.is_disk_stalled().then(|| "a write to the Raft log is stalled".to_owned());
         conditions.set(ConditionKind::DiskHung, "raft", stalled);
     }
     let is_space_low = agent.data_dir.lock().as_ref().is_some_and(DataDir::is_space_low);

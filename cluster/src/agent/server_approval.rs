@@ -171,7 +171,10 @@ impl ServerApproval {
         match timeout(KEY_DEADLINE, servers.forwarder.confirm_leave(&request)).await {
             Ok(Ok(signature)) => signature,
             Ok(Err(error)) => {
-                tracing::warn!(target: "agent", %error, "The servers will take this agent for failed: it may not leave");
+                tracing::warn!(
+                    target: "agent", %error,
+                    "The servers will mark this agent as failed: it has no permission to leave"
+                );
                 None
             }
             Err(_) => None,

@@ -52,7 +52,7 @@ pub enum ArchiveError {
     #[error("failed checking integrity of snapshot: hash check failed for {0:?}")]
     Changed(String),
     /// It is intact, but its state is neither Usher's nor Consul's.
-    #[error("the format of this snapshot's state is unknown: it is from another program")]
+    #[error("the format of this snapshot's state is unknown: it was not written by Usher or Consul")]
     Foreign,
 }
 

@@ -77,11 +77,11 @@ async fn initialize_acl(context: &LeaderContext) {
         let missing =
             missing_tokens(&context.node.options.acl, &state, if is_restored { known.as_slice() } else { &[] });
         if !all_know {
-            tracing::warn!(target: "agent.server", "Access control starts as soon as every server has it enabled");
+            tracing::warn!(target: "agent.server", "ACLs take effect as soon as every server has them enabled");
         } else if !missing.is_empty() || !is_initialized(&state) {
             let change = AclChange::EnsureDefaults(Box::new(acl_defaults(&context.node.options.acl, &missing)));
             if let Err(error) = context.proposer.propose(Command::Access(change)).await {
-                tracing::warn!(target: "agent.server", %error, "cannot bootstrap access control yet, retrying");
+                tracing::warn!(target: "agent.server", %error, "cannot bootstrap ACLs yet, retrying");
                 pauses.wait().await;
                 continue;
             }
@@ -257,7 +257,7 @@ fn note(report: &AclReplicationReport, outcome: Result<u64, DutyError>) {
             if report.error != error || report.succeeded > report.failed {
                 tracing::warn!(
                     target: "agent.server", error,
-                    "cannot replicate access control from the primary datacenter"
+                    "cannot replicate ACLs from the primary datacenter"
                 );
             }
             (report.error, report.failed) = (error, Some(now()));

@@ -165,8 +165,8 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
         if !is_own && peer_match.has_other_address() && context.consensus.is_reachable(known).await {
             context.consensus.report_duplicate_id(&found, known).await;
             return Err(DutyError::Blocked(format!(
-                "server {} at {} has a copy of the data directory of {} at {}: it is added once its folder raft is \
-                 removed",
+                "server {} at {} has a copy of the data directory of {} at {}: it is added once raft/ is removed from \
+                 its data directory",
                 found.name, found.address, known.node_name, known.address
             )));
         }
@@ -239,7 +239,8 @@ fn check_admissible(server: &ServerMember, identity: &Identity, peers: &[RaftPee
     let related = identity.peers.iter().any(|id| peers.iter().any(|peer| peer.raft_id == *id));
     if !identity.pristine && !identity.peers.is_empty() && !related {
         return Err(DutyError::Blocked(format!(
-            "server {} at {} belongs to another cluster; to add it to this one, stop it and remove its raft folder",
+            "server {} at {} belongs to another cluster; to add it to this one, stop it and remove raft/ from its data \
+             directory",
             found.name, server.address
         )));
     }

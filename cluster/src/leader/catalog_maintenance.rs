@@ -266,7 +266,7 @@ impl MemberWrite {
                 Some(check) if check.id != SERF_HEALTH => {
                     "member reaches no server, marking a failed instance critical"
                 }
-                Some(check) if check.output == RESTORED_OUTPUT => "restored node is no member",
+                Some(check) if check.output == RESTORED_OUTPUT => "restored node is not a member",
                 Some(check) if check.status == HealthStatus::Critical => "member failed, marking health critical",
                 Some(check) if check.status == HealthStatus::Warning => {
                     "member reaches no server, marking health warning"

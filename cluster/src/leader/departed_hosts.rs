@@ -87,7 +87,7 @@ pub(super) async fn end_their_tokens(context: &LeaderContext) {
                 AclChange::ExchangeTokens { node, proof: token.accessor, ended: vec![token.accessor], created };
             // While a server has an older version, this is refused and the token stays.
             if context.proposer.propose(Command::Access(change)).await.is_ok_and(|applied| applied.outcome.is_ok()) {
-                tracing::info!(target: "agent.server", node = token.host(), "The token of a host that is gone has ended");
+                tracing::info!(target: "agent.server", node = token.host(), "Deleted the token of a removed host");
             }
         }
         sleep(INTERVAL_PER_TOKEN * u32::try_from(watch.by_token.len()).unwrap_or(u32::MAX)).await;

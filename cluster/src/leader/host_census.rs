@@ -157,8 +157,8 @@ impl<'c> HostCensus<'c> {
         match change {
             Some(HoldChange::Began) => tracing::warn!(
                 target: "agent.server",
-                "{silent} of {hosts} hosts have fallen silent at once, so the servers may be cut off from them. The \
-                 leader holds back for at most {time}: it marks no silent host as failed, ends no leases and removes \
+                "{silent} of {hosts} hosts became unreachable at once, which suggests a network partition. The leader \
+                 holds back for at most {time}: it marks no unreachable host as failed, expires no leases and removes \
                  no nodes. If hosts are really gone, remove them with `usher force-leave NAME`"
             ),
             Some(HoldChange::Ended) => {
@@ -166,7 +166,7 @@ impl<'c> HostCensus<'c> {
             }
             Some(HoldChange::Expired) => tracing::warn!(
                 target: "agent.server",
-                "{silent} of {hosts} hosts are still silent after {time} (hold_back.max_time): they are marked as failed"
+                "{silent} of {hosts} hosts are still unreachable after {time} (hold_back.max_time): they are marked as failed"
             ),
             None => {}
         }

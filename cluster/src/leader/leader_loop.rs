@@ -111,7 +111,7 @@ async fn remove_ended_rules(context: &LeaderContext) {
         if left.is_zero()
             && let Err(error) = context.proposer.propose(Command::FailOpen(FailOpenChange::Expire(now.as_secs()))).await
         {
-            tracing::warn!(target: "agent.server", %error, "cannot remove ended fail-open rules yet, retrying");
+            tracing::warn!(target: "agent.server", %error, "cannot remove expired fail-open rules yet, retrying");
         }
         let pause = if left.is_zero() { MAX_SLEEP } else { left.min(MAX_SLEEP) };
         let _unchanged = tokio::time::timeout(pause, rules.changed()).await;

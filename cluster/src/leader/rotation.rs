@@ -61,7 +61,7 @@ pub(super) async fn drive_rotations(context: &LeaderContext) {
             () = changes.changed() => pauses.reset(),
             done = complete_phase(context, &rotation) => {
                 if let Err(error) = done {
-                    tracing::warn!(target: "agent.server", %error, "cannot go on with the rotation yet, retrying");
+                    tracing::warn!(target: "agent.server", %error, "cannot continue the rotation yet, retrying");
                 }
                 let _unchanged = timeout(pauses.next_pause(), changes.changed()).await;
             }
@@ -127,7 +127,7 @@ async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
         // Raft may be ahead of gossip on a server that has just started.
         let peers = context.consensus.status().peers.into_iter().filter(|_| rotation.phase == RotationPhase::Servers);
         let unknown = peers.filter(|peer| members.named(&peer.node_name).is_none());
-        waiting.extend(unknown.map(|peer| (peer.node_name, "it is no member".to_owned())));
+        waiting.extend(unknown.map(|peer| (peer.node_name, "it is not a member".to_owned())));
         if context.rotation_report.set(waiting) {
             return;
         }

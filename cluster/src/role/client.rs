@@ -108,7 +108,7 @@ impl ClientRole {
     pub(crate) fn describe_outage(&self) -> String {
         match self.node.connections.outage().filter(|_| self.node.servers.has_alive()) {
             Some(outage) => outage.error,
-            None => "gossip knows no living server".to_owned(),
+            None => "gossip knows no live server".to_owned(),
         }
     }
 

@@ -181,7 +181,7 @@ impl ServerRole {
                 (result, _) => return result,
             }
         }
-        Ok(refused(CommandRefusal::Conflict("others keep changing this node".to_owned())))
+        Ok(refused(CommandRefusal::Conflict("too many concurrent changes of this node".to_owned())))
     }
 
     /// Waits until a read of the local catalog is linearizable.

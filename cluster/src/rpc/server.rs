@@ -117,18 +117,19 @@ impl From<io::Error> for HandshakeError {
 impl PortListener {
     async fn handle_connection(self, stream: TcpStream, address: SocketAddr) {
         let counted = CountedConnection::new(&self.counts, address.ip());
-        let (connection, handshake) =
-            match timeout(HANDSHAKE_DEADLINE, self.shake_hands(stream, address, &counted)).await {
-                Ok(Ok(accepted)) => accepted,
-                Ok(Err(HandshakeError::Refused)) | Err(_) => return,
-                Ok(Err(HandshakeError::Io(error))) => {
-                    tracing::debug!(target: "agent.rpc", "connection from {address} failed at its beginning: {error}");
-                    if let Some(reason) = usher_net::transport::unacceptable_certificate(&error) {
-                        self.transport.warn_refused(address.ip(), &reason);
-                    }
-                    return;
+        let (connection, handshake) = match timeout(HANDSHAKE_DEADLINE, self.shake_hands(stream, address, &counted))
+            .await
+        {
+            Ok(Ok(accepted)) => accepted,
+            Ok(Err(HandshakeError::Refused)) | Err(_) => return,
+            Ok(Err(HandshakeError::Io(error))) => {
+                tracing::debug!(target: "agent.rpc", "connection from {address} failed during the handshake: {error}");
+                if let Some(reason) = usher_net::transport::unacceptable_certificate(&error) {
+                    self.transport.warn_refused(address.ip(), &reason);
                 }
-            };
+                return;
+            }
+        };
         let AcceptedConnection { stream, privilege, token, .. } = connection;
         let revoked = match (token, self.handler.admission()) {
             (Some(token), Some(admission)) => admission.revocation(token),

@@ -16,7 +16,7 @@ use crate::rpc::admission::JoinRequest;
 const MAX_NAME_BYTES: usize = 512;
 
 pub(crate) const UNKNOWN_TICKET: &str =
-    "the ticket is not valid: it was used, has expired or was deleted. `usher secure ticket` makes a new one";
+    "the ticket is not valid: it was used, has expired or was deleted. `usher secure ticket` creates a new one";
 
 /// Result of a valid request to join.
 #[derive(Debug)]

@@ -27,7 +27,7 @@ pub(crate) fn is_awaited(member: &Member, phase: RotationPhase, state: &CatalogS
 pub(crate) fn lack_of(member: &MemberSecurity, authority: &str) -> Option<String> {
     match &member.settings {
         Ok(settings) if authority == if member.is_server { &settings.signer } else { &settings.authorities } => None,
-        Ok(settings) if settings.problem.is_empty() => Some("it has the former secrets".to_owned()),
+        Ok(settings) if settings.problem.is_empty() => Some("it has the old secrets".to_owned()),
         Ok(settings) => Some(settings.problem.clone()),
         Err(reason) => Some(reason.clone()),
     }
@@ -42,15 +42,15 @@ pub(crate) fn finish(rotation: &RunningRotation, members: &[Member], now: u64) -
 /// Refuses to begin while a server would be left out.
 pub(crate) fn require_all_servers(servers: &[MemberSecurity], datacenters: usize) -> Result<(), String> {
     if datacenters > 1 {
-        return Err("the servers of several datacenters trust each other by their authority: replace it by hand, as \
+        return Err("the servers of several datacenters trust each other through their CA: replace it by hand, as \
                     docs/tls.md describes"
             .to_owned());
     }
     for MemberSecurity { name, settings, .. } in servers {
         let advice =
-            |reason| format!("server {name}: {reason}. Start it, update it, or run `usher force-leave {name}`");
+            |reason| format!("server {name}: {reason}. Start it, upgrade it, or run `usher force-leave {name}`");
         if settings.as_ref().map_err(advice)?.signer.is_empty() {
-            return Err(format!("server {name} was not secured with -secure, and cannot take new secrets"));
+            return Err(format!("server {name} was not secured with -secure, and cannot install new secrets"));
         }
     }
     Ok(())

@@ -104,14 +104,14 @@ impl CopyFile {
                 saved.parts
             }
             Ok(_) => {
-                tracing::info!(target: "agent", "Ignoring the stored copy of the catalog: the tokens or the datacenter differ");
+                tracing::info!(target: "agent", "Ignoring the stored catalog cache: the tokens or the datacenter differ");
                 Vec::new()
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => {
                 tracing::warn!(
                     target: "agent", path = %file.path.display(), %error,
-                    "Ignoring the stored copy of the catalog: it cannot be read. Servers send the data again"
+                    "Ignoring the stored catalog cache: it cannot be read. Servers send the data again"
                 );
                 Vec::new()
             }
@@ -193,7 +193,7 @@ impl CopyFile {
             Err(_) if std::mem::replace(&mut self.has_warned, true) => {}
             Err(error) => tracing::warn!(
                 target: "agent", path = %self.path.display(), %error,
-                "Cannot store the copy of the catalog: after a restart this agent needs a server"
+                "Cannot store the catalog cache: after a restart this agent needs a server"
             ),
         }
     }

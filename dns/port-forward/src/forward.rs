@@ -62,7 +62,7 @@ impl SharedSlot {
             return Err("all forwards together have the maximum number of connections");
         }
         if open >= shared.affordable.load(Ordering::Relaxed) {
-            return Err("all forwards together have half of the files that the process may open");
+            return Err("all forwards together use half of the process's file descriptor limit");
         }
         Ok(slot)
     }
@@ -182,7 +182,7 @@ impl Forward {
                 forward = self.listen,
                 closed,
                 ?instances,
-                "Closed connections to instances that have failed or left the name"
+                "Closed connections to instances that are unhealthy or deregistered"
             );
         }
     }
@@ -266,7 +266,7 @@ impl Forward {
         }
     }
 
-    /// Closes the connections that are wrong or have been idle for too long, has the others look after their hosts, and
+    /// Closes the connections that are wrong or have been idle timeout, has the others look after their hosts, and
     /// reports the traffic.
     pub(crate) fn maintain(&self, idle_timeout: Option<Duration>) {
         let now = Instant::now();

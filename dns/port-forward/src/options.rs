@@ -9,7 +9,7 @@ pub struct ForwardOptions {
     pub connect_timeout: Duration,
     /// Time without traffic after which a connection is closed; `None` for no limit.
     pub idle_timeout: Option<Duration>,
-    /// Time without datagrams after which a UDP session ends.
+    /// Idle timeout of a UDP session.
     pub udp_idle_timeout: Duration,
     /// Time for which a new connection waits if there is no instance.
     pub wait_timeout: Duration,

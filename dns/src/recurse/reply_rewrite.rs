@@ -37,7 +37,7 @@ impl RecursorReply {
     pub(crate) fn stale_ede(&self) -> Option<(u16, &'static [u8])> {
         let missing = upstream_reply::rcode(&self.message) == u16::from(rcode::NXDOMAIN);
         let code = if missing { info_code::STALE_NXDOMAIN_ANSWER } else { info_code::STALE_ANSWER };
-        self.is_stale.then_some((code, b"no recursor responds: this is an earlier answer"))
+        self.is_stale.then_some((code, b"no recursor responds: this is a stale answer"))
     }
 
     /// Changes NXDOMAIN to NOERROR.

@@ -12,7 +12,8 @@
 //! |---|---|
 //! | 64 concurrent handshakes with unvalidated addresses | further clients must validate theirs first (Retry) |
 //! | 100 concurrent queries per connection | the client waits |
-//! | an id other than 0, edns-tcp-keepalive, two queries on a stream, an incomplete query | closed with `DOQ_PROTOCOL_ERROR` |
+//! | an id other than 0, edns-tcp-keepalive, two queries on a stream, an incomplete query | closed with `DOQ_PROTOCOL_ERROR`
+//! |
 //! | a query cancelled by its client | no response |
 //!
 //! Clients cannot migrate to another address, because permissions may depend on it. They have to connect again.
@@ -80,7 +81,7 @@ struct QuicClose {
 
 impl QuicClose {
     const MADE_ROOM: Self = Self { code: NO_ERROR, reason: "closed in favour of a new connection" };
-    const SILENT: Self = Self { code: NO_ERROR, reason: "idle for too long" };
+    const SILENT: Self = Self { code: NO_ERROR, reason: "idle timeout" };
     const TOO_MANY_CONNECTIONS: Self =
         Self { code: EXCESSIVE_LOAD, reason: "too many DNS connections, and none is idle" };
     const TOO_MUCH_BUFFERED: Self = Self { code: EXCESSIVE_LOAD, reason: "too much data is buffered for slow clients" };

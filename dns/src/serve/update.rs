@@ -83,7 +83,7 @@ fn accept_update(state: &DnsServerState, request: &VerifiedRequest) -> Result<Ac
 async fn forward(servers: &dyn UpdateForwarder, packet: &[u8], is_signed: bool) -> Result<Vec<u8>, UpdateRefusal> {
     if !is_signed {
         // A server cannot tell the client's address or certificate.
-        let reason = "this is a client agent, which passes on signed updates only: sign it, or send it to a server";
+        let reason = "this is a client agent, which forwards only signed updates: sign it, or send it to a server";
         return Err(UpdateRefusal::new(rcode::REFUSED, reason));
     }
     let response = timeout(FORWARDING_TIME_MAX, servers.forward(packet)).await;

@@ -244,7 +244,7 @@ fn an_agent_is_looked_into_where_that_is_allowed() {
         ("cmdline", "agent"),
         ("heap", "VmRSS"),
         ("goroutine", "tokio"),
-        ("profile?seconds=1", "Processor time within 1 s"),
+        ("profile?seconds=1", "CPU time within 1 s"),
         ("trace?seconds=1", "The log within 1 s"),
     ] {
         let told = open.get(&format!("/debug/pprof/{profile}"));

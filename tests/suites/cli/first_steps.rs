@@ -92,7 +92,7 @@ fn a_reload_names_what_has_changed() {
     let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", folder.path().display())).start();
     assert!(agent.cli(&["reload"]).err().starts_with("No setting has changed"));
     fs::write(folder.path().join("more.hcl"), "datacenter = \"east\"\ndns_config { only_passing = true }").unwrap();
-    let expected = "Changed and in force: dns_config.only_passing\nChanged, but needs a restart: datacenter\n";
+    let expected = "Changed and applied: dns_config.only_passing\nChanged, but needs a restart: datacenter\n";
     assert_eq!(agent.cli(&["reload"]).err(), expected);
 }
 

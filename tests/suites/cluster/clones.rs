@@ -136,7 +136,7 @@ fn an_original_that_was_replaced_by_its_copy_is_refused() {
     cluster.wait_until_formed();
     cluster[original].start();
     let log = ended(&mut cluster, original);
-    assert!(log.contains("copy at ") && log.contains("remove the folder raft in its data directory"), "{log}");
+    assert!(log.contains("copy at ") && log.contains("remove raft/ from its data directory"), "{log}");
 
     cluster[other].kill();
     let acknowledged = write(&cluster[&leader], "key");
@@ -245,7 +245,7 @@ fn machines_of_one_image_are_told_what_to_remove() {
     cluster["s1"].start();
     cluster["copy"].start();
     let line = cluster["s1"].wait_for_output("have the same Raft id");
-    assert!(line.contains("remove the folder raft in its data directory"), "{line}");
+    assert!(line.contains("remove raft/ from its data directory"), "{line}");
     cluster["copy"].kill();
     fs::remove_dir_all(cluster["copy"].data_dir().join("raft")).unwrap();
     cluster["copy"].start();

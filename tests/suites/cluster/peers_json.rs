@@ -191,7 +191,7 @@ fn two_histories_never_stand_side_by_side() {
         for server in ["s1", "s2"] {
             if cluster[server].exit_status().is_some() {
                 let log = cluster[server].log();
-                assert!(log.contains("not on the other servers") && log.contains("remove the folder raft"), "{log}");
+                assert!(log.contains("not on the other servers") && log.contains("remove raft/"), "{log}");
                 return Ok(());
             }
         }

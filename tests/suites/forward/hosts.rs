@@ -97,7 +97,7 @@ fn a_check_does_not_fail_because_a_forward_has_used_all_source_ports() {
         assert_eq!(status(), "passing");
         host.log().contains("Check could not be run on this host").then_some(()).ok_or(())
     });
-    assert!(host.wait_for_output("Refused").contains("no free source port"));
+    assert!(host.wait_for_output("Refused").contains("run out of ephemeral ports"));
     assert_eq!(status(), "passing");
 }
 

@@ -50,7 +50,7 @@ fn connections_and_pipes_have_only_their_share() {
     assert_eq!(open.len(), FILES / 4);
     assert!(pipe_ends() <= other_pipe_ends + FILES / 32, "{}", pipe_ends());
     let refusal = &agent.get("/v1/agent/forwards").json()[0]["LastRefusal"];
-    assert_eq!(refusal, "all forwards together have half of the files that the process may open");
+    assert_eq!(refusal, "all forwards together use half of the process's file descriptor limit");
 
     open.pop().unwrap().write_all(b"bye").unwrap();
     eventually("there is room again", || connect(0).ok_or("refused"));

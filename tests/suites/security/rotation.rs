@@ -38,7 +38,7 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
     let (before, former_tokens) = (nodes.map(secrets), nodes.map(|node| cluster.host_token(node)));
     let planned = cluster.run(&["secure", "rotate", "-dry-run"]);
     assert!(
-        planned.contains(&format!("{accessor} \"backups\"")) && planned.contains("Tickets that end: 1"),
+        planned.contains(&format!("{accessor} \"backups\"")) && planned.contains("Tickets that become invalid: 1"),
         "{planned}"
     );
     assert_eq!(nodes.map(secrets), before);
@@ -105,7 +105,7 @@ fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
             if status.code == 2 && status.out().contains(expected) { Ok(()) } else { Err(status) }
         });
     };
-    wait_for_status("Waiting for s3: it cannot take new secrets");
+    wait_for_status("Waiting for s3: it cannot install new secrets");
     let checked = s3.cli(&["secure", "check", &format!("-token={former}")]);
     assert!(checked.code == 2 && checked.out().contains("are being replaced"), "{checked:?}");
 
@@ -122,7 +122,7 @@ fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
     assert_eq!(ended.code, 0, "{ended:?}");
     cluster.wait_until_all_agree(3);
     assert!(
-        !cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("The last one has ended")
+        !cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("The last one completed")
     );
 }
 
@@ -142,9 +142,9 @@ fn hosts_that_are_down_return_within_the_grace_or_with_a_ticket() {
     ["own", "shares"].into_iter().for_each(|node| cluster.wait_for_status(node, FAILED));
     for _ in 0..2 {
         let said = cluster.run(&["secure", "rotate"]);
-        assert!(said.contains("return by themselves within 72h") && said.contains(": own, shares\n"), "{said}");
+        assert!(said.contains("rejoin without a ticket within 72h") && said.contains(": own, shares\n"), "{said}");
     }
-    assert!(!cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("own is away"));
+    assert!(!cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("own is down"));
     let [own, _shares] = ["own", "shares"].map(|node| start(node, ""));
     cluster.wait_until_all_agree(3);
 

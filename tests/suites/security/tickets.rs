@@ -88,7 +88,7 @@ fn a_host_that_was_off_gets_the_new_gossip_key_and_a_lost_one_does_not() {
     let start = |node| cluster.host(node, "").config(json!({"ports": {"server": cluster.server.ports.server}})).spawn();
     let [_off, lost] = ["off", "lost"].map(start);
     cluster.wait_for_status("off", ALIVE);
-    lost.wait_for_output("does not tell the gossip key");
+    lost.wait_for_output("does not return the gossip key");
     cluster.wait_for_status("lost", FAILED);
 }
 

@@ -126,7 +126,7 @@ fn an_end_that_comes_near_is_told() {
     let (authority, port) = (Authority::new(), free_port());
     authority.renew(0, 20);
     let agent = started(&authority, port);
-    let told = "A certificate ends soon";
+    let told = "A certificate expires soon";
     eventually(told, || agent.output().contains(told).then_some(()).ok_or(()));
     let gauges = agent.get("/v1/agent/metrics").json()["Gauges"].clone();
     let expiry = gauges.as_array().unwrap().iter().find(|gauge| gauge["Name"] == "consul.agent.tls.cert.expiry");

@@ -34,7 +34,7 @@ fn tickets_and_hosts_outlast_the_update_and_follow_rotations() {
     old.put_ok(&format!("/v1/agent/leave?token={}", cluster.token()), &json!({}));
     old.wait();
     cluster.run(&["force-leave", "-prune", "old"]);
-    cluster.server.wait_for_output("The token of a host that is gone has ended");
+    cluster.server.wait_for_output("Deleted the token of a removed host");
     let old = cluster.host("old", "").binary(before.clone()).spawn();
     let all_work = || {
         [("old", &old), ("new", &new), ("late", &late)]

@@ -45,7 +45,7 @@ impl AddressType {
             Some("private_v6") => Err(format!(
                 "{name} is \"private_v6\", but link-local addresses cannot be joined: use private_v4 or public_v6"
             )),
-            Some(other) => Err(format!("{name} is {other:?}: private_v4, public_v4 or public_v6 is expected")),
+            Some(other) => Err(format!("{name} is {other:?}: expected private_v4, public_v4 or public_v6")),
         }
     }
 }
@@ -87,7 +87,7 @@ impl CloudApi {
         let address = match ApiAddress::parse(url, force_tls) {
             Ok(address @ ApiAddress::Tcp { .. }) => address,
             Err(ApiAddressError::Form { problem, .. }) => return Err(format!("a URL is invalid: {problem}")),
-            _ => return Err("a URL has another scheme than https or http".to_owned()),
+            _ => return Err("the scheme of a URL must be https or http".to_owned()),
         };
         // Bodies have credentials, too.
         let client = HttpClient { may_leave_tls: false, ..HttpClient::new(trusting_file(None)) };

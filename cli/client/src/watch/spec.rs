@@ -265,7 +265,7 @@ impl WatchHandler {
         match handler_type.as_str() {
             "" | "script" => {}
             "http" if !handler.is_empty() || !args.is_empty() => {
-                return wrong("handler and args do not go with the handler type 'http'");
+                return wrong("handler and args cannot be used with the handler type 'http'");
             }
             "http" => {
                 let Some(config) = http_handler_config else {
@@ -407,7 +407,7 @@ mod tests {
             (serde_json::json!({"handler": "a", "args": ["b"]}), "Cannot specify both 'handler' and 'args'"),
             (serde_json::json!({"handler_type": "x"}), "Handler type 'x' not recognized"),
             (serde_json::json!({"handler_type": "http"}), "Handler type 'http' requires 'http_handler_config'"),
-            (serde_json::json!({"handler_type": "http", "args": ["b"]}), "handler and args do not go with"),
+            (serde_json::json!({"handler_type": "http", "args": ["b"]}), "handler and args cannot be used with"),
             (serde_json::json!({"args": ["b"], "http_handler_config": {}}), "http_handler_config needs handler_type"),
             (http(serde_json::json!({})), "Requires 'path' to be set"),
             (http(serde_json::json!({"path": "ftp://x"})), "http_handler_config.path: \"ftp://x\" is not an http://"),

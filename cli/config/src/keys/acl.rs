@@ -29,13 +29,13 @@ settings! {
     /// Tokens that the agent itself uses.
     pub(crate) struct AclTokens { ineffective: unsupported::ACL_TOKENS }
     initial_management: String { aliases: &["master"], reload: Waits, secret: true,
-        help: "Secret of a token that may do everything, created by the first leader." }
+        help: "Secret of a management token, created by the first leader." }
     initial_agents: String { secret: true,
         help: "Secret of a token for agents, created by the first leader. It may write nodes and read nodes, services and prepared queries." }
     default: String { reload: Now, secret: true, help: "Token for requests and DNS queries without one." }
     agent: String { reload: Now, secret: true, help: "Token for the agent's updates of its own node." }
     agent_recovery: String { aliases: &["agent_master"], reload: Now, secret: true,
-        help: "Token that only this agent knows, for access while no server is reachable." }
+        help: "Token that is local to this agent, for access while no server is reachable." }
     replication: String { reload: Now, secret: true, help: "Token for replication from the primary datacenter." }
     dns: String { reload: Now, secret: true, help: "Token for DNS queries, in place of `default`." }
     dns_clients: BTreeMap<String, String> { reload: Now, secret: true,

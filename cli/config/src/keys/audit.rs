@@ -37,24 +37,24 @@ impl SettingGroup for AuditSink {
     const TABLE: &'static KeyTable = &KeyTable {
         name: "AuditSink",
         effective: &[
-            key("type", ValueType::String, "`file`", "Type of the sink. There is only `file`."),
-            key("format", ValueType::String, "`json`", "Format of the events. There is only `json`."),
+            key("type", ValueType::String, "`file`", "Type of the sink. Only `file` is supported."),
+            key("format", ValueType::String, "`json`", "Format of the events. Only `json` is supported."),
             key("path", ValueType::String, "", "The file. Required."),
             key(
                 "delivery_guarantee",
                 ValueType::String,
                 "`best-effort`",
-                "Handling of events that cannot be written. There is only `best-effort`: requests do not wait for the file.",
+                "Delivery guarantee. Only `best-effort` is supported: requests do not wait for the file.",
             ),
             key("mode", ValueType::String, "`0600`", "Permissions of the file, in octal."),
             key(
                 "rotate_bytes",
                 ValueType::Int,
                 "`0`",
-                "Maximum size of the file in bytes before a new one begins. 0 for no limit. Older files have a time in their names.",
+                "Size in bytes at which the file is rotated. 0 for no limit. Rotated files have a timestamp in their names.",
             ),
-            key("rotate_duration", ValueType::Duration, "no limit", "Maximum age of the file before a new one begins."),
-            key("rotate_max_files", ValueType::Int, "`0`", "Number of older files to keep. 0 for all, -1 for none."),
+            key("rotate_duration", ValueType::Duration, "no limit", "Age at which the file is rotated."),
+            key("rotate_max_files", ValueType::Int, "`0`", "Number of rotated files to keep. 0 for all, -1 for none."),
         ],
         ..KeyTable::NONE
     };

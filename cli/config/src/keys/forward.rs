@@ -12,11 +12,11 @@ settings! {
     wait_timeout: DurationNs => ForwardOptions.wait_timeout { reload: Now,
         help: "How long new connections wait if there is no instance. With 0 they are refused at once." }
     idle_timeout: DurationNs => ForwardOptions.idle_timeout { default_text: "`0s`", reload: Now,
-        help: "Time without traffic after which a connection is closed. 0 for no limit." }
+        help: "Idle timeout of a connection. 0 for no limit." }
     udp_idle_timeout: DurationNs => ForwardOptions.udp_idle_timeout { reload: Now,
-        help: "Time without datagrams after which a UDP session ends." }
+        help: "Idle timeout of a UDP session." }
     close_failed: bool => ForwardOptions.close_failed { reload: Now,
-        help: "Close connections to an instance that fails or has left the name." }
+        help: "Close connections to an instance that is unhealthy or deregistered." }
     close_failed_after: DurationNs => ForwardOptions.close_failed_after { reload: Now,
         help: "How long an unhealthy instance keeps its connections if another one is available." }
     max_connections: usize => ForwardOptions.max_connections { reload: Now, min: Some(1),

@@ -62,7 +62,7 @@ settings! {
     leave_on_terminate: Option<bool> { default_text: "`true` on clients, `false` on servers",
         help: "Leave the cluster on SIGTERM." }
     restart_grace: DurationNs => AgentOptions.restart_grace {
-        help: "Time for which the instances and sessions of this agent [stay](outages.md#an-agent-restarts) after it has stopped without leaving. At most 30m." }
+        help: "[Grace period](outages.md#an-agent-restarts) during which this agent's instances and sessions remain after it stops without leaving. At most 30m." }
     skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
         help: "Do not leave the cluster on SIGINT." }
     run_unprotected: bool {
@@ -74,7 +74,7 @@ settings! {
     serf_wan: Option<String> { default_text: "`bind_addr`", flags: &["serf-wan-bind"],
         help: "Listen address for gossip between datacenters." }
     client_addr: String { default: "127.0.0.1", flags: &["client"],
-        help: "Listen addresses for DNS and HTTP, separated by spaces. `::` stands for IPv6 and IPv4." }
+        help: "Listen addresses for DNS and HTTP, separated by spaces. `::` listens on both IPv6 and IPv4." }
     addresses: Addresses {}
     advertise_addr: Option<String> { default_text: "`bind_addr`, or the private address of the host", flags: &["advertise"],
         help: "Address at which other agents reach this one." }
@@ -99,12 +99,12 @@ settings! {
         help: "Agents to join. Attempts continue until one is reached, and resume while no server is alive." }
     retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],
         debug: "RetryJoinIntervalLAN",
-        help: "Time between attempts to join. The first attempts follow each other faster." }
+        help: "Interval between join attempts. The first retries are faster." }
     retry_max: i64 => AgentOptions.lan.retry_join.max_attempts {
         flags: &["retry-max"], debug: "RetryJoinMaxAttemptsLAN",
         help: "Maximum number of attempts to join before the agent exits. 0 for no limit." }
     start_join: Vec<String> { flags: &["join"], debug: "StartJoinAddrsLAN",
-        help: "Older name of `retry_join`, with the same effect." }
+        help: "Deprecated name of `retry_join`, with the same effect." }
     rejoin_after_leave: bool => AgentOptions.lan.gossip.rejoin_after_leave {
         flags: &["rejoin"], debug: "RejoinAfterLeave",
         help: "Join the previously known agents at the start, even if this agent has left the cluster." }
@@ -115,10 +115,10 @@ settings! {
     retry_join_wan: Vec<String> { secret: true, flags: &["retry-join-wan"],
         help: "Servers of other datacenters to join. Attempts continue until one is reached." }
     start_join_wan: Vec<String> { flags: &["join-wan"], debug: "StartJoinAddrsWAN",
-        help: "Older name of `retry_join_wan`, with the same effect." }
+        help: "Deprecated name of `retry_join_wan`, with the same effect." }
     retry_interval_wan: DurationNs => AgentOptions.wan.retry_join.interval {
         flags: &["retry-interval-wan"], debug: "RetryJoinIntervalWAN",
-        help: "Time between attempts to join other datacenters." }
+        help: "Interval between attempts to join other datacenters." }
     retry_max_wan: i64 => AgentOptions.wan.retry_join.max_attempts {
         flags: &["retry-max-wan"], debug: "RetryJoinMaxAttemptsWAN",
         help: "Maximum number of attempts to join other datacenters before the agent exits. 0 for no limit." }
@@ -190,11 +190,11 @@ settings! {
     log_file: String { flags: &["log-file"],
         help: "Also write the log to this file. A path that ends in `/` is a directory, where the file is `usher.log`." }
     log_rotate_bytes: i64 { default: "0", flags: &["log-rotate-bytes"],
-        help: "Maximum size of a log file in bytes before a new one begins. 0 for no limit. Older files have a time in their names." }
+        help: "Size in bytes at which the log file is rotated. 0 for no limit. Rotated files have a timestamp in their names." }
     log_rotate_duration: DurationNs { default_of: Some(|| LOG_ROTATE_AGE.file_text()), flags: &["log-rotate-duration"],
-        help: "Maximum age of a log file before a new one begins." }
+        help: "Age at which the log file is rotated." }
     log_rotate_max_files: i64 { default: "0", flags: &["log-rotate-max-files"],
-        help: "Number of older log files to keep. 0 for all, -1 for none." }
+        help: "Number of rotated log files to keep. 0 for all, -1 for none." }
     enable_syslog: bool { flags: &["syslog"], help: "Also write the log to syslog, as `usher`." }
     syslog_facility: String { default: "LOCAL0", help: "Syslog facility: `LOCAL0` to `LOCAL7`, `DAEMON`, `USER`, …" }
     audit: Audit {}
@@ -203,7 +203,7 @@ settings! {
     key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
     ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
         help: "File with the certificates of trusted CAs." }
-    ca_path: String { reload: NotForChecks, help: "Directory with the certificates of trusted CAs. It counts only without `ca_file`." }
+    ca_path: String { reload: NotForChecks, help: "Directory with the certificates of trusted CAs. Ignored if `ca_file` is set." }
     verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
         help: "Require a certificate from a trusted CA from clients of the HTTP API, and from agents that connect to a server." }
     verify_incoming_https: Option<bool> { reload: Now, default_text: "`false`",
@@ -296,9 +296,9 @@ settings! {
     /// Hosts that fall silent together.
     pub(crate) struct HoldBack {}
     percent: usize => AgentOptions.hold_back.percent { min: Some(1), max: Some(100),
-        help: "Percentage of the hosts of client agents that have to fall silent at once for the leader to [hold back](outages.md#network-partition-between-servers-and-hosts)." }
+        help: "Percentage of client hosts that must become unreachable at once for the leader to [hold back](outages.md#network-partition-between-servers-and-hosts)." }
     min_hosts: usize => AgentOptions.hold_back.min_hosts { min: Some(1),
-        help: "Number of hosts that have to be silent for that." }
+        help: "Minimum number of unreachable hosts for a hold-back." }
     max_time: DurationNs => AgentOptions.hold_back.max_time {
         help: "Time after which the leader marks these hosts as failed. With 0 it never holds back." }
 }
@@ -324,16 +324,16 @@ settings! {
     /// Timing of gossip, for networks that are slow or lose packets.
     pub(crate) struct GossipPace { ineffective: &[] }
     probe_interval: DurationNs { default_text: "`500ms`, WAN: `2.5s`",
-        help: "Time between probes of other agents, at least twice `probe_timeout`." }
+        help: "Interval between probes of other agents, at least twice `probe_timeout`." }
     probe_timeout: DurationNs { default_text: "`200ms`, WAN: `1.25s`",
-        help: "Time to wait for the response to a probe before other agents are asked to probe as well." }
+        help: "Timeout of a direct probe, after which other agents are asked to probe indirectly." }
     suspicion_mult: u32 { default_text: "`4`, WAN: `6`", max: Some(255),
         help: "Number of probe intervals without a response after which an agent has failed. It is higher in pools of more than ten." }
-    gossip_interval: DurationNs { default_text: "`200ms`, WAN: `500ms`", help: "Time between rounds of gossip." }
+    gossip_interval: DurationNs { default_text: "`200ms`, WAN: `500ms`", help: "Interval between gossip rounds." }
     gossip_nodes: u32 { default_text: "`3`, WAN: `4`", max: Some(255),
         help: "Number of agents that get the latest changes in each round of gossip." }
     retransmit_mult: u32 { default_text: "`4`", max: Some(255),
-        help: "Multiplier for the number of times that a change is sent, which grows with the pool." }
+        help: "Multiplier for the number of retransmissions of a change, which grows with the pool size." }
 }
 
 settings! {
@@ -382,7 +382,7 @@ settings! {
     minimal_any: bool => DnsPolicy.minimal_any { reload: Now, debug: "DNSMinimalANY",
         help: "Answer ANY queries with a single HINFO record (RFC 8482)." }
     responses_per_second: u32 => DnsPolicy.responses_per_second { reload: Now, debug: "DNSResponsesPerSecond",
-        help: "Maximum number of equal responses per second over UDP to one network (/24, /56). 0 for no limit." }
+        help: "Response rate limit: identical UDP responses per second to one network (/24, /56). 0 for no limit." }
     cookie_secret: String { secret: true, default_text: "random", reload: Now,
         help: "Secret of DNS cookies (RFC 9018): 32 hexadecimal digits, equal on servers behind one address." }
     keys: BTreeMap<String, String> { secret: true, reload: Now,
@@ -401,17 +401,17 @@ settings! {
     io_uring: bool { default: "true", debug: "DNSIOUring",
         help: "Accepted, and has no effect." }
     udp_backend: String { default_text: "`batched` on Linux, else `hickory`",
-        help: "Server of UDP: `batched`, or `hickory`, which is slower and binds each address in place of a wildcard." }
+        help: "UDP implementation: `batched`, or `hickory`, which is slower and binds each address in place of a wildcard." }
     cert_file: String { default_text: "the agent's", reload: Replaced,
         help: "Certificate for encrypted DNS, with its chain." }
     key_file: String { default_text: "the agent's", reload: Replaced,
         help: "Private key of the certificate for encrypted DNS." }
     domain_recursors: BTreeMap<String, Vec<String>> { reload: Now,
-        help: "DNS servers for the names at and below a domain, instead of `recursors`: `\"corp.example\" = [\"10.0.0.53\"]`. An empty list stands for none." }
+        help: "DNS servers for the names at and below a domain, instead of `recursors`: `\"corp.example\" = [\"10.0.0.53\"]`. An empty list disables them." }
     recursor_retry_nxdomain: bool => DnsPolicy.recursor_retry_nxdomain { reload: Now,
         help: "Query the next recursor if one answers that the name does not exist." }
     host_resolvers: Option<Vec<String>> { default_text: "those of the system, and on Linux `127.0.0.53`", reload: Now,
-        help: "DNS servers that find the addresses of [services at external host names](resolvers.md#services-at-external-host-names) without a recursor. An empty list stands for none." }
+        help: "DNS servers that find the addresses of [services at external host names](resolvers.md#services-at-external-host-names) without a recursor. An empty list disables them." }
     recursor_strategy: String { default: "sequential", reload: Now, debug: "DNSRecursorStrategy",
         help: "Order in which recursors are queried: `sequential` or `random`." }
     recursor_timeout: DurationNs => DnsPolicy.recursor_timeout { reload: Now,
@@ -420,7 +420,7 @@ settings! {
     recursor_cache_size: Option<usize> { default_text: "`10000`", reload: Now,
         help: "Maximum number of responses of recursors in the cache, of 800 bytes on average. 0 for no cache." }
     recursor_stale_max: DurationNs => DnsPolicy.recursor_stale_max { reload: Now, debug: "DNSRecursorStaleMax",
-        help: "Time after its TTL for which a cached response may be sent if no recursor responds." }
+        help: "How long after its TTL a stale response may be served from the cache if no recursor responds." }
 }
 
 settings! {
@@ -432,9 +432,9 @@ settings! {
     algorithm: String { default: "ecdsap256sha256",
         help: "Algorithm of the signing keys: `ecdsap256sha256` or `ed25519`." }
     zsk_lifetime: DurationNs { default: "720h",
-        help: "Time after which the zone signing key is replaced. 0 for never." }
+        help: "Rotation interval of the zone signing key (ZSK). 0 for never." }
     ksk_lifetime: DurationNs { default: "0s",
-        help: "Time after which the key signing key, which others trust, is replaced. 0 for never." }
+        help: "Rotation interval of the key signing key (KSK), which resolvers trust. 0 for never." }
 }
 
 settings! {
@@ -443,7 +443,7 @@ settings! {
     min_ttl: u32 => DnsPolicy.soa.min_ttl {
         reload: Now, help: "TTL of negative answers, in seconds." }
     refresh: u32 => DnsPolicy.soa.refresh { reload: Now,
-        help: "Time in seconds between checks for changes by a secondary server." }
+        help: "Interval in seconds at which a secondary server checks for changes." }
     retry: u32 => DnsPolicy.soa.retry { reload: Now,
         help: "Time in seconds after which a secondary server repeats a failed check." }
     expire: u32 => DnsPolicy.soa.expire { reload: Now,
@@ -463,7 +463,7 @@ settings! {
         help: "Timeout for idle connections and for reading request headers. 0 for no limit." }
     max_header_bytes: usize => ApiOptions.max_header_bytes { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "HTTPMaxHeaderBytes",
-        help: "Maximum size of a request's head in bytes, from 8,192 to 4 MiB." }
+        help: "Maximum size of the request headers in bytes, from 8,192 to 4 MiB." }
     read_timeout: DurationNs => ApiOptions.read_timeout { reload: Now, debug: "HTTPReadTimeout",
         help: "Timeout for reading a request body. 0 for no limit." }
     write_timeout: DurationNs => ApiOptions.write_timeout { reload: Now,
@@ -497,7 +497,7 @@ settings! {
         help: "Timeout for the TLS handshake of an API client." }
     kv_max_value_size: usize => ApiOptions.kv_max_value_size { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "KVMaxValueSize",
-        help: "Maximum size of a value in the key-value store in bytes, up to 4 MiB." }
+        help: "Maximum size of a value in the KV store in bytes, up to 4 MiB." }
     txn_max_req_len: usize => ApiOptions.txn_max_req_len { reload: Now,
         max: Some(MAX_VALUE_LIMIT as i64), debug: "TxnMaxReqLen",
         help: "Maximum size of a transaction in bytes, up to 4 MiB." }
@@ -510,9 +510,9 @@ settings! {
     mode: String { default: "disabled", reload: Now, debug: "RequestLimitsMode",
         help: "Handling of requests that exceed `read_rate` or `write_rate` on a server: `disabled`, `permissive` to log them, or `enforcing` to refuse them." }
     read_rate: Option<f64> { default_text: "no limit", reload: Now, debug: "RequestLimitsReadRate",
-        help: "Maximum number of reads of the catalog and of keys per second, on average over ten seconds." }
+        help: "Maximum number of catalog and KV reads per second, averaged over ten seconds." }
     write_rate: Option<f64> { default_text: "no limit", reload: Now, debug: "RequestLimitsWriteRate",
-        help: "Maximum number of writes to the catalog and to keys per second, on average over ten seconds." }
+        help: "Maximum number of catalog and KV writes per second, averaged over ten seconds." }
 }
 
 settings! {
@@ -550,7 +550,7 @@ settings! {
     key_file: String { reload: NotForChecks, help: "Private key of the agent's certificate." }
     ca_file: String { reload: NotForChecks, default_text: "for checks: those of the system",
         help: "File with the certificates of trusted CAs." }
-    ca_path: String { reload: NotForChecks, help: "Directory with the certificates of trusted CAs. It counts only without `ca_file`." }
+    ca_path: String { reload: NotForChecks, help: "Directory with the certificates of trusted CAs. Ignored if `ca_file` is set." }
     verify_incoming: Option<bool> { reload: Now, default_text: "`false`",
         help: "Require a certificate from a trusted CA from clients of the HTTP API, and from agents that connect to a server." }
     verify_outgoing: Option<bool> { reload: Now, default_text: "`false`", help: "Connect to servers over TLS only." }

@@ -19,25 +19,25 @@ pub(super) const AGENT: &[SettingKey] = &[
         ..used(
             "acl_agent_master_token",
             ValueType::String,
-            "Older name of `acl.tokens.agent_recovery`, which overrides it.",
+            "Deprecated name of `acl.tokens.agent_recovery`, which overrides it.",
         )
     },
     SettingKey {
         secret: true,
-        ..used("acl_agent_token", ValueType::String, "Older name of `acl.tokens.agent`, which overrides it.")
+        ..used("acl_agent_token", ValueType::String, "Deprecated name of `acl.tokens.agent`, which overrides it.")
     },
     used(
         "acl_datacenter",
         ValueType::String,
-        "Older name of `primary_datacenter`, which overrides it. Also enables ACLs.",
+        "Deprecated name of `primary_datacenter`, which overrides it. Also enables ACLs.",
     ),
-    used("acl_default_policy", ValueType::String, "Older name of `acl.default_policy`, which overrides it."),
+    used("acl_default_policy", ValueType::String, "Deprecated name of `acl.default_policy`, which overrides it."),
     ignored("acl_disabled_ttl", ValueType::Duration),
-    used("acl_down_policy", ValueType::String, "Older name of `acl.down_policy`, which overrides it."),
+    used("acl_down_policy", ValueType::String, "Deprecated name of `acl.down_policy`, which overrides it."),
     used(
         "acl_enable_key_list_policy",
         ValueType::Bool,
-        "Older name of `acl.enable_key_list_policy`, which overrides it.",
+        "Deprecated name of `acl.enable_key_list_policy`, which overrides it.",
     ),
     SettingKey { effect: KeyEffect::Outdated, ..ignored("acl_enforce_version_8", ValueType::Any) },
     SettingKey {
@@ -45,7 +45,7 @@ pub(super) const AGENT: &[SettingKey] = &[
         ..used(
             "acl_master_token",
             ValueType::String,
-            "Older name of `acl.tokens.initial_management`, which overrides it.",
+            "Deprecated name of `acl.tokens.initial_management`, which overrides it.",
         )
     },
     SettingKey {
@@ -53,12 +53,12 @@ pub(super) const AGENT: &[SettingKey] = &[
         ..used(
             "acl_replication_token",
             ValueType::String,
-            "Older name of `acl.tokens.replication`, which overrides it.",
+            "Deprecated name of `acl.tokens.replication`, which overrides it.",
         )
     },
     SettingKey {
         secret: true,
-        ..used("acl_token", ValueType::String, "Older name of `acl.tokens.default`, which overrides it.")
+        ..used("acl_token", ValueType::String, "Deprecated name of `acl.tokens.default`, which overrides it.")
     },
     ignored("acl_ttl", ValueType::Duration),
     ignored("ae_interval", ValueType::Duration),

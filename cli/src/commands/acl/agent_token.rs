@@ -26,7 +26,7 @@ const TYPES: [(&[&str], &str); 6] = [
 ///     default          for requests without a token
 ///     agent            for the agent's updates of its own node
 ///     dns              for DNS queries
-///     agent_recovery   known to this agent alone; gives access to it when no server is reachable
+///     agent_recovery   local to this agent; gives access to it when no server is reachable
 ///     replication      for servers that copy tokens and policies from the primary datacenter
 ///     config_file_service_registration
 ///                      for services in the agent's configuration files

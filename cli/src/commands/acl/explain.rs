@@ -101,13 +101,13 @@ impl<'a> PermissionQuery<'a> {
             Some((kind, acl)) if !kind.is_empty() && !acl.is_empty() => kind,
             _ => {
                 return Err(CommandError::Usage(
-                    "The permission is invalid: examples are service:write and operator:read".into(),
+                    "Invalid permission: examples are service:write and operator:read".into(),
                 ));
             }
         };
         match (NAMELESS.contains(&kind), name) {
             (true, Some(_)) => Err(CommandError::Usage(format!("{permission} does not take a name"))),
-            (false, None) => Err(CommandError::Usage(format!("{permission} needs a name: that of the {kind}"))),
+            (false, None) => Err(CommandError::Usage(format!("{permission} needs the name of the {kind}"))),
             _ if token.is_empty() => Err(CommandError::Usage("The token is empty: give its accessor ID".into())),
             _ => Ok(Self { token, permission, name }),
         }
@@ -149,9 +149,9 @@ mod tests {
         assert_eq!(query("t operator:read"), Ok("operator:read None".into()));
         for (line, problem) in [
             ("secret", "Give a token"),
-            ("secret service", "The permission is invalid"),
-            ("secret service: web", "The permission is invalid"),
-            ("secret service:write", "service:write needs a name"),
+            ("secret service", "Invalid permission"),
+            ("secret service: web", "Invalid permission"),
+            ("secret service:write", "service:write needs the name of the service"),
             ("secret operator:read web", "operator:read does not take a name"),
             ("secret a:b c d", "Give a token"),
             (" a:b c", "The token is empty"),

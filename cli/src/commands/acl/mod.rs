@@ -32,9 +32,8 @@ use crate::output::Output;
 
 /// Manage ACLs
 ///
-/// Programs and people authenticate to agents with a token. Policies define what
-/// a token may do, and a role combines several policies. The first token comes
-/// from 'usher acl bootstrap'.
+/// Applications and operators authenticate to agents with a token. Policies define what a token may do, and a role
+/// combines several policies. The first token comes from 'usher acl bootstrap'.
 ///
 /// Examples:
 ///     usher acl bootstrap

@@ -91,10 +91,10 @@ pub struct CreatePolicy {
     name: String,
     #[command(flatten)]
     fields: PolicyFields,
-    /// (not supported: tokens of the older API do not exist)
+    /// (not supported: legacy tokens are not supported)
     #[arg(long, hide = true)]
     from_token: Option<String>,
-    /// (not supported: tokens of the older API do not exist)
+    /// (not supported: legacy tokens are not supported)
     #[arg(long, hide = true)]
     token_secret: bool,
     #[command(flatten)]
@@ -167,7 +167,7 @@ impl PolicyFields {
 async fn create(args: &CreatePolicy, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.from_token.is_some() || args.token_secret {
         return Err(CommandError::Usage(
-            "-from-token: tokens of the older API do not exist. Give the rules with -rules".into(),
+            "-from-token: legacy tokens are not supported. Give the rules with -rules".into(),
         ));
     }
     if args.name.is_empty() {

@@ -14,8 +14,7 @@ use crate::{
 /// List requests that ACLs would deny if they were enforced
 ///
 /// With acl { enforce = false } agents refuse nothing, but record what they would
-/// have refused. Give the tokens in this list the missing permissions before
-/// access control is enforced.
+/// have refused. Give the tokens in this list the missing permissions before you enforce ACLs.
 ///
 /// Examples:
 ///     usher acl refused

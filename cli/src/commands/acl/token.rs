@@ -133,7 +133,7 @@ pub struct UpdateToken {
     append: AppendFlags,
     #[command(flatten)]
     merge: MergeFlags,
-    /// (not supported: tokens of the older API do not exist)
+    /// (not supported: legacy tokens are not supported)
     #[arg(long, hide = true)]
     upgrade_legacy: bool,
     #[command(flatten)]
@@ -228,7 +228,7 @@ async fn update(args: &UpdateToken, acl: &AclClient, out: &mut Output) -> Result
     }
     if args.upgrade_legacy {
         return Err(CommandError::Usage(
-            "-upgrade-legacy: tokens of the older API do not exist. Create one with 'usher acl token create'".into(),
+            "-upgrade-legacy: legacy tokens are not supported. Create one with 'usher acl token create'".into(),
         ));
     }
     let id = acl.resolve_id(TOKEN, given).await?;

@@ -24,10 +24,9 @@ const NO_RECORD: u8 = 2;
 
 /// Explain the response to a DNS query
 ///
-/// Queries the agent's own DNS server, as a program on the agent's host would,
-/// and prints each step: how the name is interpreted, which instances are
-/// considered, which are left out and why, and the response. Whether programs get
-/// that response from the system's resolver is shown by 'usher dns check'.
+/// Queries the agent's own DNS server, as a client on the agent's host would, and prints each step: how the name is
+/// interpreted, which instances are considered, which are excluded and why, and the response. To test the system's
+/// resolver, use 'usher dns check'.
 ///
 /// Examples:
 ///     usher dns explain web
@@ -36,7 +35,7 @@ const NO_RECORD: u8 = 2;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Name to query, such as web.service.consul. A name without dots is that of a service.
+    /// Name to query, such as web.service.consul. A name without dots is a service name.
     #[arg(value_name = "name")]
     name: String,
     /// Type of the query. The default is A.
@@ -71,7 +70,9 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let Some(explanation) = args.format.print_or_parse::<Explanation>(out, response)? else { return Ok(code) };
     out.styled(&render_explanation(&explanation, has_record))?;
     if has_record && out.is_terminal() {
-        out.styled(&TextStyle::Faint.paint(format!("\nIf programs do not find it: usher dns check {}", args.name)))?;
+        out.styled(
+            &TextStyle::Faint.paint(format!("\nIf applications cannot resolve it: usher dns check {}", args.name)),
+        )?;
     } else if !has_record
         && explanation.instances.is_empty()
         && let Some(meant) = names::suggest(&name, domain, client).await

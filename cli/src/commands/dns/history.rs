@@ -22,9 +22,8 @@ const MAX_NAMES: usize = 5;
 
 /// Show how a name's instances changed in the last hour, and which clients queried it
 ///
-/// Clients are those at all nodes of the datacenter, first those whose queries
-/// have failed. The name of a service stands for all its DNS names, with tags and
-/// prepared queries.
+/// Lists the clients of all agents in the datacenter, those with failed queries first. A service name covers all its
+/// DNS names, including tags and prepared queries.
 ///
 /// Examples:
 ///     usher dns history web

@@ -58,12 +58,13 @@ async fn print_queries(args: &Args, client: &ApiClient, out: &mut Output) -> Res
     let request = request.with_nonempty("name", args.name.as_deref().unwrap_or_default());
     let mut stream = match client.stream(request).await {
         Err(ClientError::Status { code: 404, text }) if text.trim().is_empty() => {
-            let text = "This agent has an older version, which cannot be followed. Set dns_config.log_queries there.";
+            let text =
+                "This agent runs an older version, which cannot stream queries. Set dns_config.log_queries there.";
             return Err(CommandError::Other(text.into()));
         }
         response => response.context("Error following queries")?,
     };
-    out.problem("Following the agent's DNS queries. Ctrl-C ends this.");
+    out.problem("Following the agent's DNS queries. Press Ctrl-C to stop.");
     let mut received = Vec::new();
     while let Some(bytes) = stream.next().await.context("Error reading queries")? {
         received.extend_from_slice(&bytes);

@@ -24,7 +24,7 @@ const MAX_CLIENTS: usize = 3;
 ///
 /// Shows the queries of the last hour at all nodes of the datacenter. Names whose
 /// last query has failed come first. Names that do not exist are listed
-/// separately, each with the name that may have been meant.
+/// separately, each with a suggested correction.
 ///
 /// Examples:
 ///     usher dns top
@@ -57,7 +57,9 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         .with_nonempty("limit", &args.limit.map(|limit| limit.to_string()).unwrap_or_default());
     let response: serde_json::Value = client.get(request).await.context("Error listing queries")?;
     if args.node.is_some() && response.get("Coverage").is_none() {
-        return Err(CommandError::Other("This agent has an older version, which knows only its own queries.".into()));
+        return Err(CommandError::Other(
+            "This agent runs an older version, which reports only its own queries.".into(),
+        ));
     }
     if let Some(top) = args.format.print_or_parse::<TopNamesView>(out, response)? {
         out.styled(&render_top(&top))?;

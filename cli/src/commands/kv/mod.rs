@@ -22,8 +22,7 @@ const PATH: &str = "/v1/kv";
 
 /// Read and write the KV store
 ///
-/// The cluster stores values under keys such as config/web/port, for settings
-/// that programs share.
+/// The cluster stores values under keys such as config/web/port, for configuration that applications share.
 ///
 /// Examples:
 ///     usher kv put config/web/port 8080

@@ -44,7 +44,7 @@ pub struct Args {
     /// ID of a session, for -acquire and -release.
     #[arg(long, value_name = "id", default_value = "", hide_default_value = true)]
     session: String,
-    /// Number to store with the value, for free use.
+    /// Application-defined number to store with the value.
     #[arg(long, value_name = "number", value_parser = go_uint, default_value = "0", hide_default_value = true)]
     flags: u64,
     /// Decode the data from base64 before writing it.
@@ -78,8 +78,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let value = value(args, word)?;
     if TextEncoding::from_bom(&value) != TextEncoding::Utf8 {
         out.problem(
-            "Note: the value begins with a byte-order mark, as Windows writes it, and is stored as it is. If programs \
-             should read plain text, save it as UTF-8 without a mark.",
+            "Note: the value begins with a byte-order mark, as Windows writes it, and is stored as it is. If \
+             applications expect plain text, save it as UTF-8 without a mark.",
         );
     }
     let failed = "Error! Failed writing data";

@@ -41,8 +41,7 @@ pub struct GetConfig {
 
 /// Show the state of the servers as autopilot sees them
 ///
-/// Shows how many servers may fail, which ones vote, and for each server its
-/// health and the last index of its log.
+/// Shows the failure tolerance, the voters, and for each server its health and the last index of its log.
 ///
 /// Examples:
 ///     usher operator autopilot state

@@ -15,10 +15,9 @@ const DIFFERENT: u8 = 2;
 
 /// Find agents whose security settings differ from the cluster
 ///
-/// Compares access control, TLS, gossip keys and clocks of all agents, and prints each difference with
-/// the way to end it. So it does for members that are revoked or refused, expired certificates and a
-/// rotation under way. The exit code is 0 if there is nothing, 2 if there is something, and 1 if the
-/// agents cannot be asked.
+/// Compares the ACL settings, TLS settings, gossip keys and clocks of all agents, and prints each difference with its
+/// fix. Also reports revoked or refused members, expired certificates and a rotation in progress. The exit code is 0
+/// without findings, 2 with findings, and 1 if the agents cannot be queried.
 ///
 /// Examples:
 ///     usher secure check

@@ -14,8 +14,8 @@ use crate::{
 
 /// Revoke the token and the certificates of a lost host
 ///
-/// Servers end the connections of the host's agent and accept its certificates no more, and gossip gets a
-/// key that the host does not. It returns only with a ticket that is made afterwards.
+/// Servers close the connections of the host's agent and reject its certificates, and the gossip key is replaced. The
+/// host can rejoin only with a ticket that is created afterwards.
 ///
 /// Examples:
 ///     usher secure revoke db7
@@ -40,8 +40,8 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     out.step(format!("==> Revoked the token and the certificates of {node}"))?;
     if !tickets.is_empty() {
         out.line(format!(
-            "If {node} has one of these reusable tickets, whoever has the host can join under another name. Delete it then \
-             (usher secure ticket -delete=…): {}",
+            "If {node} has one of these reusable tickets, anyone with access to the host can join under another name. \
+             Delete it then (usher secure ticket -delete=…): {}",
             tickets.join(", ")
         ))?;
     }
@@ -53,8 +53,8 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     out.line(format!("Gossip has a new key, which {node} does not know"))?;
     if !had_token {
         return Err(CommandError::Other(format!(
-            "Host {node} had no token of its own: it joined with the string in join-clients, whose token is still valid. \
-             Keep the host away from the network, and run `usher secure rotate`"
+            "Host {node} had no token of its own: it joined with the string in join-clients, whose token is still \
+             valid. Disconnect the host from the network, and run `usher secure rotate`"
         )));
     }
     Ok(ExitCode::SUCCESS)

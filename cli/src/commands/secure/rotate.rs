@@ -25,14 +25,14 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_m
 const MAX_LISTED: usize = 20;
 /// Exit code of `-status` during a rotation.
 const UNDER_WAY: u8 = 2;
-const GOES_ON: &str = "The rotation goes on by itself, and the former secrets are valid until it ends. Follow it with \
-                       `usher secure rotate -status`";
+const GOES_ON: &str = "The rotation continues in the background, and the old secrets are valid until it completes. \
+    Follow it with `usher secure rotate -status`";
 
 /// Replace the keys, certificates and tokens of a secured cluster
 ///
-/// For clusters whose agents were started with -secure. Everything keeps working meanwhile, as the former
-/// secrets are valid until all agents that are up have new ones. The servers go on if the command is
-/// interrupted. Tokens that you have made yourself stay valid.
+/// For clusters whose agents were started with -secure. There is no downtime: the old secrets stay valid until all
+/// running agents have new ones. The rotation continues if the command is interrupted. Tokens that you created stay
+/// valid.
 ///
 /// Examples:
 ///     usher secure rotate -dry-run
@@ -42,16 +42,16 @@ const GOES_ON: &str = "The rotation goes on by itself, and the former secrets ar
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Replace the gossip key alone. Agents that are down get it from a server when they return.
+    /// Replace only the gossip key. Agents that are down get it from a server when they return.
     #[arg(long, conflicts_with_all = ["grace", "dry_run", "status"])]
     gossip: bool,
-    /// Time in which hosts that are down return by themselves. With 0 they need a ticket.
+    /// Grace period in which hosts that are down can rejoin automatically. With 0 they need a ticket.
     #[arg(long, value_name = "duration", value_parser = go_duration_or_zero, default_value = "72h")]
     grace: Duration,
-    /// Say who would be locked out and which tokens would stay, and change nothing.
+    /// Show which hosts would be locked out and which tokens would stay valid, without making changes.
     #[arg(long)]
     dry_run: bool,
-    /// Say where a rotation is and whom it waits for. The exit code is 2 while one is under way.
+    /// Show the phase of a rotation and the agents that it waits for. The exit code is 2 while one is in progress.
     #[arg(long, conflicts_with_all = ["grace", "dry_run"])]
     status: bool,
     #[command(flatten)]
@@ -96,10 +96,8 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
             // Hosts may have failed or returned meanwhile.
             plan.returning = ended.away.into_keys().collect();
         }
-        out.step("==> The former secrets are refused")?;
-        out.line(
-            "The token with all permissions is a new one: it is in secure/token, in each server's data directory",
-        )?;
+        out.step("==> The old secrets are rejected")?;
+        out.line("The management token was replaced. The new one is in secure/token, in each server's data directory")?;
     }
     plan_lines(&plan, args.grace).into_iter().try_for_each(|line| out.line(line))?;
     Ok(ExitCode::SUCCESS)
@@ -157,7 +155,7 @@ pub(super) async fn follow(
 
 fn describe_phase(status: &RotationStatus) -> Option<&'static str> {
     Some(match status.phase.as_str() {
-        "servers" => "Servers take a new authority, new certificates and new tokens",
+        "servers" => "Servers get a new CA, new certificates and new tokens",
         "hosts" => "Client agents get new tokens and certificates",
         "gossip" => "Gossip gets a new key",
         "ready" => "All agents that are up have the new secrets",
@@ -167,23 +165,27 @@ fn describe_phase(status: &RotationStatus) -> Option<&'static str> {
 
 fn waiting_lines(waiting: &BTreeMap<String, String>) -> Vec<String> {
     let lines = waiting.iter().map(|(node, reason)| format!("Waiting for {node}: {reason}"));
-    let advice = "To go on without a server: usher force-leave NAME. Without a client agent: usher secure revoke NAME";
+    let advice =
+        "To continue without a server: usher force-leave NAME. Without a client agent: usher secure revoke NAME";
     lines.chain((!waiting.is_empty()).then(|| advice.to_owned())).collect()
 }
 
 fn status_lines(status: &RotationStatus) -> Vec<String> {
     let what = if status.gossip_only { "the gossip key" } else { "all secrets" };
     let mut lines = match (describe_phase(status), status.last_ended.as_str()) {
-        (Some(phase), _) => vec![format!("A rotation of {what} is under way since {}: {phase}", status.started)],
-        (None, "") => vec!["No rotation is under way".to_owned()],
-        (None, ended) => vec![format!("No rotation is under way. The last one has ended at {ended}")],
+        (Some(phase), _) => vec![format!("A rotation of {what} is in progress since {}: {phase}", status.started)],
+        (None, "") => vec!["No rotation is in progress".to_owned()],
+        (None, ended) => vec![format!("No rotation is in progress. The last one completed at {ended}")],
     };
     if status.phase == "ready" {
-        lines.push("The former ones end within a minute, or at once with `usher secure rotate`".to_owned());
+        lines.push("The old ones expire within a minute, or at once with `usher secure rotate`".to_owned());
     }
     lines.extend(waiting_lines(&status.waiting));
     lines.extend(
-        status.away.iter().map(|(node, until)| format!("{node} is away, and may return by itself until {until}")),
+        status
+            .away
+            .iter()
+            .map(|(node, until)| format!("{node} is down, and can rejoin without a ticket until {until}")),
     );
     lines
 }
@@ -194,27 +196,28 @@ fn plan_lines(plan: &RotationPlan, grace: Duration) -> Vec<String> {
         lines.extend((!names.is_empty()).then(|| format!("{text}: {}", names.join(", "))));
     };
     let returning = format!(
-        "These hosts are down, and return by themselves within {}. Whoever has their former tokens can take their place \
-         until then (-grace=0 and `usher secure revoke` prevent that)",
+        "These hosts are down, and can rejoin without a ticket within {}. Until then, anyone with their old tokens can \
+         impersonate them (-grace=0 and `usher secure revoke` prevent that)",
         duration::format(grace)
     );
     add(&plan.returning, &returning);
     add(&plan.locked_out, "These hosts are down, and need a ticket to return (usher secure ticket -node=…)");
     add(
         &plan.former_servers,
-        "These servers have left. To return, they delete secure/ and join with secure/join-servers",
+        "These servers have left. To rejoin, delete secure/ on them and join with secure/join-servers",
     );
     if !plan.returning.is_empty() {
         lines.push(
-            "On those that were stopped, register again what was registered with the former secure/token".to_owned(),
+            "On those that were stopped, register again what was registered with the old secure/token".to_owned(),
         );
     }
     if plan.tickets > 0 {
-        lines.push(format!("Tickets that end: {}. Machine images need new ones", plan.tickets));
+        lines.push(format!("Tickets that become invalid: {}. Machine images need new ones", plan.tickets));
     }
     if !plan.other_tokens.is_empty() {
         lines.push(
-            "These other tokens stay valid. Every server knows them, so replace them if one was lost:".to_owned(),
+            "These other tokens stay valid. Every server knows them, so replace them if a server was compromised:"
+                .to_owned(),
         );
         lines.extend(
             plan.other_tokens.iter().take(MAX_LISTED).map(|(id, description)| format!("    {id} {description:?}")),

@@ -15,7 +15,7 @@ use crate::{
 /// Create a join ticket for a secured cluster
 ///
 /// Prints the string for USHER_JOIN, or for the file that secure_join_file names. The host's agent gets a
-/// token and certificates for its own node alone. The ticket is valid once, and for an hour.
+/// token and certificates for its own node only. The ticket is single-use and expires after an hour.
 ///
 /// Examples:
 ///     usher secure ticket
@@ -26,7 +26,7 @@ use crate::{
 #[command(verbatim_doc_comment)]
 pub struct Args {
     /// Only the host with this node name may use it. Needed if the cluster knows the host already, for example
-    /// after it was installed anew.
+    /// after it was reinstalled.
     #[arg(long, value_name = "name", default_value = "", hide_default_value = true)]
     node: String,
     /// Any number of new hosts may use it until it expires, for example those started from a machine image.
@@ -35,13 +35,13 @@ pub struct Args {
     /// Time after which the ticket expires: 1m to 8760h, by default 1h.
     #[arg(long, value_name = "duration", value_parser = go_duration)]
     ttl: Option<Duration>,
-    /// The host may register this service. Can be repeated.
+    /// Allow the host to register this service. May be given several times.
     #[arg(long = "service", value_name = "name")]
     services: Vec<String>,
-    /// List the tickets that are valid, and make none.
+    /// List the valid tickets instead of creating one.
     #[arg(long, conflicts_with_all = ["node", "reusable", "ttl", "services", "delete"])]
     list: bool,
-    /// Delete the ticket with this id, and make none.
+    /// Delete the ticket with this ID instead of creating one.
     #[arg(long, value_name = "id", conflicts_with_all = ["node", "reusable", "ttl", "services"])]
     delete: Option<String>,
     #[command(flatten)]
@@ -87,7 +87,7 @@ fn table(mut tickets: Vec<TicketEntry>) -> String {
 async fn delete(id: &str, tickets: &[TicketEntry], client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
     if !tickets.iter().any(|ticket| ticket.accessor_id.eq_ignore_ascii_case(id)) {
         return Err(CommandError::Other(
-            "There is no ticket with this id. `usher secure ticket -list` has them".to_owned(),
+            "There is no ticket with this id. `usher secure ticket -list` lists them".to_owned(),
         ));
     }
     let request = client.agent_request("/v1/acl/token").segment(id);

@@ -68,8 +68,11 @@ fn with_advice(error: ConfigError, path: &Path, to_register: bool) -> CommandErr
     };
     let is_name = path.extension().is_none() && path.file_name() == Some(path.as_os_str());
     let flag = if to_register { "-name" } else { "-id" };
-    let advice =
-        if is_name { format!(". If \"{word}\" is a service and no file, write {flag}={word}") } else { String::new() };
+    let advice = if is_name {
+        format!(". If \"{word}\" is a service and not a file, write {flag}={word}")
+    } else {
+        String::new()
+    };
     CommandError::Other(format!("Error: {text}{advice}"))
 }
 

@@ -22,14 +22,11 @@ const COPIED_FIELDS: [&str; 10] =
 
 /// Deregister services from the agent
 ///
-/// Removes a service by its ID, or all services in files that 'services register'
-/// accepts. Use the agent with which the service was registered. Removing a
-/// service that does not exist is no error.
+/// Removes a service by its ID, or all services in files that 'services register' accepts. Use the agent with which the
+/// service was registered. Removing a service that does not exist is not an error.
 ///
-/// With -drain the services are first marked as draining for that time: DNS
-/// leaves out their addresses and gives them SRV weight 0, so that clients with
-/// cached answers have moved on when they end. If interrupted, the services stay
-/// marked.
+/// With -drain the services are first marked as draining for that time: DNS omits their addresses and gives them SRV
+/// weight 0, so that cached answers expire before the instances stop. If interrupted, the services stay marked.
 ///
 /// Examples:
 ///     usher services deregister -id=web

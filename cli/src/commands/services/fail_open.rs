@@ -17,13 +17,12 @@ const PATH: &str = "/v1/catalog/fail-open";
 
 /// Let DNS return unhealthy instances of a service
 ///
-/// When something that all instances depend on makes their checks fail, an empty
-/// name helps nobody. While fewer than a percentage of a name's instances are
-/// healthy, DNS and forwards return failing ones, too: never those in maintenance,
-/// and those on dead hosts only if there are no others. The rule is stored in the
-/// catalog, and holds on every agent. Without arguments this lists the rules.
+/// If a shared dependency fails every health check, DNS returns NXDOMAIN. With a fail-open rule, DNS and forwards also
+/// return unhealthy instances while the share of healthy ones is below a threshold. Instances in maintenance are never
+/// returned, and those on dead hosts only if there are no others. The rule is stored in the catalog and applies to
+/// every agent. Without arguments, lists the rules.
 ///
-/// Do not use it for a service whose check tells the primary from its replicas.
+/// Do not use it for a service whose health check distinguishes the primary from its replicas.
 ///
 /// Examples:
 ///     usher services fail-open web -below=50
@@ -33,13 +32,13 @@ const PATH: &str = "/v1/catalog/fail-open";
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Name of the service, or the beginning of names and *. The most specific rule applies.
+    /// Name of the service, or a prefix followed by *. The most specific rule applies.
     #[arg(value_name = "service")]
     service: Option<String>,
-    /// Percentage of healthy instances below which failing ones are returned, 1 to 100.
+    /// Percentage of healthy instances below which unhealthy ones are returned, 1 to 100.
     #[arg(long, value_name = "percent", value_parser = percentage)]
     below: Option<u8>,
-    /// Time after which the rule ends, such as 2h. The default is never.
+    /// Time after which the rule expires, such as 2h. The default is never.
     #[arg(long = "for", value_name = "time", value_parser = go_duration)]
     time: Option<Duration>,
     /// Remove the rule.
@@ -105,7 +104,7 @@ async fn list(format: FormatFlags, client: &ApiClient, out: &mut Output) -> Resu
 fn failure(context: &str, source: ClientError) -> CommandError {
     match source {
         ClientError::Status { code: 404, .. } => CommandError::Other(format!(
-            "{context}: this agent or a server does not know fail-open rules. Update all servers and this agent first."
+            "{context}: this agent or a server does not support fail-open rules. Upgrade all servers and this agent first."
         )),
         source => CommandError::Request { context: context.to_owned(), source },
     }

@@ -22,9 +22,8 @@ use crate::{
 
 /// List instances with their address, port and health
 ///
-/// Lists the instances of a service on all hosts, or those of all services, and
-/// says why an instance is not healthy. It also works without a leader, and on an
-/// agent that reaches no server.
+/// Lists the instances of a service on all hosts, or those of all services, and shows why an instance is unhealthy. It
+/// also works without a leader, and on an agent that reaches no server.
 ///
 /// The exit code is 1 if the service has no instance.
 ///

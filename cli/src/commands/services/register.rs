@@ -24,13 +24,12 @@ use crate::{
 /// HCL, in the format of the agent's configuration. They stay registered until
 /// 'usher services deregister'.
 ///
-/// With -exec the service is registered while that program runs. The program gets
-/// its port in the variable PORT, a free one unless -port or PORT is set, and its
-/// ID in USHER_SERVICE_ID. If another instance has the name as its ID, this one
-/// gets NAME-PORT.
+/// With -exec the service is registered while the command runs. The command gets its port in the environment variable
+/// PORT (a free port, unless -port or PORT is set) and its ID in USHER_SERVICE_ID. If another instance has the name as
+/// its ID, this one gets NAME-PORT.
 ///
-/// A check may leave out the service's address: -check-http=/health,
-/// -check-tcp=5432, or -check-tcp=true for the service's own port.
+/// A check may omit the service's address: -check-http=/health, -check-tcp=5432, or -check-tcp=true for the service's
+/// own port.
 ///
 /// Examples:
 ///     usher services register -name=web -port=8080 -tag=blue -meta=version=3
@@ -163,10 +162,10 @@ fn services(args: &Args, out: &mut Output) -> Result<Vec<ServiceDefinition>, Com
             let advice = if service.name.is_empty() {
                 format!("If it is the name of the service, write -name={file}")
             } else {
-                "If it is a program to run, write -exec before it".to_owned()
+                "If it is a command to run, write -exec before it".to_owned()
             };
             Err(CommandError::Usage(format!(
-                "Flags or files describe services, not both, and \"{file}\" is taken for a file. {advice}."
+                "Flags or files describe services, not both, and \"{file}\" is treated as a file. {advice}."
             )))
         }
         (Some(service), []) if service.name.is_empty() => {
@@ -262,8 +261,8 @@ mod tests {
             ),
             (
                 Args { name: "x".into(), files: vec!["f.json".into()], ..Args::default() },
-                "Flags or files describe services, not both, and \"f.json\" is taken for a file. If it is a program to \
-                 run, write -exec before it.",
+                "Flags or files describe services, not both, and \"f.json\" is treated as a file. If it is a command \
+                 to run, write -exec before it.",
             ),
         ];
         for (args, text) in table {

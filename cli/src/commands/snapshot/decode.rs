@@ -9,8 +9,8 @@ use crate::{commands::CommandError, output::Output};
 
 /// Print the records of a snapshot, one JSON object per line
 ///
-/// Sends no request to an agent. Snapshots of Consul are supported as well. The
-/// output contains the secrets of tokens and all keys.
+/// Sends no request to an agent. Snapshots of Consul are supported as well. The output contains token secrets and all
+/// KV values.
 ///
 /// Examples:
 ///     usher snapshot decode backup.snap | jq 'select(.Type == "KVS") | .Data.Key'

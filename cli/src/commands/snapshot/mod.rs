@@ -13,7 +13,7 @@ use crate::output::Output;
 /// Save the state of the cluster to a file, or restore it
 ///
 /// A snapshot contains everything that the servers replicate at one point in
-/// time: nodes, services, checks, keys and sessions. The cluster keeps running
+/// time: nodes, services, checks, KV entries, sessions and ACLs. The cluster keeps running
 /// while a snapshot is saved or restored.
 ///
 /// Examples:

@@ -21,7 +21,7 @@ const CHUNK: usize = 64 * 1024;
 /// All changes since the snapshot are lost, except that agents register the
 /// services of their hosts again. Either all servers get the new state or, after
 /// an error, none. A secured cluster keeps its own tokens, its hosts and its
-/// tickets. Tokens that come back are listed.
+/// tickets. Deleted tokens that the restore brings back are listed.
 ///
 /// Examples:
 ///     usher snapshot restore backup.snap

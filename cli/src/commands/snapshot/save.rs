@@ -23,7 +23,7 @@ use crate::{
 
 /// Save the state of the cluster to a file
 ///
-/// The file gets its name once it is verified. With -stale any server may
+/// The snapshot is written to a temporary file, verified and then renamed. With -stale any server may
 /// respond, even without a leader.
 ///
 /// Examples:

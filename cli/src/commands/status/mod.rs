@@ -21,9 +21,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Show cluster health and current problems
 ///
-/// Shows the leader, the hosts and the services in summary, then each problem
-/// once, grouped by its cause, with the command to type next. It also works
-/// without a leader, and on an agent that reaches no server.
+/// Shows a summary of the leader, hosts and services, then the problems grouped by cause, each with a suggested
+/// command. It also works without a leader, and on an agent that reaches no server.
 ///
 /// The exit code is 0 if the cluster is healthy, 2 if there are problems, and 1 if
 /// the agent is unreachable. Maintenance is a problem only if it leaves a service
@@ -37,7 +36,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Keep running, and print the status again whenever the problems change. JSON is then one line for each.
+    /// Keep running, and print the status again whenever the problems change. With -format=json, prints one line per
+    /// change.
     #[arg(long)]
     watch: bool,
     /// Only test whether this agent can answer queries, for a health check: exit code 0, or 1 with the reason. Needs no
@@ -127,14 +127,14 @@ pub async fn fetch<T: DeserializeOwned>(client: &ApiClient, request: RequestTarg
     let problem = match tokio::time::timeout(RESPONSE_TIMEOUT, client.get(request)).await {
         Ok(Ok(response)) => return Ok(response),
         Ok(Err(ClientError::Status { code: 404, .. })) => {
-            "the agent has an older version than this command. Upgrade it, \
-             or use 'usher members', 'usher dns explain NAME' and its web page."
+            "the agent has an older version than this command. Upgrade it, or use 'usher members', 'usher dns explain \
+             NAME' and its UI."
                 .to_owned()
         }
         Ok(Err(ClientError::Status { code: 501, text })) => text,
         Ok(Err(source)) => return Err(CommandError::Request { context: context.to_owned(), source }),
         Err(_) => format!(
-            "the agent has not responded within {} s. Its process may hang: ask another agent with -http-addr.",
+            "the agent has not responded within {} s. Its process may be hung: query another agent with -http-addr.",
             RESPONSE_TIMEOUT.as_secs()
         ),
     };

@@ -61,9 +61,9 @@ pub(super) fn essence(report: &StatusReport) -> String {
 pub fn describe_source(source: &StatusSource) -> Vec<String> {
     let agent = if source.node.is_empty() { "the agent".to_owned() } else { one_line(&source.node) };
     let notes = [
-        (!source.complete).then(|| format!("This is only the part of the catalog that {agent} has.")),
+        (!source.complete).then(|| format!("This covers only the part of the catalog that {agent} has cached.")),
         source.age_seconds.map(|age| format!("The catalog of {agent} was last current {} ago.", duration(age))),
-        source.filtered.then(|| "What the token may not read is left out.".to_owned()),
+        source.filtered.then(|| "Results are filtered by the token's permissions.".to_owned()),
     ];
     notes.into_iter().flatten().collect()
 }

@@ -25,7 +25,7 @@ pub struct Args {
     /// Domain of the agents.
     #[arg(long, value_name = "domain", default_value = "consul")]
     domain: String,
-    /// Restrict the authority to names in the domain and localhost.
+    /// Restrict the CA to names in the domain and localhost.
     #[arg(long)]
     name_constraint: bool,
     /// With -name-constraint: another domain for which it may sign.

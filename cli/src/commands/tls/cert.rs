@@ -37,10 +37,10 @@ pub struct Args {
     /// Create a certificate for commands and other clients of the HTTP API.
     #[arg(long)]
     cli: bool,
-    /// Certificate of the authority [default: DOMAIN-agent-ca.pem]
+    /// Certificate of the CA [default: DOMAIN-agent-ca.pem]
     #[arg(long, value_name = "file")]
     ca: Option<PathBuf>,
-    /// Key of the authority [default: DOMAIN-agent-ca-key.pem]
+    /// Private key of the CA [default: DOMAIN-agent-ca-key.pem]
     #[arg(long, value_name = "file")]
     key: Option<PathBuf>,
     /// Validity in days.
@@ -89,7 +89,7 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
 
 /// Loads the authority, after checking that its certificate and key match.
 fn issuer(ca: &Path, key: &Path) -> Result<Issuer<'static, KeyPair>, CommandError> {
-    let failed = |error: &dyn std::fmt::Display| CommandError::Other(format!("Error reading the authority: {error}"));
+    let failed = |error: &dyn std::fmt::Display| CommandError::Other(format!("Error reading the CA: {error}"));
     certificate::load(ca, key).map_err(|error| failed(&error))?;
     let certificates = pem::read_certificates(ca).map_err(|error| failed(&error))?;
     let key = pem::read_private_key(key).map_err(|error| failed(&error))?;
@@ -128,7 +128,7 @@ impl Args {
         for text in &self.additional_ipaddress {
             let address: IpAddr = text
                 .parse()
-                .map_err(|_| CommandError::Usage(format!("-additional-ipaddress: {text:?} is no IP address")))?;
+                .map_err(|_| CommandError::Usage(format!("-additional-ipaddress: {text:?} is not an IP address")))?;
             addresses.push(address);
         }
         Ok(CertificateSubject { common_name, names, addresses, is_agent: !self.cli })

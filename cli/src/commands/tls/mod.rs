@@ -11,8 +11,7 @@ use crate::output::Output;
 
 /// Create certificates for agents
 ///
-/// One authority signs the certificates of all agents. Its key can sign further
-/// certificates: keep it on a host without an agent.
+/// One CA signs the certificates of all agents. Its key can sign any certificate: keep it on a host without an agent.
 ///
 /// Examples:
 ///     usher tls ca create
@@ -27,7 +26,7 @@ pub enum Command {
     Cert(CertCommand),
 }
 
-/// Create the authority that signs certificates
+/// Create the CA that signs certificates
 ///
 /// Examples:
 ///     usher tls ca create
@@ -37,7 +36,7 @@ pub enum CaCommand {
     Create(ca::Args),
 }
 
-/// Create certificates signed by the authority
+/// Create certificates signed by the CA
 ///
 /// Examples:
 ///     usher tls cert create -server

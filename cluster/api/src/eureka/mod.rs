@@ -89,10 +89,7 @@ fn parse_path(tail: &str) -> Result<EurekaPath<'_>, ApiError> {
         ("vips", _, _) if !rest.is_empty() => EurekaPath::Vip("vipAddress", rest),
         ("svips", _, _) if !rest.is_empty() => EurekaPath::Vip("secureVipAddress", rest),
         _ => {
-            return Err(ApiError::new(
-                StatusCode::NOT_FOUND,
-                "There is no such path: the Eureka API is at /eureka/apps",
-            ));
+            return Err(ApiError::new(StatusCode::NOT_FOUND, "Unknown endpoint: the Eureka API is at /eureka/apps"));
         }
     })
 }

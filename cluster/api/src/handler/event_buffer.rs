@@ -42,7 +42,10 @@ impl EventBuffer {
         // The firing agent has validated the filters, but its version may support more than this one.
         let matches = Audience::of(&event.event).is_ok_and(|audience| audience.includes(node, local));
         if !matches {
-            return tracing::debug!(target: "agent", event_name = name, event_id = %id, "ignoring an event for others");
+            return tracing::debug!(
+                target: "agent", event_name = name, event_id = %id,
+                "ignoring an event that is addressed to other nodes"
+            );
         }
         tracing::debug!(target: "agent", event_name = name, event_id = %id, "new event");
         self.events.send_modify(|events| {

@@ -85,7 +85,7 @@ pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
     // This datacenter may have a node of the same name.
     let datacenter = cx.params.datacenter();
     if !datacenter.is_empty() && !datacenter.eq_ignore_ascii_case(agent.own_datacenter()) {
-        let text = format!("{} is in datacenter {datacenter}: open the page of an agent there", action.node);
+        let text = format!("{} is in datacenter {datacenter}: open the UI of an agent there", action.node);
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
     let is_node = |name: &str| name.eq_ignore_ascii_case(&action.node);

@@ -20,8 +20,9 @@ pub(crate) async fn save_to_temp_file(body: &mut Incoming, max_bytes: usize, fol
     }
     let path = folder.to_owned();
     let created = tokio::task::spawn_blocking(move || tempfile::tempfile_in(path)).await.map_err(io::Error::other);
-    let write_error =
-        |error: io::Error| ApiError::internal(format!("cannot keep the request body in {}: {error}", folder.display()));
+    let write_error = |error: io::Error| {
+        ApiError::internal(format!("cannot store the request body in {}: {error}", folder.display()))
+    };
     let mut file = tokio::fs::File::from_std(created.and_then(|created| created).map_err(write_error)?);
     let mut written = 0;
     while let Some(frame) = timeout(FILE_STALL, body.frame()).await.map_err(|_| late())? {
@@ -37,5 +38,5 @@ pub(crate) async fn save_to_temp_file(body: &mut Incoming, max_bytes: usize, fol
 }
 
 fn late() -> ApiError {
-    ApiError::new(StatusCode::REQUEST_TIMEOUT, "the request body took too long to arrive")
+    ApiError::new(StatusCode::REQUEST_TIMEOUT, "timeout reading the request body")
 }

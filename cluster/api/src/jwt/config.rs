@@ -114,7 +114,7 @@ impl JwtConfig {
 fn key(index: usize, pem: &str) -> Result<DecodingKey, String> {
     let wrong = |problem: &str| format!("error parsing public key {KEYS}[{index}]: {problem}");
     if pem.contains("PRIVATE KEY") {
-        return Err(wrong("it is a private key, which stays with whoever signs; give the public one"));
+        return Err(wrong("it is a private key, which must stay with the issuer; give the public key"));
     }
     let pem = pem.as_bytes();
     let key = DecodingKey::from_rsa_pem(pem)
@@ -188,7 +188,7 @@ impl<'a> ConfigFields<'a> {
 
     /// A list of strings, or a single one.
     fn strings(&self, name: &str) -> Result<Vec<String>, String> {
-        let wrong = || format!("{name} must be a list of texts");
+        let wrong = || format!("{name} must be a list of strings");
         match self.get(name) {
             None => Ok(Vec::new()),
             Some(Value::String(text)) => Ok(vec![text.clone()]),

@@ -39,7 +39,9 @@ impl KeyServer {
         }
         let has_tls = |url: &str| url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
         if has_tls(&self.url) && !has_tls(&jwks_uri) {
-            return Err(format!("its keys are at {jwks_uri:?}, without HTTPS, where anybody on the way could answer"));
+            return Err(format!(
+                "its keys are at {jwks_uri:?}, without HTTPS, which allows a man-in-the-middle attack"
+            ));
         }
         Ok(jwks_uri)
     }

@@ -148,7 +148,7 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::RestartingHosts => format!("{hosts} {} restarting", by_nodes("is", "are")),
             ProblemKind::NoServer => "This agent has no answer from a server".to_owned(),
             ProblemKind::NoLeader => "The servers have no leader".to_owned(),
-            ProblemKind::HeldBack => "Nearly all hosts are silent, so the leader marks none as failed".to_owned(),
+            ProblemKind::HeldBack => "Nearly all hosts are unreachable, so the leader marks none as failed".to_owned(),
             ProblemKind::NoHealthyInstance if severity == ProblemSeverity::Critical => {
                 format!("{services} {} no healthy instance", by_services("has", "have"))
             }
@@ -191,11 +191,11 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::RestoredHosts => ("Their instances leave DNS 30 s after the restore.", Vec::new()),
             ProblemKind::RestartingHosts => ("Instances and sessions stay for restart_grace.", Vec::new()),
             ProblemKind::NoServer => (
-                "Check retry_join, and the firewall and TLS of the server port. DNS answers from what this agent knows.",
+                "Check retry_join, and the firewall and TLS of the server port. DNS answers from this agent's cache.",
                 vec![plain("members")],
             ),
             ProblemKind::NoLeader => (
-                "Start servers until a majority runs. DNS answers from the last known state, and nothing can be changed.",
+                "Start servers until there is a quorum. DNS answers from the last known state, and writes fail.",
                 vec![plain("members"), plain("operator raft list-peers -stale")],
             ),
             ProblemKind::HeldBack => {
@@ -212,7 +212,7 @@ impl<'a> ProblemGroup<'a> {
             ),
             ProblemKind::FailsOpen => ("", vec![for_service("services list"), plain("services fail-open")]),
             ProblemKind::FailedHosts => (
-                "If a host is gone for good, usher force-leave NAME removes it.",
+                "If a host is permanently gone, usher force-leave NAME removes it.",
                 vec![plain("members -status=failed")],
             ),
             ProblemKind::CutOffHosts => ("Run usher status there: it names the server and the error.", Vec::new()),

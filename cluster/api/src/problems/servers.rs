@@ -76,7 +76,7 @@ fn no_leader_cause(facts: &ClusterFacts<'_>, voters: usize, living: usize) -> St
     }
     match living < quorum(voters) {
         true => describe_quorum(voters, living),
-        false => "a majority gossips, so an election is under way or the server port is blocked".to_owned(),
+        false => "a quorum is alive in gossip, so an election is in progress or the server port is blocked".to_owned(),
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) fn examine<'a>(
     let group = if counts.critical > 0 && facts.state.failing_open(entry, now).is_some() {
         let total = counted(counts.total(), "instance");
         let verb = by_number(healthy, "is", "are");
-        let cause = format!("{healthy} of {total} {verb} healthy, so DNS returns failing ones, too");
+        let cause = format!("{healthy} of {total} {verb} healthy, so DNS also returns unhealthy ones");
         groups.entry(severity, ProblemKind::FailsOpen, name, &cause)
     } else if has_all && (healthy == 0 || counts.passing == 0 && !is_flapping) {
         groups.entry(severity, ProblemKind::NoHealthyInstance, "", "")

@@ -53,7 +53,7 @@ pub(super) async fn serve_connection(
             }
             return tracing::debug!(%peer, %error, "TLS handshake failed");
         }
-        Some(Err(_)) => return tracing::debug!(%peer, "TLS handshake took too long"),
+        Some(Err(_)) => return tracing::debug!(%peer, "TLS handshake timeout"),
         None => return,
     };
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(describe_certificate);

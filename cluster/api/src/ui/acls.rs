@@ -29,7 +29,7 @@ const MAX_ROWS: usize = 200;
 /// Renders the page. Requires `acl:read`. `?filter=` has words to find in descriptions, names and accessor IDs.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState) -> Result<Reply, ApiError> {
     if !cx.authorizer.settings().enabled {
-        return Ok(site.not_found("Access control is disabled, so there are no tokens."));
+        return Ok(site.not_found("ACLs are disabled, so there are no tokens."));
     }
     cx.authorize(&Permission::read(Resource::Acl, ""))?;
     let query = ListQuery::new(cx, site.link(&["acls"]), MAX_ROWS);

@@ -34,7 +34,7 @@ pub(super) fn card(site: &Site<'_>, window: ChartWindow, clients: &ClientsView) 
     };
     let content = html! {
         @if clients.questions == 0 {
-            (widgets::empty("No client has asked DNS for it in the last hour."))
+            (widgets::empty("No client has queried it in the last hour."))
         } @else {
             div.plot { (window.queries(&clients.minutes, &clients.failed_minutes)) (window.axis()) }
             (widgets::table("Clients", &widgets::columns(&["Client", "Queries", "Failed", "Last query"]), &body))

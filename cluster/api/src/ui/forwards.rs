@@ -20,10 +20,10 @@ pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
         @if forwards.is_empty() {
             p.notice {
                 "This agent forwards no ports. With " code { "forward { \"127.0.0.1:5432\" = \"db\" }" }
-                " in its configuration, a port of its host leads to the healthy instances of a service."
+                " in its configuration, a local port is load-balanced across the healthy instances of a service."
             }
         } @else {
-            p.lead { "Ports of this agent's host that lead to services. UDP sessions count as connections." }
+            p.lead { "Local ports that this agent forwards to services. UDP sessions count as connections." }
         }
         @for forward in &forwards { (section(&site, forward, &cx.options.ui.domain)) }
     };

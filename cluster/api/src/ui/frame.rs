@@ -180,7 +180,7 @@ impl<'a> Site<'a> {
                         div.title { h1 { (title) } (beside_title) }
                         @if self.has_login_notice && section != UiSection::Login {
                             p.notice role="note" {
-                                "Access control is enabled, and this page shows only what is public. "
+                                "ACLs are enabled, and this page shows only what the anonymous token may read. "
                                 a href={ (self.root_path) "login" } { "Log in" } " with a token to see more."
                             }
                         }
@@ -241,8 +241,8 @@ impl<'a> Site<'a> {
             @if let Some(leaderless) = self.leaderless { (out_of_date(leaderless.last_contact)) }
             @if self.is_held_back {
                 p.notice.warning role="status" {
-                    "Nearly all hosts have fallen silent at once, so the servers may be cut off from them. The leader "
-                    "holds back: it marks none of them as failed, and DNS goes on returning their instances. Remove "
+                    "Nearly all hosts became unreachable at once, which suggests a network partition. The leader "
+                    "holds back: it marks none of them as failed, and DNS keeps returning their instances. Remove "
                     "hosts that are really gone with " code { "usher force-leave" } "."
                 }
             }
@@ -259,7 +259,7 @@ fn out_of_date(since: Option<Duration>) -> Markup {
     let since = since.filter(|since| since.as_secs() > 0).map(|since| format!(" for {}", time::exact_words(since)));
     html! {
         p.notice.critical role="status" {
-            "The servers have had no leader" (since.unwrap_or_default()) ": nothing can be changed, and this page may be out of date."
+            "The servers have had no leader" (since.unwrap_or_default()) ": writes fail, and this page may be stale."
         }
     }
 }

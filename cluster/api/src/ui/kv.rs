@@ -58,7 +58,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
         @if !path.is_empty() { (breadcrumbs(site, path)) }
         section.card {
             div.head {
-                h2 { @if query.filter.is_empty() { "In this folder" } @else { "Found in and below this folder" } }
+                h2 { @if query.filter.is_empty() { "In this folder" } @else { "Matches under this prefix" } }
                 (widgets::filter_form(Some(("Part of a key", query.filter)), "", &[]))
             }
             @match &permitted {

@@ -85,7 +85,7 @@ async fn page(cx: &AgentContext, error: Option<&str>) -> Reply {
     let site = site_for(cx, cx.api.agent.own_datacenter()).with_user(user_label(&authorizer));
     let login_path = format!("{}login", link_root(cx));
     let content = match user_label(&authorizer) {
-        None => html! { p.notice { "Access control is disabled: everyone can read and change everything." } },
+        None => html! { p.notice { "ACLs are disabled: anyone can read and write everything." } },
         Some(_) => html! {
             @if let Some(error) = error { p.notice.critical role="alert" { (error) "." } }
             section.card.narrow {

@@ -65,7 +65,7 @@ const ROOT_PARAM: &str = "at";
 
 /// The response to a browser at an agent whose page is off.
 pub(crate) const DISABLED_NOTICE: &str =
-    "The web page is off on this agent. Start it with -ui, or set ui = true in its configuration and run usher reload.";
+    "The UI is disabled on this agent. Start it with -ui, or set ui = true in its configuration and run usher reload.";
 
 /// The target of a request that may be for the page.
 pub(crate) enum UiRoute<'p> {

@@ -59,7 +59,7 @@ pub(super) fn view(
     let content = html! {
         @if node_state == NodeState::Failed {
             p.notice.critical {
-                "The agent of this host does not respond. If the host is gone for good, remove it with "
+                "The agent of this host does not respond. If the host is permanently gone, remove it with "
                 code { "usher force-leave" } "."
             }
         }

@@ -60,7 +60,7 @@ pub(super) fn view(
     };
     let tolerance = match health.as_ref().map(|health| health.failure_tolerance) {
         None => String::new(),
-        Some(0) => "The cluster stops taking changes if a server fails.".to_owned(),
+        Some(0) => "The cluster loses its quorum if a server fails.".to_owned(),
         Some(servers) => format!("{} can fail without an interruption.", widgets::counted(servers, "server")),
     };
     let content = html! {

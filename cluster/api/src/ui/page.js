@@ -139,7 +139,7 @@ document.addEventListener("submit", async (event) => {
     const problem = new DOMParser().parseFromString(text, "text/html").querySelector("[role=alert]");
     report(problem?.textContent ?? text);
   } catch {
-    report("Not done: the agent does not respond.");
+    report("Failed: the agent does not respond.");
   }
   done.hidden = false;
 });
@@ -169,7 +169,7 @@ document.addEventListener("submit", async (event) => {
       ? await ask(`${url}&cas=${index}`, "DELETE")
       : await ask(`${url}&cas=${index}&flags=${form.dataset.flags}`, "PUT", value);
     const text = await answer.text();
-    if (!answer.ok) return say(`Not done: ${text}`);
+    if (!answer.ok) return say(`Failed: ${text}`);
     const pair = await newest(url);
     if (text.trim() === "true") {
       const folder = name.slice(0, name.lastIndexOf("/") + 1);
@@ -178,7 +178,7 @@ document.addEventListener("submit", async (event) => {
       form.dataset.index = pair.ModifyIndex;
       return say("Saved.");
     }
-    if (index === "0") return say("This key exists already.");
+    if (index === "0") return say("This key already exists.");
     if (!pair) {
       form.dataset.index = 0;
       return say("This key has been removed in the meantime. Press again to create it.");
@@ -186,7 +186,7 @@ document.addEventListener("submit", async (event) => {
     form.dataset.index = pair.ModifyIndex;
     say("This key has been changed in the meantime: the page shows its current value. Press again to replace it.");
   } catch {
-    say("Not done: the agent does not respond.");
+    say("Failed: the agent does not respond.");
   }
 });
 
@@ -225,10 +225,10 @@ document.addEventListener("submit", async (event) => {
   done.hidden = false;
   try {
     const answer = await ask(`${api}/internal/ui/order?${new URLSearchParams({ dc })}`, "PUT", JSON.stringify(action));
-    if (!answer.ok) return report(`Not done: ${await answer.text()}`);
+    if (!answer.ok) return report(`Failed: ${await answer.text()}`);
     if (!id) return report(`The agent of ${node} was told to ${value === "resume" ? "end" : "start"} its maintenance.`);
     await showEffect({ service, node, id }, value === "resume");
   } catch {
-    report("Not done: the agent does not respond.");
+    report("Failed: the agent does not respond.");
   }
 });

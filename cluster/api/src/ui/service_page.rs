@@ -101,9 +101,14 @@ pub(super) fn view(
             }
         }
         @if let Some(open) = open {
-            p.notice.warning { "Fewer than " (open.below) " % of the instances are healthy, so this service fails open: DNS returns failing ones, too." }
+            p.notice.warning {
+                "Fewer than " (open.below)
+                " % of the instances are healthy, so this service fails open: DNS also returns unhealthy ones."
+            }
         }
-        @if state.is_overruled(name) { p.notice.warning { "This server's own checks and gossip overrule its copy of this service." } }
+        @if state.is_overruled(name) {
+            p.notice.warning { "This server's own checks and gossip override its cached state of this service." }
+        }
         (instances(cx, site, datacenter, entry, counts, open))
         (past(cx, site, datacenter, name, counts, changes))
     };
@@ -162,7 +167,7 @@ fn removal_effect(instance: &ServiceInstance, counts: InstanceCounts, open: Opti
     let is_failing = instance.status == HealthStatus::Critical;
     match counts.healthy().saturating_sub(1) {
         _ if is_failing && open.is_some_and(|open| open.admits(instance.into())) => {
-            "DNS returns this instance although it fails.".to_owned()
+            "DNS returns this instance although it is unhealthy.".to_owned()
         }
         _ if is_failing => "DNS does not return this instance at the moment.".to_owned(),
         0 => format!("It is the last healthy instance of {}.", instance.service.name),

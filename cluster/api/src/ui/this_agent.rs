@@ -44,7 +44,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
     let content = html! {
         @if let Some(reason) = agent.server_outage() {
             p.notice.critical role="status" {
-                "This agent reaches no server" @if may_see_agent { " (" (reason) ")" } ". Its DNS answers from what it knows, "
+                "This agent reaches no server" @if may_see_agent { " (" (reason) ")" } ". Its DNS answers from the cache, "
                 "and changes on this host are sent later."
             }
         } @else {
@@ -57,7 +57,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
             }
         }
         (widgets::card("Services of this host", "", &own_services(&cx, &site, node)))
-        (widgets::card("Its copy of the catalog", &age, &known_services(&cx, &site, &known.state)))
+        (widgets::card("Its catalog cache", &age, &known_services(&cx, &site, &known.state)))
     };
     Ok(site.page(UiSection::Agent, "This agent", &content))
 }
@@ -116,7 +116,7 @@ fn known_services(cx: &RequestContext, site: &Site<'_>, state: &CatalogState) ->
         @if rows.is_empty() {
             (widgets::empty("It has no service."))
         } @else {
-            div.stacks { (widgets::table("Services in the copy", &head, &html! { @for (_, row) in rows { (row) } })) }
+            div.stacks { (widgets::table("Services in the cache", &head, &html! { @for (_, row) in rows { (row) } })) }
         }
     }
 }

@@ -116,7 +116,7 @@ const DEFINITION_KEYS: [SettingKey; 5] = [
         ..used(
             "lease_deregister_after",
             ValueType::Duration,
-            "Time after the end of a lease at which the instance is removed.",
+            "Delay between the expiry of the lease and the deregistration of the instance.",
         )
     },
     used("token", ValueType::String, "Token with which the service is registered in the catalog."),

@@ -25,7 +25,7 @@ const fn limit(max: usize, unit: &'static str, advice: &'static str) -> InputLim
 
 /// For nodes, services, instances and prepared queries.
 pub const NAME_BYTES: InputLimit = limit(1024, "bytes in its name or ID", "Shorten it");
-const TAGS: InputLimit = limit(8192, "tags", "Keep such lists in the key-value store");
+const TAGS: InputLimit = limit(8192, "tags", "Keep such lists in the KV store");
 const PORTS: InputLimit = limit(1024, "named ports", "Divide them among several instances");
 const TAGGED_ADDRESSES: InputLimit = limit(1024, "tagged addresses", "Remove some");
 const CHECKS: InputLimit = limit(1024, "checks", "Remove some, or divide them among several instances");

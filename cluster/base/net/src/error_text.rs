@@ -46,7 +46,7 @@ pub fn handshake_error(error: &io::Error) -> String {
     let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
         let is_closed = error.kind() == io::ErrorKind::UnexpectedEof;
         return if is_closed {
-            "the server has closed the connection in the handshake".to_owned()
+            "the server closed the connection during the handshake".to_owned()
         } else {
             io_error(error)
         };
@@ -55,7 +55,7 @@ pub fn handshake_error(error: &io::Error) -> String {
         Error::InvalidCertificate(problem) => format!("invalid peer certificate: {}", certificate_problem(problem)),
         Error::InvalidMessage(_) => "the server does not speak TLS at this address".to_owned(),
         Error::AlertReceived(Alert::ProtocolVersion) | Error::PeerIncompatible(ServerDoesNotSupportTls12Or13) => {
-            "the server has neither TLS 1.2 nor 1.3".to_owned()
+            "the server supports neither TLS 1.2 nor 1.3".to_owned()
         }
         Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity) => {
             "the server has refused the handshake: it wants a client certificate, or has no cipher with ECDHE and GCM or ChaCha20".to_owned()
@@ -74,7 +74,7 @@ fn certificate_problem(problem: &CertificateError) -> String {
     match problem {
         UnknownIssuer => "it is signed by an unknown authority".to_owned(),
         NotValidForNameContext { presented, .. } if presented.is_empty() => {
-            "it has no subject alternative names, and the common name does not count".to_owned()
+            "it has no subject alternative names, and the common name is ignored".to_owned()
         }
         NotValidForNameContext { expected, presented } => {
             let names = presented

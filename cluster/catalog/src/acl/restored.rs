@@ -97,8 +97,8 @@ fn describe_other_cluster(snapshot: &AclTables, taken: Option<usize>) -> String 
         None => "Hosts of the other cluster need tickets to join this one".to_owned(),
     };
     format!(
-        "The snapshot is of another cluster. Taken from it: tokens of users: {users}, policies: {}, roles: {}, auth \
-         methods: {}. This cluster keeps its authority, its own tokens (secure/token) and its hosts. {hosts}",
+        "The snapshot is from another cluster. Restored from it: tokens of users: {users}, policies: {}, roles: {}, \
+         auth methods: {}. This cluster keeps its CA, its own tokens (secure/token) and its hosts. {hosts}",
         set.policies.len(),
         set.roles.len(),
         snapshot.auth_methods.len(),
@@ -114,7 +114,7 @@ fn describe_revived(running: &AclTables, restored: &AclTables) -> Vec<String> {
     if !notes.is_empty() {
         notes.insert(
             0,
-            "These were deleted since the snapshot, and are back. Delete them again if they must not be:".into(),
+            "These were deleted since the snapshot, and have been restored. Delete them again if necessary:".into(),
         );
     }
     let others = all.count();

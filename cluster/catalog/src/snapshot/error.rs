@@ -28,7 +28,7 @@ pub enum RestoreError {
     Duplicate(String),
     #[error("instances and indexes of service {0:?} do not match")]
     ServiceIndexes(String),
-    #[error("a piece of a snapshot that is being restored: {0}")]
+    #[error("a chunk of a snapshot that is being restored: {0}")]
     Staged(String),
     /// The record of the tables' indexes is missing: the sequence is truncated.
     #[error("the records end before their last one")]

@@ -28,7 +28,7 @@ pub struct SnapshotPiece {
 
 /// The records cannot be encoded, or the bytes are not a valid piece.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a piece of a snapshot cannot be parsed by this version: {0}")]
+#[error("a chunk of a snapshot cannot be parsed by this version: {0}")]
 pub struct SnapshotPieceError(String);
 
 impl SnapshotPiece {

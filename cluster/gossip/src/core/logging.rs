@@ -35,7 +35,7 @@ impl GossipCore {
     pub(super) fn log_conflict(&self, conflict: &MemberConflict) {
         let MemberConflict { claim, holder, claimant } = conflict;
         let pool = self.settings.pool;
-        pool_log!(pool, error, "{claim} is claimed by two living members, {holder} and {claimant}: {holder} keeps it");
+        pool_log!(pool, error, "{claim} is claimed by two live members, {holder} and {claimant}: {holder} keeps it");
     }
 
     /// Logs how a member differs from the published one, in serf's words, which operators search for.

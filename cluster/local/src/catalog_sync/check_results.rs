@@ -61,8 +61,8 @@ impl CatalogSync {
                     tracing::warn!(
                         target: "agent",
                         error = %denied,
-                        "Results of checks are sent with the agent's own token, because their tokens have no \
-                         permission to write them. Register these checks again with another token: {keys:?}"
+                        "Check results are sent with the agent's own token, because their tokens have no permission to \
+                         write them. Register these checks again with another token: {keys:?}"
                     );
                     return Ok(());
                 }
@@ -78,7 +78,7 @@ impl CatalogSync {
                     tracing::warn!(
                         target: "agent",
                         error = %denied,
-                        "The result of a check is blocked by access control, and the catalog has an older one: check={key}"
+                        "A check result is blocked by ACLs, so the catalog has a stale one: check={key}"
                     );
                     if let Some(target) = self.registrations.load().target_of_check(key) {
                         self.raise_refusal(&target, &denied);
@@ -111,7 +111,7 @@ impl CatalogSync {
             let ids: Vec<String> = part.checks.iter().map(|check| check.id.clone()).collect();
             let command = Command::Register(part);
             if let Err(error) = command.check_size() {
-                tracing::warn!(target: "agent", %error, "The catalog refused results of checks: checks={ids:?}");
+                tracing::warn!(target: "agent", %error, "The catalog refused check results: checks={ids:?}");
                 continue;
             }
             let applied = self.proposer.try_propose_with_token(token, command).await?;
@@ -120,7 +120,7 @@ impl CatalogSync {
                 Ok(_) => ids.iter().for_each(|id| tracing::debug!(target: "agent", "Synced check: check={id}")),
                 // The catalog has lost the service, or does not have it yet: it is registered completely.
                 Err(refusal) => {
-                    tracing::debug!(target: "agent", error = %refusal, "The catalog refused results of checks");
+                    tracing::debug!(target: "agent", error = %refusal, "The catalog refused check results");
                     is_refused = true;
                 }
             }

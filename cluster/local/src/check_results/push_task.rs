@@ -50,7 +50,7 @@ pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
             Err(error) => {
                 // Only the first failure is logged. The others would fill the log for as long as there is no leader.
                 if !std::mem::replace(&mut has_failed, true) {
-                    tracing::warn!(target: "agent", %error, checks = keys.len(), "Results of checks will be synchronised later");
+                    tracing::warn!(target: "agent", %error, checks = keys.len(), "Check results will be synchronised later");
                 }
                 schedule.retry(keys, pauses.next_pause());
             }

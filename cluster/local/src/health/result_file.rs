@@ -90,7 +90,7 @@ pub(super) fn read(data_dir: &Path) -> SavedResults {
             if error.kind() != ErrorKind::NotFound {
                 tracing::warn!(
                     target: "agent", path = %path.display(), %error,
-                    "Ignoring the stored results of checks: they cannot be read"
+                    "Ignoring the stored check results: they cannot be read"
                 );
             }
             SavedResults::default()
@@ -262,7 +262,7 @@ impl ResultFile {
         if !std::mem::replace(&mut self.failed, true) {
             tracing::warn!(
                 target: "agent", path = %self.path.display(), %error,
-                "Cannot store the results of checks, retrying. Checks continue"
+                "Cannot store the check results, retrying. Checks continue"
             );
         }
         self.file = None;

@@ -62,7 +62,7 @@ impl ScriptProbe {
             return Err(ProbeError::field(
                 "Args",
                 &spec.args.join(" "),
-                "a program and its arguments cannot contain NUL",
+                "a command and its arguments cannot contain NUL",
             ));
         }
         let program = program.as_str().into();
@@ -110,7 +110,7 @@ impl ScriptProbe {
 impl ProbeRunner for ScriptProbe {
     async fn run(&self, limit: TimeLimit) -> CheckOutcome {
         if self.is_previous_running() {
-            return critical("The program of an earlier run was killed and has not ended yet".to_owned());
+            return critical("The process of the previous run was killed and has not exited yet".to_owned());
         }
         // `run` is dropped before `child`: it kills the process group while the process id cannot have been reused.
         let (mut child, mut run) = match timeout_at(limit.deadline, self.start()).await {
@@ -120,7 +120,7 @@ impl ProbeRunner for ScriptProbe {
         };
         match timeout_at(limit.deadline, run.watch(&mut child)).await {
             Ok(Ok(status)) => run.ended(status).await,
-            Ok(Err(error)) => critical(format!("waiting for the program failed: {}", error_text::io_error(&error))),
+            Ok(Err(error)) => critical(format!("waiting for the process failed: {}", error_text::io_error(&error))),
             Err(_) => {
                 run.group.signal(Signal::Kill);
                 run.group.disarm();

@@ -166,7 +166,7 @@ impl Consensus {
             let mut report =
                 RpcLink::open(&self.transport, address, handshake, LINK_CONFIG).request(wire::DUPLICATE_ID, text);
             if tokio::time::timeout(PATIENCE, report.answer()).await.is_err() {
-                tracing::debug!(target: "agent.server.raft", "{} at {address} was not told", duplicate.name);
+                tracing::debug!(target: "agent.server.raft", "{} at {address} was not notified", duplicate.name);
             }
         })
     }
@@ -176,7 +176,7 @@ impl Consensus {
 pub(in super::super) fn duplicate_id_reason(raft_id: u64, by: &str) -> String {
     format!(
         "the server {by} has this one's Raft id {raft_id}: the data directory of one is a copy of the other's, and \
-         only one can continue. To add this one as a new server, remove the folder raft in its data directory"
+         only one can continue. To add this one as a new server, remove raft/ from its data directory"
     )
 }
 

@@ -57,7 +57,7 @@ impl WalScan {
     fn add(&mut self, number: u64, file: File, bytes: &[u8], synced: u64) -> Result<(), SegmentError> {
         let read = segment::parse(bytes)?;
         if read.head.number != number {
-            return Err(format!("has the name of another file: it is {:016x}", read.head.number).into());
+            return Err(format!("is misnamed: its header says {:016x}", read.head.number).into());
         }
         if let Some(before) = self.newest.as_ref().map(|newest| newest.number).filter(|before| before + 1 != number) {
             return Err(format!("follows {before:016x}: a file between them is missing").into());
@@ -91,7 +91,7 @@ impl WalScan {
             Some(IDENTITY) => {
                 let LogIdentity { raft_id } = codec::decode(RecordKind::LogIdentity, record)?;
                 if self.raft_id.replace(raft_id).is_some_and(|before| before != raft_id) {
-                    return Err("is another server's than the file before it".into());
+                    return Err("belongs to a different server than the previous file".into());
                 }
             }
             Some(VOTE) => self.vote = Some(record.to_vec()),

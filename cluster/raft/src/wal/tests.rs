@@ -224,10 +224,7 @@ fn missing_and_swapped_segments_are_reported() {
         (|log, names| fs::remove_file(log.join(&names[0])).unwrap(), "entry 0 is missing"),
         (|log, names| fs::remove_file(log.join(&names[1])).unwrap(), "a file between them is missing"),
         (|log, names| fs::remove_file(log.join(names.last().unwrap())).unwrap(), "was acknowledged"),
-        (
-            |log, names| fs::copy(log.join(&names[0]), log.join(&names[1])).map(drop).unwrap(),
-            "has the name of another file",
-        ),
+        (|log, names| fs::copy(log.join(&names[0]), log.join(&names[1])).map(drop).unwrap(), "is misnamed"),
         (|log, names| names.iter().for_each(|name| fs::remove_file(log.join(name)).unwrap()), "is empty"),
     ];
     for (harm, expected) in cases {

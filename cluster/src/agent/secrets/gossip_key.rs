@@ -67,7 +67,7 @@ async fn ask_servers(secrets: &HostSecrets, gossip: &Gossip, targets: &JoinTarge
             Err(SecureError::Unanswered(error)) => {
                 tracing::debug!(target: "agent", error, "cannot ask server {server} for the gossip key");
             }
-            Err(reason) => tracing::warn!(target: "agent", "server {server} does not tell the gossip key: {reason}"),
+            Err(reason) => tracing::warn!(target: "agent", "server {server} does not return the gossip key: {reason}"),
         }
     }
     let by_ticket = secrets.refresh_by_ticket().await?;
@@ -111,7 +111,10 @@ pub(super) async fn keep_in_files(own: OwnSecrets, keyring: Arc<Keyring>) {
     let mut files = own.node.secrets_changed.subscribe();
     loop {
         if let Err(error) = own.write_gossip_key(keyring.primary_key().unwrap_or_default()).await {
-            tracing::error!(target: "agent", %error, "The files in secure/ have a former gossip key, or other former secrets");
+            tracing::error!(
+                target: "agent", %error,
+                "The files in secure/ have an outdated gossip key or other outdated secrets"
+            );
         }
         tokio::select! {
             Ok(()) = keys.changed() => {}

@@ -212,12 +212,12 @@ impl Agent {
             match members.iter().find(|member| member.name.eq_ignore_ascii_case(node)) {
                 Some(member) if member.is_server() => {
                     return Err(RotationError::Blocked(format!(
-                        "{node} is a server, and knows all secrets. Keep it away from the network, then run `usher \
+                        "{node} is a server, and knows all secrets. Disconnect it from the network, then run `usher \
                          force-leave {node}` and `usher secure rotate`"
                     )));
                 }
                 None if known.is_empty() => {
-                    return Err(RotationError::Blocked(format!("{node} is no member, and has no token of its own")));
+                    return Err(RotationError::Blocked(format!("{node} is not a member, and has no token of its own")));
                 }
                 _ => {}
             }

@@ -25,9 +25,9 @@ pub(super) async fn follow_rotations(server: Arc<ServerRole>, own: OwnSecrets) {
         } else if server.linearize().await.is_err() {
             pauses.wait().await;
         } else if let Err(error) = follow(&own).await {
-            let problem = format!("it cannot take new secrets: {error}");
+            let problem = format!("it cannot install new secrets: {error}");
             if std::mem::replace(&mut *own.node.secrets_problem.lock(), problem.clone()) != problem {
-                tracing::error!(target: "agent.server", %error, "This server cannot take new secrets, retrying");
+                tracing::error!(target: "agent.server", %error, "This server cannot install new secrets, retrying");
             }
             pauses.wait().await;
         } else {
@@ -46,7 +46,7 @@ async fn follow(own: &OwnSecrets) -> Result<(), SecureError> {
     }
     if table.last.is_some() && has_former {
         own.change(SecureFolder::finish_rotation).await?;
-        tracing::info!(target: "agent.server", "The secrets are replaced: this server trusts the new authority alone");
+        tracing::info!(target: "agent.server", "The secrets are replaced: this server trusts only the new CA");
     }
     Ok(())
 }

@@ -213,12 +213,9 @@ fn mark_old_data(context: &AnswerContext<'_>, out: &mut Answer<'_>) {
             format_args!("this data is {seconds} s old: no leader or no reachable server since then{overruled}{open}"),
         );
     } else if is_overruled {
-        out.set_ede(code, format_args!("after an outage, this agent's checks and gossip overrule the catalog"));
+        out.set_ede(code, format_args!("after an outage, this agent's checks and gossip override the catalog"));
     } else if out.has_instances && context.catalog.is_held_back() {
-        out.set_ede(
-            code,
-            format_args!("most hosts are silent for the servers, which hold back: instances may have failed"),
-        );
+        out.set_ede(code, format_args!("the servers cannot reach most hosts and hold back: instances may have failed"));
     } else {
         return;
     }

@@ -47,7 +47,7 @@ impl InstanceExplainer<'_> {
         let context = &self.found.context;
         let steps = &mut explanation.steps;
         if !context.catalog.is_service_loaded(name) {
-            return steps.push(format!("this agent has no copy of the service {name:?}, and no server sent one"));
+            return steps.push(format!("this agent has not cached the service {name:?}, and no server returned it"));
         }
         steps.extend(describe_freshness(name, context));
         let Some(entry) = context.catalog.service_entry(name) else {
@@ -200,15 +200,15 @@ fn percent(share: f64) -> String {
 /// The reasons why the data of a service may not be the servers' current one.
 fn describe_freshness(service: &str, context: &AnswerContext<'_>) -> impl Iterator<Item = String> {
     let catalog = context.catalog;
-    let age = context.stale_seconds.map(|seconds| format!("this agent's copy of the catalog is {seconds} s old"));
+    let age = context.stale_seconds.map(|seconds| format!("this agent's catalog cache is {seconds} s old"));
     let notes = [
         (catalog.has_only_own_instances(service), "instances on other hosts are not known"),
         (
             catalog.may_lack_instances(service) && !catalog.has_only_own_instances(service),
             "instances may have changed since, so a query that matches none gets SERVFAIL",
         ),
-        (catalog.is_overruled(service), "this agent's own checks and gossip overrule the copy"),
-        (catalog.is_held_back(), "most hosts are silent for the servers, which hold back and mark none of them"),
+        (catalog.is_overruled(service), "this agent's own checks and gossip override the cache"),
+        (catalog.is_held_back(), "the servers cannot reach most hosts, and hold back: they mark none as failed"),
     ];
     age.into_iter().chain(notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()))
 }

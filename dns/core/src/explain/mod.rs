@@ -159,7 +159,7 @@ impl ExplainQuery {
         if !named.catalog.is_query_loaded(name) {
             return explanation
                 .steps
-                .push(format!("this agent has no copy of the prepared query {name:?}, and no server sent one"));
+                .push(format!("this agent has not cached the prepared query {name:?}, and no server returned it"));
         }
         let Some(query) = self.prepared_query(named) else {
             return explanation.steps.push(format!("the catalog has no prepared query {name:?}"));

@@ -151,8 +151,8 @@ impl<'t> ZoneLexer<'t> {
                 }
                 Some(b'\\') => self.at += self.escape_len(),
                 Some(b'\n') | None => {
-                    let text = "a text has no closing quote on its line: write `\"` after it, and `\\\"` for a quote \
-                                within it; a long text consists of several in parentheses";
+                    let text = "a string has no closing quote on its line: write `\"` after it, and `\\\"` for a quote \
+                                within it; split a long string into several in parentheses";
                     return Err(LineError::new(self.line, text));
                 }
                 Some(_) => self.at += 1,

@@ -44,7 +44,7 @@ pub(super) fn encode(
     }
     if let Some(word) = words.next_if_any() {
         let text = String::from_utf8_lossy(word.text);
-        return Err(words.error(format!("{text:?} is one value too many; write a text with blanks in quotes")));
+        return Err(words.error(format!("{text:?} is one value too many; quote a string that contains spaces")));
     }
     let len = out.len() - start;
     if len > RDATA_MAX {
@@ -115,7 +115,7 @@ fn encode_field(field: Field, words: &mut Words<'_, '_>, origin: &[u8], out: &mu
             }
         }
         Field::LongText => {
-            let word = words.next("a text")?;
+            let word = words.next("a string")?;
             words.unescape(word.text, out)?;
         }
         Field::Tag => {

@@ -125,8 +125,8 @@ fn errors_say_where_and_what_to_do() {
         ("a A \\# 3 0102", "1: A: the data has 2 bytes, and 3 were announced"),
         ("a TYPE250 \\# 0", "1: \"TYPE250\" is not a record type"),
         (" A 10.0.0.1", "1: the record has no name"),
-        ("a TXT", "1: TXT: a text is missing"),
-        ("a TXT \"b\nc\"", "1: a text has no closing quote"),
+        ("a TXT", "1: TXT: a string is missing"),
+        ("a TXT \"b\nc\"", "1: a string has no closing quote"),
         ("a TXT (b\nc", "1: `(` is not closed"),
         ("a TXT b)", "1: `)` has no `(` before it"),
         ("a TXT b\\", "1: TXT: a backslash ends the line"),
@@ -152,7 +152,7 @@ fn errors_say_where_and_what_to_do() {
         assert!(error.starts_with(expected), "{text:?}: {error}");
     }
     let long = format!("a TXT {}", "x".repeat(256));
-    assert!(read(&long).unwrap_err().starts_with("1: TXT: a text has 256 bytes, but the maximum is 255"));
+    assert!(read(&long).unwrap_err().starts_with("1: TXT: a string has 256 bytes, but the maximum is 255"));
     let label = format!("{} A 10.0.0.1", "x".repeat(64));
     assert!(read(&label).unwrap_err().ends_with("has a label of 64 bytes, but the maximum is 63"));
     let name = format!("{} A 10.0.0.1", ["x"; 124].join("."));

@@ -74,7 +74,7 @@ impl<'w, 't> Words<'w, 't> {
 
     /// A `<character-string>`: a length byte and up to 255 bytes.
     pub(super) fn string(&mut self, out: &mut Vec<u8>) -> Result<(), LineError> {
-        let word = self.next("a text")?;
+        let word = self.next("a string")?;
         let length = out.len();
         out.push(0);
         self.unescape(word.text, out)?;
@@ -86,8 +86,8 @@ impl<'w, 't> Words<'w, 't> {
         let bytes = out.len() - length - 1;
         let value = u8::try_from(bytes).map_err(|_| {
             self.error(format!(
-                "a text has {bytes} bytes, but the maximum is {STRING_MAX}: divide it into several, as in ( \"part one \
-                 \" \"part two\" ), which clients put together"
+                "a string has {bytes} bytes, but the maximum is {STRING_MAX}: divide it into several, as in ( \"part \
+                 one \" \"part two\" ), which clients concatenate"
             ))
         })?;
         if let Some(byte) = out.get_mut(length) {

@@ -160,7 +160,7 @@ impl<'f> UdpSession<'f> {
                 discard_icmp_errors(&SockRef::from(socket));
                 self.forward.refuse("a datagram is too large for the instance");
             }
-            Err(error) if is_exhausted(&error) => self.forward.refuse("this host has no room to send a datagram"),
+            Err(error) if is_exhausted(&error) => self.forward.refuse("the send buffer is full"),
             Err(error) => {
                 self.refused.push_front(datagram);
                 return Err(error);

@@ -150,7 +150,7 @@ impl<S: MessageStream> StreamConnection<S> {
         while timer.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
             match self.deadline() {
-                Some(end) if end <= now => return failed(io::ErrorKind::TimedOut, "idle for too long"),
+                Some(end) if end <= now => return failed(io::ErrorKind::TimedOut, "idle timeout"),
                 Some(end) => timer.as_mut().reset(end),
                 None => timer.as_mut().reset(now + IDLE),
             }

@@ -20,8 +20,8 @@ fn a_leader_that_hears_no_host_holds_back_until_they_return() {
     CLIENTS.iter().for_each(|name| cluster[*name].freeze());
     cluster.wait_for_members(&["s1"], &all_with_status("failed"));
     let server = &cluster["s1"];
-    wait_for_reply(server, WEB, (NoError, 4), "which hold back");
-    server.wait_for_output("4 of 4 hosts have fallen silent at once");
+    wait_for_reply(server, WEB, (NoError, 4), "and hold back");
+    server.wait_for_output("4 of 4 hosts became unreachable at once");
     wait_for_gauge(server, "usher.members.held_back", 4.0);
     wait_for_page(server, "/ui/dc1/services", "holds back");
 
@@ -37,12 +37,12 @@ fn refusals_count_like_silence_and_only_an_operator_removes_a_host() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(5));
     ["c1", "c2"].iter().for_each(|name| cluster[*name].freeze());
     ["c3", "c4", "c5"].iter().for_each(|name| cluster[*name].kill());
-    wait_for_reply(&cluster["s1"], WEB, (NoError, 5), "which hold back");
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 5), "and hold back");
     let mut failed = all_with_status("failed");
     failed.push(("c5", "failed"));
     cluster.wait_for_members(&["s1"], &failed);
     cluster["s1"].cli_ok(&["force-leave", "c4"]);
-    wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "which hold back");
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "and hold back");
     assert!(!cluster["s1"].log().contains(MARKED));
 }
 
@@ -66,7 +66,7 @@ fn silent_hosts_are_marked_when_the_time_of_holding_back_is_over() {
     let mut cluster =
         with_web(TestCluster::loopback().with(json!({"hold_back": {"max_time": "3s"}})).servers(1).clients(3));
     CLIENTS[..3].iter().for_each(|name| cluster[*name].freeze());
-    cluster["s1"].wait_for_output("are still silent after 3s");
+    cluster["s1"].wait_for_output("are still unreachable after 3s");
     wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
 }
 
@@ -76,7 +76,7 @@ fn half_of_the_hosts_leave_dns_without_holding_back() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(4));
     CLIENTS[..2].iter().for_each(|name| cluster[*name].freeze());
     wait_for_reply(&cluster["s1"], WEB, (NoError, 2), "");
-    assert!(!cluster["s1"].log().contains("fallen silent at once"));
+    assert!(!cluster["s1"].log().contains("became unreachable at once"));
 }
 
 /// While it is alone, the host takes all others for dead.

@@ -97,7 +97,7 @@ fn the_copy_has_the_rights_of_its_tokens_and_counts_for_no_others() {
     client.kill();
     client.change_settings(tokens("22222222-2222-4222-8222-222222222222"));
     client.start();
-    client.wait_for_output("Ignoring the stored copy of the catalog: the tokens or the datacenter differ");
+    client.wait_for_output("Ignoring the stored catalog cache: the tokens or the datacenter differ");
     wait_for_reply(client, WEB, (ServFail, 0), "no server");
 }
 

@@ -201,5 +201,5 @@ fn two_clusters_have_the_same_names_while_hosts_move() {
     assert!(new.get("/v1/agent/services").json().get("usher-follow").is_none());
 
     let same = new.cli(&["follow", "-once", &format!("127.0.0.1:{}", new.ports.http)]);
-    assert!(same.code == 1 && same.err().contains("are of the same agent"), "{}", same.err());
+    assert!(same.code == 1 && same.err().contains("belong to the same agent"), "{}", same.err());
 }

@@ -39,7 +39,7 @@ impl CredentialChain {
         loop {
             let failed = |problem: &str| format!("profile {name:?} {problem}");
             let profile =
-                profiles.get(name).ok_or_else(|| failed("is in neither of AWS's files, config and credentials"))?;
+                profiles.get(name).ok_or_else(|| failed("is not in the AWS config file or credentials file"))?;
             let key = key_of(profile).map_err(failed)?;
             // The key of a source profile counts as it is. That lets a profile be its own source.
             if let (Some(key), false) = (&key, visited.is_empty()) {
@@ -103,7 +103,7 @@ fn source_of(profile: &ProfileSettings, role: &mut Option<IamRole>) -> Result<Ke
             "EcsContainer" => Ok(KeySource::Container),
             // With a key in the environment no profile is used.
             "Environment" => Err("takes its key from the environment, which lacks AWS_ACCESS_KEY_ID"),
-            _ => Err("has an unknown credential_source: Ec2InstanceMetadata, EcsContainer or Environment is expected"),
+            _ => Err("has an unknown credential_source: expected Ec2InstanceMetadata, EcsContainer or Environment"),
         };
     }
     if let Some(token_file) = profile.get("web_identity_token_file").cloned() {
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_profile_that_cannot_be_followed_is_not_skipped() {
         for (config, expected) in [
-            ("[b],KEY", "profile \"a\" is in neither"),
+            ("[b],KEY", "profile \"a\" is not in the AWS config file"),
             ("[a],aws_access_key_id=K", "profile \"a\" has only one of"),
             ("[a],sso_session=s", "profile \"a\" has sso_session, which is not supported: use another profile with"),
             ("[a],role_arn=1,source_profile=b,[b],sso_start_url=u", "profile \"b\" has sso_start_url"),

@@ -129,8 +129,8 @@ impl InstanceSession<'_> {
         let token = self.token.as_deref().ok().map(|token| ("x-aws-ec2-metadata-token", token));
         match (self.server.get_text(&format!("/latest/meta-data/{path}"), token.as_slice()).await, &self.token) {
             (Err(LookupError::Status { code: 401, .. }), Err(reason)) => Err(LookupError::Settings(format!(
-                "the metadata server demands a token, but sent none ({reason}). For containers, set the instance's \
-                 HttpPutResponseHopLimit to 2"
+                "the metadata server requires a token, but did not issue one ({reason}). For containers, set the \
+                 instance's HttpPutResponseHopLimit to 2"
             ))),
             (response, _) => response,
         }

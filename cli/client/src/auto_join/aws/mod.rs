@@ -61,7 +61,7 @@ impl Aws {
             }
             None | Some("ec2") => ("ec2", AwsService::Ec2(address)),
             Some("ecs") => ("ecs", AwsService::Ecs(scope)),
-            Some(other) => return Err(format!("service is {other:?}: ec2 or ecs is expected")),
+            Some(other) => return Err(format!("service is {other:?}: expected ec2 or ecs")),
         };
         let url = args.take("endpoint");
         url.as_deref().map(CloudApi::at).transpose().map_err(|problem| format!("endpoint: {problem}"))?;

@@ -84,7 +84,7 @@ impl GoogleCloud {
             project: args.take("project_name"),
             tag,
             label,
-            zones: zones.map_err(|pattern| format!("zone_pattern is {pattern:?}: a regular expression is expected"))?,
+            zones: zones.map_err(|pattern| format!("zone_pattern is {pattern:?}: expected a regular expression"))?,
         })
     }
 

@@ -87,7 +87,7 @@ impl Kubernetes {
     pub(super) fn new(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Self, String> {
         let host_network = args.take("host_network").unwrap_or_else(|| "false".to_owned());
         let host_network = go_bool(&host_network)
-            .ok_or_else(|| format!("host_network is {host_network:?}: true or false is expected"))?;
+            .ok_or_else(|| format!("host_network is {host_network:?}: expected true or false"))?;
         Ok(Self {
             access: ClusterAccess::new(args, environment)?,
             namespace: args.take("namespace").unwrap_or_else(|| "default".to_owned()),

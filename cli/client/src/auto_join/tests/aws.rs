@@ -172,7 +172,7 @@ async fn credentials_that_fail_are_not_replaced_by_those_of_the_instance() {
     for (variables, expected) in [
         (&[token][..], "AWS_WEB_IDENTITY_TOKEN_FILE is set, but AWS_ROLE_ARN is not"),
         (&[token, ("AWS_ROLE_ARN", "r")], "AssumeRoleWithWebIdentity for r: "),
-        (&[("AWS_PROFILE", "typo")], "profile \"typo\" is in neither"),
+        (&[("AWS_PROFILE", "typo")], "profile \"typo\" is not in the AWS config file"),
         (&[("AWS_CONFIG_FILE", &config)], "profile \"default\" has sso_session, which is not supported"),
     ] {
         let problem = request_to_ec2("region=a", variables).await.unwrap_err();

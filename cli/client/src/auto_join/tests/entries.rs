@@ -23,7 +23,7 @@ fn entries() {
         ("provider=digitalocean tag_name=usher", "provider=digitalocean: api_token is missing"),
         ("provider=k8s colour=red", "provider=k8s has no parameter \"colour\""),
         ("provider=k8s host_network=T", "provider=k8s"),
-        ("provider=k8s host_network=on", "provider=k8s: host_network is \"on\": true or false is expected"),
+        ("provider=k8s host_network=on", "provider=k8s: host_network is \"on\": expected true or false"),
         (
             "provider=linode tag_name=usher",
             "provider=linode: api_token is missing, and LINODE_TOKEN is not set in the environment",
@@ -31,9 +31,9 @@ fn entries() {
         ("provider=aws tag_key=x tag_value=y region=eu-central-1", "provider=aws"),
         ("provider=aws tag_key=x", "provider=aws: tag_value is missing"),
         ("provider=aws tag_key=x tag_value=y service=ecs ecs_cluster=a ecs_family=b", "provider=aws"),
-        ("provider=aws service=eks", "provider=aws: service is \"eks\": ec2 or ecs is expected"),
+        ("provider=aws service=eks", "provider=aws: service is \"eks\": expected ec2 or ecs"),
         ("provider=aws ecs_family=b", "provider=aws: ecs_cluster and ecs_family need service=ecs"),
-        ("provider=aws endpoint=ftp://a", "provider=aws: endpoint: a URL has another scheme than https or http"),
+        ("provider=aws endpoint=ftp://a", "provider=aws: endpoint: the scheme of a URL must be https or http"),
         (
             "provider=gce tag_value=x url=https://a:SECRET@b",
             "provider=gce: a URL is invalid: the port is not a number from 0 to 65535",
@@ -63,7 +63,7 @@ fn entries() {
         ("provider=gce tag_value=x project_name=shop zone_pattern=europe-.*", "provider=gce"),
         (
             "provider=gce tag_value=x zone_pattern=(",
-            "provider=gce: zone_pattern is \"(\": a regular expression is expected",
+            "provider=gce: zone_pattern is \"(\": expected a regular expression",
         ),
         ("provider=aliyun tag_key=x", "unknown aliyun"),
         ("provider=k8s SECRET", "a parameter has no value: expected key=value"),

@@ -75,7 +75,10 @@ fn judge_agent(facts: &HostFacts) -> Result<(&AgentDns, &NameRecords), ResolverF
     let failed = |text: String, step: RemedyStep| Err(FindingStatus::Failed.finding(text, [step]));
     let name = &facts.name;
     let Some(agent) = &facts.agent else {
-        return failed("The agent's DNS is off.".to_owned(), RemedyStep::new("Start it with -dns-port=8600.", []));
+        return failed(
+            "DNS is disabled on the agent.".to_owned(),
+            RemedyStep::new("Start it with -dns-port=8600.", []),
+        );
     };
     match &agent.answer {
         Err(reason) => failed(
@@ -109,7 +112,7 @@ fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> R
         |addresses: &[IpAddr]| records.alias.is_some() || addresses.iter().any(|it| records.addresses.contains(it));
     let text = match &facts.system_answer {
         Ok(addresses) if is_agents(addresses) => {
-            return FindingStatus::Ok.finding("The system's resolver finds it, so curl and other programs do.", []);
+            return FindingStatus::Ok.finding("The system's resolver finds it, so curl and other applications do.", []);
         }
         Ok(addresses) => {
             let text = format!("The system's resolver returns {}, which the agent does not.", list(addresses));
@@ -149,16 +152,16 @@ fn port_advice(facts: &HostFacts, records: &NameRecords) -> Option<ResolverFindi
     }
     let curl = |port: &str| RemedyStep::new("If it speaks HTTP:", [format!("curl http://{name}{port}/")]);
     let forward =
-        RemedyStep::new("For a fixed port that leads to all instances:", [format!("usher forward 8000={name}")]);
+        RemedyStep::new("To load-balance a fixed port across all instances:", [format!("usher forward 8000={name}")]);
     Some(match records.ports.as_slice() {
         [] => return None,
         [HTTP_PORT] => FindingStatus::Next.finding("The service has port 80.", [curl("")]),
         [port] => FindingStatus::Next.finding(
-            format!("The service has port {port}. Most programs do not get a port from DNS."),
+            format!("The service has port {port}. Most applications do not look up ports in DNS."),
             [curl(&format!(":{port}")), forward],
         ),
         _ => FindingStatus::Next
-            .finding("The instances have different ports, which most programs do not get from DNS.", [forward]),
+            .finding("The instances have different ports, which most applications do not look up in DNS.", [forward]),
     })
 }
 

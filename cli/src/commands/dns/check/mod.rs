@@ -35,10 +35,9 @@ const STATUS_WIDTH: usize = 9;
 
 /// Check that this host's resolver finds services
 ///
-/// Looks up a name at the agent, and then through the system's resolver, as curl
-/// and other programs do. If that fails, it says why, and prints the commands that
-/// set up this system. It changes nothing itself. The exit code is 0 if programs
-/// find the name, 2 if they do not, and 1 if the agent cannot be asked.
+/// Looks up a name at the agent, and then through the system's resolver, as applications do. If that fails, explains
+/// why and prints the commands that configure this system, without running them. The exit code is 0 if the name
+/// resolves, 2 if it does not, and 1 if the agent is unreachable.
 ///
 /// Examples:
 ///     usher dns check
@@ -47,7 +46,7 @@ const STATUS_WIDTH: usize = 9;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Name to look up. A name without dots is that of a service. The default is the service of the servers, consul.
+    /// Name to look up. A name without dots is a service name. The default is consul, the servers' own service.
     #[arg(value_name = "name", default_value = findings::SERVERS, hide_default_value = true)]
     name: String,
     #[command(flatten)]
@@ -61,7 +60,9 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let agent = match client.agent_self().await {
         Ok(agent) => agent,
         Err(ClientError::Status { code: 403, .. }) => {
-            out.problem("Without agent:read the agent's settings are not known, so port 8600 and the domain consul are assumed.");
+            out.problem(
+                "Without agent:read the agent's settings cannot be read, so port 8600 and the domain consul are assumed."
+            );
             AgentSelf::default()
         }
         Err(error @ ClientError::Unreachable { .. }) => {

@@ -39,7 +39,8 @@ pub(super) fn steps(resolver: &SystemResolver, agent: &AgentDns, domain: &str) -
                 format!("printf '{settings}' | sudo tee {path}"),
                 "sudo systemctl restart systemd-resolved".to_owned(),
             ];
-            let offline = "While a host has no network connection, systemd-resolved asks no server, not even this one.";
+            let offline =
+                "While a host has no network connection, systemd-resolved queries no server, not even a local one.";
             let write = RemedyStep::new(file_step("systemd-resolved", domain, has_file.then_some(&path)), commands);
             [write].into_iter().chain(has_file.then(|| RemedyStep::new(offline, []))).collect()
         }
@@ -55,8 +56,7 @@ pub(super) fn steps(resolver: &SystemResolver, agent: &AgentDns, domain: &str) -
         SystemResolver::Windows => {
             let text = format!("Windows sends queries only to port {DNS_PORT}, and the agent has {port}.");
             let restart = (port != DNS_PORT).then(|| restart_step(&text, "usher", agent, "-dns-port=53"));
-            let text =
-                format!("Have Windows send the domain {domain} to the agent, in a PowerShell of an administrator:");
+            let text = format!("Have Windows send the domain {domain} to the agent, in an elevated PowerShell:");
             let commands = [
                 format!("Add-DnsClientNrptRule -Namespace .{domain} -NameServers {ip}"),
                 "Clear-DnsClientCache".to_owned(),
@@ -69,8 +69,8 @@ pub(super) fn steps(resolver: &SystemResolver, agent: &AgentDns, domain: &str) -
 
 fn file_step(resolver: &str, domain: &str, existing: Option<&String>) -> String {
     match existing {
-        None => format!("{resolver} does not send the domain {domain} to the agent. Tell it to, once:"),
-        Some(path) => format!("{path} exists, but has other settings or is not in force. This replaces it:"),
+        None => format!("{resolver} does not send the domain {domain} to the agent. Configure it once:"),
+        Some(path) => format!("{path} exists, but has other settings or is not active. To replace it:"),
     }
 }
 
@@ -80,21 +80,21 @@ fn resolv_conf_steps(servers: &[IpAddr], first: FirstServer, agent: &AgentDns, d
     match (servers.first(), first) {
         (Some(server), FirstServer::HasName) => {
             return step(format!(
-                "The name server {server} has the name, so the cause lies before it: see /etc/hosts, and whether the line \
-                 \"hosts:\" of /etc/nsswitch.conf gets to \"dns\"."
+                "The name server {server} resolves the name, so the cause is local: check /etc/hosts, and that the \
+                 \"hosts:\" line of /etc/nsswitch.conf reaches \"dns\"."
             ));
         }
         (Some(&DOCKER_RESOLVER), _) => {
             return step(
-                "This container asks Docker. Let the agent listen on port 53, and start the container with its address \
-                 in --dns, or in \"dns:\" of a compose file."
+                "This container uses Docker's resolver. Let the agent listen on port 53, and start the container with \
+                 its address in --dns, or in \"dns:\" of a compose file."
                     .to_owned(),
             );
         }
         (Some(server), FirstServer::LacksName) => {
             return step(format!(
                 "The resolver at {server} does not send the domain {domain} to the agent. For dnsmasq add the line \
-                 \"server=/{domain}/{ip}#{port}\" and restart it. The manual's page Resolvers has the others."
+                 \"server=/{domain}/{ip}#{port}\" and restart it. For other resolvers, see docs/resolvers.md."
             ));
         }
         _ => {}
@@ -107,7 +107,7 @@ fn resolv_conf_steps(servers: &[IpAddr], first: FirstServer, agent: &AgentDns, d
         steps.push(restart_with_recursor("The agent needs a recursor for all other names.", servers, agent));
     }
     if servers.first() != Some(&ip) {
-        let text = "Programs believe the first name server in /etc/resolv.conf. Put the agent before the others:";
+        let text = "Applications use the answer of the first name server in /etc/resolv.conf. Put the agent before the others:";
         let command = format!(
             r#"old=$(cat /etc/resolv.conf); printf 'nameserver {ip}\n%s\n' "$old" | sudo tee /etc/resolv.conf"#
         );
@@ -131,7 +131,7 @@ pub(super) fn restart_with_recursor(reason: &str, servers: &[IpAddr], agent: &Ag
 fn restart_step(reason: &str, program: &str, agent: &AgentDns, flags: &str) -> RemedyStep {
     if agent.is_dev {
         RemedyStep::new(
-            format!("{reason} Stop it, start it so, and register the services again:"),
+            format!("{reason} Stop it, start it as follows, and register the services again:"),
             [format!("{program} agent -dev {flags}")],
         )
     } else {

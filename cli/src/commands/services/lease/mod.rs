@@ -57,15 +57,14 @@ const REGISTRATION_MIN: Duration = Duration::from_secs(10);
 /// Flags for leases.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct LeaseFlags {
-    /// Keep the service healthy only while it is renewed within this time, such as 10s: by -exec, or by its program
+    /// Keep the service healthy only while it is renewed within this time, such as 10s: by -exec, or by the application
     /// with PUT /v1/agent/service/renew/<id>. With -exec the default is 10s.
     #[arg(long, value_name = "time", value_parser = go_duration)]
     lease: Option<Duration>,
-    /// Time after the end of a lease at which the service is removed. The default is three leases.
+    /// Delay between the expiry of the lease and the deregistration of the service. The default is three leases.
     #[arg(long, value_name = "time", value_parser = go_duration)]
     lease_deregister_after: Option<Duration>,
-    /// Program to run with its arguments, as the last words: -exec <command> or -- <command>. The service is registered
-    /// while the program runs.
+    /// Command to run, after all flags: -exec <command> or -- <command>. The service is registered while it runs.
     #[arg(last = true, value_name = "command")]
     exec: Vec<String>,
 }
@@ -136,7 +135,7 @@ pub async fn run(
     };
     let code = leased.renew_until_exit(&mut program, &mut signals, out).await;
     leased.deregister(out).await;
-    code.map_err(|error| CommandError::Other(format!("cannot wait for the program: {error}")))
+    code.map_err(|error| CommandError::Other(format!("cannot wait for the process: {error}")))
 }
 
 /// A service that is registered with a lease.
@@ -184,7 +183,7 @@ impl LeasedService<'_> {
             (port, None) => variables.push((PORT_VARIABLE, port.to_string())),
             (port, Some(inherited)) if port == i64::from(inherited) => {}
             (port, Some(inherited)) => out.problem(format!(
-                "The service has the port {port}, but the program keeps {PORT_VARIABLE}={inherited}."
+                "The service has the port {port}, but the process keeps {PORT_VARIABLE}={inherited}."
             )),
         }
         variables

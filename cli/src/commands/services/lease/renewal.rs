@@ -64,8 +64,8 @@ impl LeaseRenewal {
                 LeaseStep { message, ..self.first_step() }
             }
             LeaseOutcome::Forgotten if request == LeaseRequest::Renew => {
-                let message = self
-                    .message_if_new(format!("The agent has forgotten service \"{}\": registering it again.", self.id));
+                let message =
+                    self.message_if_new(format!("The agent has lost service \"{}\": registering it again.", self.id));
                 LeaseStep { wait: Duration::ZERO, request: LeaseRequest::Register, message }
             }
             LeaseOutcome::Forgotten => self.retry(request, "the agent has no such service"),

@@ -66,7 +66,7 @@ impl RequestBody for IncomingBody {
             None => Ok(reading.await),
         };
         let collected = result
-            .map_err(|_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "the request body took too long to arrive"))?
+            .map_err(|_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "timeout reading the request body"))?
             .map_err(
                 |error| if error.is::<LengthLimitError>() { too_large() } else { ApiError::decode_failed(error) },
             )?;

@@ -119,7 +119,7 @@ async fn render_main(cx: &AgentContext, path: &str) -> Result<String, String> {
     let reply = reply.map_err(|failure| failure.message)?;
     // It leads to the page of what this agent knows by itself.
     if reply.status == StatusCode::TEMPORARY_REDIRECT {
-        return Err("this agent reaches no server; \"This agent\" shows what it knows".to_owned());
+        return Err("this agent reaches no server; \"This agent\" shows its cache".to_owned());
     }
     let html = reply.body.collect().await.ok_or("the page is incomplete")?;
     let html = String::from_utf8_lossy(&html);

@@ -50,7 +50,7 @@ use crate::handler::{
 
 /// Replies 404 to requests for the older API, which had no policies.
 pub(crate) async fn legacy_api() -> Result<Reply, ApiError> {
-    let text = "There is no such ACL endpoint. The older API (create, update, info, list, clone, destroy, rules) is \
+    let text = "There is no such ACL endpoint. The legacy API (create, update, info, list, clone, destroy, rules) is \
                 not supported: use /v1/acl/token, /v1/acl/policy and /v1/acl/role";
     Err(ApiError::new(StatusCode::NOT_FOUND, text))
 }

@@ -29,7 +29,7 @@ cmdline       command line of this agent
 heap, allocs  memory of the process, as reported by the kernel
 goroutine     tasks of the runtime, and threads with their state
 threadcreate  the same
-profile       processor time of each thread within a period: ?seconds=30
+profile       CPU time of each thread during a period: ?seconds=30
 trace         log within a period at the level trace: ?seconds=1
 
 For a profile by function: perf record -g -p PID
@@ -150,7 +150,7 @@ async fn cpu_profile(cx: &AgentContext, duration: Duration) -> Result<String, Ap
         thread.own = thread.own.saturating_sub(before.own);
         thread.kernel = thread.kernel.saturating_sub(before.kernel);
     }
-    Ok(format!("Processor time within {} s\n\n{}", duration.as_secs(), table(&after)))
+    Ok(format!("CPU time within {} s\n\n{}", duration.as_secs(), table(&after)))
 }
 
 /// Collects the log over the given duration, at level trace.

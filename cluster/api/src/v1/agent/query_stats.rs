@@ -68,7 +68,7 @@ pub(crate) async fn name_history(cx: &AgentContext, name: &str) -> Result<NameHi
 }
 
 fn scope_param(cx: &AgentContext) -> Result<QueryScope<'static>, ApiError> {
-    let is_cluster = cx.params.flag("cluster").ok_or_else(|| ApiError::bad_request("cluster is true or false"))?;
+    let is_cluster = cx.params.flag("cluster").ok_or_else(|| ApiError::bad_request("cluster must be true or false"))?;
     Ok(if is_cluster { QueryScope::Cluster } else { QueryScope::ThisAgent })
 }
 

@@ -17,7 +17,7 @@ use crate::handler::{
 
 /// `?name=TEXT` selects the names that contain it, and `?failed` the queries that get an error.
 pub(crate) async fn tail(cx: AgentContext) -> Result<Reply, ApiError> {
-    let only_failed = cx.params.flag("failed").ok_or_else(|| ApiError::bad_request("failed is true or false"))?;
+    let only_failed = cx.params.flag("failed").ok_or_else(|| ApiError::bad_request("failed must be true or false"))?;
     let filter = TailFilter { name: cx.params.value("name").to_ascii_lowercase(), only_failed };
     let too_many = || ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too many clients follow this agent's queries");
     let feed = own_dns(&cx)?.follow_queries(filter).ok_or_else(too_many)?;

@@ -92,7 +92,7 @@ pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError>
     let agent = &cx.api.agent;
     let is_finish = cx.params.has("finish");
     if is_finish && agent.rotation_status().phase.is_empty() {
-        return Err(ApiError::bad_request("no renewal is under way on this server"));
+        return Err(ApiError::bad_request("no renewal is in progress on this server"));
     }
     let plan = agent.rotate_secrets(DEFAULT_GRACE, false, is_finish).await?;
     let mut retries = Retries::within(PROGRESS_TIME, Backoff::constant(PROGRESS_TIME / 100));

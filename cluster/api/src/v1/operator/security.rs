@@ -60,7 +60,7 @@ fn add_membership(
         |subject: &str, problem, advice| SecurityDifference { subject: subject.to_owned(), problem, advice };
     for (MemberSecurity { name, .. }, found) in members.iter().zip(differences) {
         if status.revoked.iter().any(|revoked| revoked.eq_ignore_ascii_case(name)) {
-            let advice = format!("keep it away from the network, and run usher force-leave {name}");
+            let advice = format!("disconnect it from the network, and run usher force-leave {name}");
             *found = vec![difference("membership", "it is revoked, and still a member".to_owned(), advice)];
         }
         if name == asked && !status.phase.is_empty() {
@@ -99,7 +99,7 @@ fn silence(member: &MemberSecurity) -> SecurityDifference {
     SecurityDifference {
         subject: "agent".to_owned(),
         problem: format!("it does not report its settings: {reason}"),
-        advice: "start it, set the cluster's gossip key there (encrypt), or update it if its version is older"
+        advice: "start it, set the cluster's gossip key there (encrypt), or upgrade it if its version is older"
             .to_owned(),
     }
 }
@@ -166,12 +166,12 @@ impl<'a> ExpectedSettings<'a> {
             );
         }
         if settings.authorities != self.authorities {
-            add("TLS", "it trusts other authorities".to_owned(), "give it the ca_file of the others");
+            add("TLS", "it trusts other CAs".to_owned(), "give it the ca_file of the others");
         }
         let ends = settings.certificate_ends.and_then(|ends| UNIX_EPOCH.checked_add(Duration::from_secs(ends)));
         if let Some(ends) = ends.filter(|ends| *ends <= now + EXPIRY_NOTICE) {
             let date = Timestamp::try_from(ends).map(|date| date.to_string()).unwrap_or_default();
-            add("TLS", format!("its certificate ends on {date}"), "replace it");
+            add("TLS", format!("its certificate expires on {date}"), "replace it");
         }
         if settings.signed_until.is_some_and(|ends| Duration::from_secs(ends) <= clock::since_1970(now)) {
             let advice = "it gets a new one as soon as it reaches a server: see its log";
@@ -246,8 +246,8 @@ mod tests {
             (|it| it.problem = "it is refused".into(), "membership: it is refused"),
             (|it| it.access_control = "off".into(), "access control: off, in the cluster deny"),
             (|it| it.tls.clear(), "TLS: off, in the cluster verify_outgoing"),
-            (|it| it.authorities = "b".into(), "TLS: it trusts other authorities"),
-            (|it| it.certificate_ends = Some(0), "TLS: its certificate ends on 1970-01-01T00:00:00Z"),
+            (|it| it.authorities = "b".into(), "TLS: it trusts other CAs"),
+            (|it| it.certificate_ends = Some(0), "TLS: its certificate expires on 1970-01-01T00:00:00Z"),
             (|it| it.gossip_key = "l".into(), "gossip: it encrypts gossip with another key"),
             (|it| it.gossip_key.clear(), "gossip: its gossip is not encrypted"),
             (|it| it.gossip_keys = 2, "gossip: it has 2 keys, the cluster 1"),

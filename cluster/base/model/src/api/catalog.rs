@@ -7,7 +7,7 @@ api_types! {
     pub struct FailOpenView {
         /// The name of a service, or a pattern.
         service: String,
-        /// The percentage of healthy instances below which failing ones are returned.
+        /// The percentage of healthy instances below which unhealthy ones are returned.
         below: u8,
         until: Option<String>,
         /// The services that fail open by it at this moment.

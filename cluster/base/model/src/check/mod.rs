@@ -59,9 +59,9 @@ check_settings! {
     settings {
         /// ID of the check, unique on this agent.
         id: String = "CheckID", Every, default: "`service:ID`, or the name";
-        /// Name of the check, for people.
+        /// Human-readable name of the check.
         name: String = "Name", Every;
-        /// Notes on the check, for people.
+        /// Human-readable notes on the check.
         notes: String = "Notes", Every;
         /// ID of the service that the check belongs to.
         service_id: String = "ServiceID", Every, default: "the node";
@@ -113,7 +113,7 @@ check_settings! {
 
         /// Command to run, as a list of arguments. Exit code 0 is passing, 1 a warning, any other critical.
         args: Vec<String> = "ScriptArgs", Of(&[Script, Docker]);
-        /// Service of the system to check: a unit of systemd, a label of launchd, or a service of Windows.
+        /// OS service to check: a systemd unit, a launchd label or a Windows service.
         #[serde(skip)]
         os_service: String = "OSService", Of(&[Script]);
         /// Docker container to run the command in.
@@ -131,15 +131,15 @@ check_settings! {
         /// Accept any certificate.
         tls_skip_verify: bool = "TLSSkipVerify", Of(&[Http, Tcp, H2Ping, Grpc]);
 
-        /// Time between runs, at least 100 ms. TTL and alias checks have none.
+        /// Interval between runs, at least 100 ms. TTL and alias checks have none.
         interval: Option<Duration> = "Interval", Polled, default: "required";
         /// Timeout of a run.
         timeout: Option<Duration> = "Timeout", Polled, default: "`10s`, scripts `30s`";
-        /// Number of passing runs in a row before the status becomes passing.
+        /// Number of consecutive passing runs before the status becomes passing.
         success_before_passing: u32 = "SuccessBeforePassing", Polled, default: "`0`";
-        /// Number of failed runs in a row before the status becomes warning.
+        /// Number of consecutive failed runs before the status becomes warning.
         failures_before_warning: u32 = "FailuresBeforeWarning", Polled, default: "`0`";
-        /// Number of failed runs in a row before the status becomes critical.
+        /// Number of consecutive failed runs before the status becomes critical.
         failures_before_critical: u32 = "FailuresBeforeCritical", Polled, default: "`0`";
         /// Remove the service after it has been critical for this time, at least 1 s.
         deregister_critical_service_after: Option<Duration> = "DeregisterCriticalServiceAfter", Every;

@@ -58,7 +58,7 @@ pub enum HttpError {
     Location(String, UrlError),
     #[error("stopped after {MAX_REQUESTS} redirects")]
     Redirects,
-    #[error("it redirects to plain HTTP, where anybody on the way could answer")]
+    #[error("it redirects to plain HTTP, which allows a man-in-the-middle attack")]
     LeavesTls,
     #[error("{0}")]
     Proxy(String),

@@ -33,7 +33,7 @@ pub enum SigningError {
     File(#[from] pem::PemError),
     #[error(transparent)]
     Key(#[from] rustls::Error),
-    #[error("it does not belong to an authority in ca_file")]
+    #[error("it does not belong to a CA in ca_file")]
     NoAuthority,
     #[error(transparent)]
     Certificate(#[from] rcgen::Error),
@@ -41,7 +41,7 @@ pub enum SigningError {
     Disabled,
     #[error(
         "this server signs certificates only for agents that prove by their token that they may write their node \
-         (auto_encrypt.require_token, acl.tokens.agent). Agents of earlier versions cannot: update this one, or set \
+         (auto_encrypt.require_token, acl.tokens.agent). Agents of earlier versions cannot: upgrade this one, or set \
          cert_file and key_file (docs/security.md)"
     )]
     TokenRequired,
@@ -147,7 +147,7 @@ mod tests {
             CertificateSigner::read(&path, &[other.der().clone()])
                 .unwrap_err()
                 .to_string()
-                .contains("does not belong to an authority")
+                .contains("does not belong to a CA")
         );
 
         let key = KeyPair::generate().unwrap();

@@ -98,7 +98,7 @@ impl TlsConfig {
 
     /// The same with a certificate signed by a server, or with none, for outgoing connections.
     pub(crate) fn with_identity(&self, identity: Option<Arc<CertifiedKey>>) -> Result<Self, TlsError> {
-        let roots = self.roots.clone().ok_or_else(|| TlsError::unusable("no authority was read"))?;
+        let roots = self.roots.clone().ok_or_else(|| TlsError::unusable("no CA certificate was found"))?;
         let client = between_agents(&self.options, identity, roots)?;
         Ok(Self { client: Some(Arc::new(client)), ..self.clone() })
     }
@@ -167,7 +167,8 @@ impl TlsConfigurator {
         // A signed certificate stays in use with the new configuration.
         let with_identity = signed_identity.and_then(|identity| {
             let kept = config.with_identity(Some(identity));
-            kept.inspect_err(|error| tracing::warn!(target: "agent", %error, "Cannot keep the signed certificate")).ok()
+            kept.inspect_err(|error| tracing::warn!(target: "agent", %error, "Cannot store the signed certificate"))
+                .ok()
         });
         self.0.config.store(Arc::new(with_identity.unwrap_or(config)));
     }

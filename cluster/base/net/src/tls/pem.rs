@@ -50,7 +50,7 @@ pub enum PemError {
     #[error("its key is in the format of OpenSSH: 'ssh-keygen -p -m PEM' converts it")]
     OpenSshKey,
     /// Text behind the dashes of a `BEGIN` line, with the line's number.
-    #[error("line {0} has text after -----BEGIN …-----: insert a line end there")]
+    #[error("line {0} has text after -----BEGIN …-----: insert a line break there")]
     NoLineEnd(usize),
     #[error("its PEM data is damaged: {0}")]
     Damaged(&'static str),

@@ -252,10 +252,7 @@ pub(crate) fn refused_certificate(error: &io::Error) -> Option<String> {
             | AlertDescription::AccessDenied
     );
     is_about_certificate.then(|| {
-        format!(
-            "TLS: it refuses this agent's certificate ({alert:?}): cert_file must be signed by an authority in its \
-             ca_file"
-        )
+        format!("TLS: it refuses this agent's certificate ({alert:?}): cert_file must be signed by a CA in its ca_file")
     })
 }
 
@@ -263,7 +260,7 @@ pub(crate) fn refused_certificate(error: &io::Error) -> Option<String> {
 pub fn unacceptable_certificate(error: &io::Error) -> Option<String> {
     match tls_error(error)? {
         error @ rustls::Error::InvalidCertificate(_) => {
-            Some(format!("TLS: its certificate is not accepted: {error}; it must be signed by an authority in ca_file"))
+            Some(format!("TLS: its certificate is not accepted: {error}; it must be signed by a CA in ca_file"))
         }
         _ => None,
     }

@@ -97,12 +97,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut length = [0; 4];
         let begun = timeout(self.idle, self.input.read(&mut length)).await;
         let begun =
-            begun.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the other side was silent for too long"))??;
+            begun.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "idle timeout: the peer sent nothing"))??;
         if begun == 0 {
             return Ok(None);
         }
         let rest = timeout(FRAME_DEADLINE, self.finish(length, begun)).await;
-        rest.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "a message took too long to arrive"))?.map(Some)
+        rest.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timeout reading a message"))?.map(Some)
     }
 
     async fn finish(&mut self, mut length: [u8; 4], begun: usize) -> io::Result<ReceivedFrame> {
@@ -167,7 +167,7 @@ pub async fn write_frames<W: AsyncWrite + Unpin>(output: W, mut frames: mpsc::Re
 /// Applies the write deadline: a peer that does not read is disconnected.
 pub async fn with_write_deadline<T>(write: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let written = timeout(FRAME_DEADLINE, write).await;
-    written.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the other side does not read"))?
+    written.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "write timeout: the peer does not read"))?
 }
 
 #[cfg(test)]
@@ -220,9 +220,9 @@ mod tests {
     async fn silence_and_slowness_end_the_connection() {
         let (near, mut far) = tokio::io::duplex(64);
         let mut reader = FrameReader::new(near, 100, MemoryBudget::of_kib(1), Duration::from_secs(60));
-        assert!(reader.next().await.err().unwrap().to_string().contains("silent for too long"));
+        assert!(reader.next().await.err().unwrap().to_string().contains("idle timeout"));
         far.write_all(&[0, 0]).await.unwrap();
-        assert!(reader.next().await.err().unwrap().to_string().contains("too long to arrive"));
+        assert!(reader.next().await.err().unwrap().to_string().contains("timeout reading a message"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -143,7 +143,7 @@ async fn read_answer<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<()> {
             stream.read_exact(&mut text).await?;
             Err(io::Error::new(io::ErrorKind::PermissionDenied, String::from_utf8_lossy(&text).into_owned()))
         }
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the program at this address is not a server of Usher")),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the process at this address is not an Usher server")),
     }
 }
 

@@ -77,7 +77,7 @@ pub fn unbound_udp(address: SocketAddr) -> io::Result<Socket> {
 
 /// This host has used all of its source ports for one destination.
 #[derive(Debug, thiserror::Error)]
-#[error("this host has no free source port for it")]
+#[error("this host has run out of ephemeral ports")]
 struct OutOfPorts;
 
 /// Marks the error of an attempt to connect to `address` for [`is_out_of_ports`]. The system reports the same error if this

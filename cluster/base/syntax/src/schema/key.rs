@@ -157,8 +157,8 @@ impl KeyEffect {
     pub fn reason(self) -> &'static str {
         match self {
             Self::Mesh => "belongs to the service mesh, which is not part of this product",
-            Self::Enterprise => "belongs to Consul Enterprise or its cloud",
-            Self::Outdated => "is outdated and can be removed",
+            Self::Enterprise => "belongs to Consul Enterprise or HCP",
+            Self::Outdated => "is obsolete and can be removed",
             Self::Used | Self::Ignored => "is not needed here",
             Self::NotBuilt => "is not built yet",
         }
