@@ -108,7 +108,7 @@ pub struct Options {
 /// The start of an agent that was secured with `-secure`.
 #[derive(Clone, Debug)]
 pub struct SecureOptions {
-    /// The folder that has `secure/`.
+    /// The directory that has `secure/`.
     pub data_dir: PathBuf,
     /// The join string of this start. A ticket is used if the servers refuse the agent's secrets.
     pub join_string: Option<Secret>,
@@ -223,7 +223,7 @@ pub struct AclOptions {
     pub initial_management: Option<Secret>,
     /// Secret of a token for agents, created by the first leader.
     pub agents: Option<Secret>,
-    /// Folder of the tokens set by the API: the data directory, if there is one.
+    /// Directory of the tokens set by the API: the data directory, if there is one.
     pub tokens_dir: Option<PathBuf>,
     /// Whether tokens set by the API survive a restart.
     pub token_persistence: bool,

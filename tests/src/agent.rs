@@ -1,5 +1,5 @@
-//! Starts an agent for a test, on free ports and in a temporary folder. It ends on drop; a failed test prints the end
-//! of its log.
+//! Starts an agent for a test, on free ports and in a temporary directory. It ends on drop; a failed test prints the
+//! end of its log.
 
 use std::{
     fmt, fs,
@@ -50,12 +50,12 @@ impl AgentBuilder {
         Self::with_flags(&["-dev"]).config(json!({"log_level": "debug"}))
     }
 
-    /// A single server with its state in this folder.
+    /// A single server with its state in this directory.
     pub fn server(data: &Path) -> Self {
         Self::with_flags(&["-server", "-bootstrap-expect=1"]).flag(&format!("-data-dir={}", data.display()))
     }
 
-    /// An agent with the configuration files of this folder, as the package's systemd unit starts it.
+    /// An agent with the configuration files of this directory, as the package's systemd unit starts it.
     pub fn from_folder(folder: &Path) -> Self {
         Self::with_flags(&[]).flag(&format!("-config-dir={}", folder.display()))
     }
@@ -255,7 +255,7 @@ impl TestAgent {
         command::run(&mut command, &RunOptions::default()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
 
-    /// The agent's temporary folder, in which commands run.
+    /// The agent's temporary directory, in which commands run.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

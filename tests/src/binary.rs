@@ -38,7 +38,7 @@ pub fn is_ours() -> bool {
 /// If there is none.
 pub fn other_build(variable: &str) -> PathBuf {
     let name = std::env::var_os(variable).unwrap_or_else(|| panic!("this test needs a build in {variable}"));
-    // Tests run in the folder of their package, but the path is most likely relative to the workspace.
+    // Tests run in the directory of their package, but the path is most likely relative to the workspace.
     let path = workspace().join(name);
     assert!(path.is_file(), "{variable}: no such file: {}", path.display());
     path
@@ -50,7 +50,7 @@ pub fn built() -> PathBuf {
     told.or_else(beside).expect("`cargo test` runs this, or USHER_BIN names a binary")
 }
 
-/// The binary next to the folder of the test executable. Cargo does not pass the path to tests of other packages.
+/// The binary next to the directory of the test executable. Cargo does not pass the path to tests of other packages.
 fn beside() -> Option<PathBuf> {
     let tests = std::env::current_exe().ok()?;
     let path = tests.parent()?.parent()?.join("usher").with_extension(std::env::consts::EXE_EXTENSION);

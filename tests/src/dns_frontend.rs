@@ -1,5 +1,5 @@
 //! Runs a resolver, forwarder or load balancer in front of Usher's DNS: finds the program on this machine, starts it in
-//! the foreground with its configuration in a temporary folder, waits until it is ready and ends it with the test.
+//! the foreground with its configuration in a temporary directory, waits until it is ready and ends it with the test.
 //!
 //! The suites write the configuration for each program.
 
@@ -41,7 +41,7 @@ pub fn address_with_port(port: u16) -> Ipv4Addr {
     found.unwrap_or_else(|| panic!("port {port} cannot be listened on; below 1024 this test needs root"))
 }
 
-/// Folder and address for a program's configuration.
+/// Directory and address for a program's configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct ProgramPlace<'p> {
     pub folder: &'p Path,
@@ -55,12 +55,12 @@ impl ProgramPlace<'_> {
         self.address.port()
     }
 
-    /// The absolute path of a file in the folder.
+    /// The absolute path of a file in the directory.
     pub fn path(&self, file: &str) -> String {
         self.folder.join(file).display().to_string()
     }
 
-    /// Writes a file into the folder and returns its path.
+    /// Writes a file into the directory and returns its path.
     pub fn write(&self, file: &str, text: &str) -> String {
         std::fs::write(self.folder.join(file), text).expect("a file can be written");
         self.path(file)
@@ -137,7 +137,7 @@ impl DnsFrontend {
         self.process.output()
     }
 
-    /// Its folder and address.
+    /// Its directory and address.
     pub fn place(&self) -> ProgramPlace<'_> {
         ProgramPlace { folder: self.folder.path(), address: self.address }
     }

@@ -118,7 +118,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Starts a shell in a temporary folder, with `usher` in its path.
+    /// Starts a shell in a temporary directory, with `usher` in its path.
     pub fn open() -> Self {
         let folder = tempfile::Builder::new().prefix("usher-typed-").tempdir().expect("a folder can be made");
         let ports: BTreeMap<u16, u16> = PORTS.iter().map(|(_, port)| (*port, free_port())).collect();

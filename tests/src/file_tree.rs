@@ -1,4 +1,4 @@
-//! Reads a folder into memory, so that tests can compare its state before and after an action.
+//! Reads a directory into memory, so that tests can compare its state before and after an action.
 
 use std::{
     collections::BTreeMap,
@@ -6,22 +6,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Every path under a folder with its content; `None` for folders.
+/// Every path under a directory with its content; `None` for directories.
 pub type FileTree = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
-/// Reads the folder or single file at `root`.
+/// Reads the directory or single file at `root`.
 pub fn read_tree(root: &Path) -> FileTree {
     let mut found = FileTree::new();
     walk(root, &mut found);
     found
 }
 
-/// The paths of all files under a folder.
+/// The paths of all files under a directory.
 pub fn list_files(root: &Path) -> Vec<PathBuf> {
     read_tree(root).into_iter().filter(|(_, content)| content.is_some()).map(|(path, _)| path).collect()
 }
 
-/// Copies a folder with all that is in it, and the permissions of its files.
+/// Copies a directory with all that is in it, and the permissions of its files.
 pub fn copy_tree(from: &Path, to: &Path) {
     for (path, content) in read_tree(from) {
         let copy = to.join(path.strip_prefix(from).expect("it is below the root"));

@@ -4,8 +4,8 @@
 //! product's crates, so no test can pass on behaviour that a user cannot see.
 //!
 //! A typical test: [`binary::usher`] finds the binary, [`agent::AgentBuilder`] starts it on free ports in a temporary
-//! folder, [`http::HttpClient`] and [`dns`] send requests, [`poll::eventually`] waits for a condition, and dropping the
-//! [`agent::TestAgent`] ends the process. [`conformance`] replays the recorded cases. [`cluster`] starts several
+//! directory, [`http::HttpClient`] and [`dns`] send requests, [`poll::eventually`] waits for a condition, and dropping
+//! the [`agent::TestAgent`] ends the process. [`conformance`] replays the recorded cases. [`cluster`] starts several
 //! agents, each on its own address. [`linearizability`] checks the responses that concurrent clients received.
 //!
 //! Every process starts from [`environment::clean_command`], and so inherits nothing from the developer's shell.
@@ -53,9 +53,9 @@ pub mod small_disk;
 
 use std::path::{Path, PathBuf};
 
-/// The root folder of the workspace, with `Cargo.toml`, `testdata` and the documents.
+/// The root directory of the workspace, with `Cargo.toml`, `testdata` and the documents.
 pub fn workspace() -> PathBuf {
-    // The variable at run time comes first: a shared or moved build folder holds tests that were built elsewhere.
+    // The variable at run time comes first: a shared or moved build directory holds tests that were built elsewhere.
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let root = Path::new(&here).ancestors().find(|folder| folder.join("Cargo.lock").exists());
     root.expect("the package lies in the workspace").to_path_buf()

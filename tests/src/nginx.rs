@@ -1,4 +1,4 @@
-//! Runs nginx from a temporary folder.
+//! Runs nginx from a temporary directory.
 
 use std::{fs, path::Path};
 
@@ -14,7 +14,7 @@ pub fn start_nginx(program: &Path, folder: &Path, server: &str) -> ChildProcess 
     );
     fs::write(folder.join("nginx.conf"), config).expect("a file can be written");
     let mut command = clean_command(program);
-    // Without privileges its workers run as the same user, who may read the folder.
+    // Without privileges its workers run as the same user, who may read the directory.
     command.args(["-g", "user root;", "-c"]).arg(folder.join("nginx.conf")).arg("-p").arg(folder);
     ChildProcess::spawn(&mut command, &folder.join("log")).expect("nginx runs")
 }

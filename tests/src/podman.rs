@@ -1,4 +1,4 @@
-//! Runs containers with Podman. Its whole store is in one folder, and its containers are removed on drop.
+//! Runs containers with Podman. Its whole store is in one directory, and its containers are removed on drop.
 //!
 //! Needs root, `podman`, `buildah` and `runc`.
 
@@ -16,11 +16,11 @@ const LIMITS: [&str; 4] = ["--ulimit", "nofile=1024:1024", "--ulimit", "nproc=10
 /// Flags of `podman` that let it run without systemd.
 const RUNTIME: [&str; 4] = ["--runtime", "runc", "--cgroup-manager", "cgroupfs"];
 
-/// Podman with its own store, in this folder.
+/// Podman with its own store, in this directory.
 pub struct Podman<'a>(&'a Path);
 
 impl<'a> Podman<'a> {
-    /// Uses this folder as the store.
+    /// Uses this directory as the store.
     pub fn new(folder: &'a Path) -> Self {
         require_root();
         Self(folder)

@@ -13,7 +13,7 @@ use std::{
 pub const MAX_WAIT: Duration = Duration::from_secs(180);
 
 /// Limits of the pause between two attempts. Between them it is a tenth of the time waited, so that long waits leave the
-/// processors to other tests.
+/// CPUs to other tests.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(200);
 

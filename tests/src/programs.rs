@@ -15,12 +15,12 @@ pub const BASE_PROGRAMS: [&str; 12] =
     ["cat", "dirname", "env", "false", "head", "mv", "rm", "sh", "sleep", "touch", "true", "yes"];
 #[cfg(unix)]
 const BASE_FOLDERS: [&str; 2] = ["/bin", "/usr/bin"];
-/// Folders with server programs that may not be in `PATH`.
+/// Directories with server programs that may not be in `PATH`.
 const SERVER_FOLDERS: [&str; 4] = ["/sbin", "/usr/sbin", "/usr/local/sbin", "/usr/lib/systemd"];
-/// Has a folder for each version of PostgreSQL.
+/// Has a directory for each version of PostgreSQL.
 const POSTGRESQL_FOLDER: &str = "/usr/lib/postgresql";
 
-/// A temporary folder with links to [`BASE_PROGRAMS`], and to nothing else of their folders.
+/// A temporary directory with links to [`BASE_PROGRAMS`], and to nothing else of their directories.
 #[cfg(unix)]
 static BASE_LINKS: std::sync::LazyLock<PathBuf> = std::sync::LazyLock::new(|| {
     extern "C" fn remove_links() {
@@ -28,7 +28,7 @@ static BASE_LINKS: std::sync::LazyLock<PathBuf> = std::sync::LazyLock::new(|| {
     }
     let folder = tempfile::Builder::new().prefix("usher-base-").tempdir().expect("a folder can be made").keep();
     for name in BASE_PROGRAMS {
-        // Systems with other folders have them in `PATH`.
+        // Systems with other directories have them in `PATH`.
         if let Some(program) = find_in(BASE_FOLDERS.map(PathBuf::from), name) {
             std::os::unix::fs::symlink(program, folder.join(name)).expect("a link can be made");
         }

@@ -4,14 +4,14 @@ use std::{fs, path::PathBuf};
 
 use crate::workspace;
 
-/// The folders of all released versions.
+/// The directories of all released versions.
 pub fn all() -> Vec<PathBuf> {
     let entries = fs::read_dir(workspace().join("testdata/released")).expect("the folder is there");
     let paths = entries.map(|entry| entry.expect("a folder can be read").path());
     paths.filter(|path| path.is_dir()).collect()
 }
 
-/// The folder of the release before this build: the one whose agents work in a cluster with ours.
+/// The directory of the release before this build: the one whose agents work in a cluster with ours.
 pub fn before() -> PathBuf {
     let folder = workspace().join("testdata/released");
     folder.join(fs::read_to_string(folder.join("before")).expect("the file names a commit").trim())

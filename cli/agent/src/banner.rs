@@ -58,7 +58,7 @@ pub(crate) fn lines(config: &Config, node_id: &str) -> Vec<String> {
     lines
 }
 
-/// Address of the web page and the next commands, with `-dev`.
+/// Address of the UI and the next commands, with `-dev`.
 pub(crate) fn next_steps(config: &Config) -> Vec<String> {
     let Some(address) = local_http_address(config).filter(|_| config.dev) else { return Vec::new() };
     let flag = if address == DEFAULT_HTTP_ADDRESS { String::new() } else { format!(" -http-addr={address}") };
@@ -71,7 +71,7 @@ pub(crate) fn next_steps(config: &Config) -> Vec<String> {
     lines
 }
 
-/// Address at which programs of this host reach the HTTP API without TLS.
+/// Address at which applications of this host reach the HTTP API without TLS.
 fn local_http_address(config: &Config) -> Option<SocketAddr> {
     config.http.addrs.iter().find_map(|listen| match listen {
         HttpListenAddr::Tcp(address) if address.ip().is_unspecified() => {

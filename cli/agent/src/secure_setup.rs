@@ -1,5 +1,6 @@
 //! `usher agent -secure`: a secured agent without a configuration file. The first start creates what the agent needs in
-//! `DATA/secure/`. That folder makes the agent a secured one: later starts need neither the flag nor the join string.
+//! `DATA/secure/`. That directory makes the agent a secured one: later starts need neither the flag nor the join
+//! string.
 
 use std::{fs, path::PathBuf};
 

@@ -17,7 +17,7 @@ use super::{
     keys::{GossipPace, Settings},
 };
 
-/// Minimum of gossip intervals. Shorter ones keep a processor busy.
+/// Minimum of gossip intervals. Shorter ones keep a CPU busy.
 const MIN_GOSSIP_INTERVAL: Duration = Duration::from_millis(10);
 /// Valid lengths of an AES key, in bytes.
 const KEY_SIZES: [usize; 3] = [16, 24, 32];

@@ -304,7 +304,7 @@ fn host_resolvers(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> 
     addresses.iter().map(|text| parse_name_server(text).map_err(|_| wrong(text))).collect()
 }
 
-/// This host's resolvers, and on Linux that of systemd-resolved, which answers programs whatever `resolv.conf` has.
+/// This host's resolvers, and on Linux that of systemd-resolved, which answers applications whatever `resolv.conf` has.
 fn with_systemd_resolved(mut resolvers: Vec<IpAddr>) -> Vec<SocketAddr> {
     // These need an interface, which an address does not have here.
     resolvers.retain(|address| !matches!(address, IpAddr::V6(it) if it.is_unicast_link_local()));

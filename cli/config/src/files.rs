@@ -1,4 +1,4 @@
-//! Reads configuration files and folders. Each file is read once, because it may be a pipe.
+//! Reads configuration files and directories. Each file is read once, because it may be a pipe.
 
 use std::{
     fs::{self, File},
@@ -10,7 +10,7 @@ use super::{ConfigError, Warning, flags::AgentFlags};
 
 /// Maximum size of a configuration file in bytes.
 const MAX_FILE: u64 = 64 << 20;
-/// Maximum number of files in a folder. More are an error.
+/// Maximum number of files in a directory. More are an error.
 const MAX_FILES: usize = 10_000;
 
 /// Format of a configuration file.
@@ -56,8 +56,8 @@ pub struct ConfigFiles {
     pub(crate) warnings: Vec<Warning>,
 }
 
-/// Files that `flags` name, with those in folders. A path that cannot be listed is kept, so that the later read reports
-/// the error.
+/// Files that `flags` name, with those in directories. A path that cannot be listed is kept, so that the later read
+/// reports the error.
 pub fn config_files(flags: &AgentFlags) -> Vec<PathBuf> {
     let has_format = |file: &PathBuf| flags.config_format.is_some() || ConfigFormat::of(file).is_some();
     let within = |path: &PathBuf| match list_folder(path) {
@@ -70,7 +70,7 @@ pub fn config_files(flags: &AgentFlags) -> Vec<PathBuf> {
     flags.config_files.iter().flat_map(within).collect()
 }
 
-/// Entries of a folder, sorted by name.
+/// Entries of a directory, sorted by name.
 fn list_folder(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     files.retain(|file| !is_editor_leftover(file));
@@ -79,7 +79,7 @@ fn list_folder(path: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl ConfigFiles {
-    /// Reads all files and folders that `flags` name.
+    /// Reads all files and directories that `flags` name.
     pub fn of(flags: &AgentFlags) -> Result<Self, ConfigError> {
         let format = format_of(flags)?;
         let mut files = Self::default();
@@ -95,7 +95,7 @@ impl ConfigFiles {
         Ok(())
     }
 
-    /// Reads a file, or the files of a folder sorted by name.
+    /// Reads a file, or the files of a directory sorted by name.
     pub(crate) fn read(&mut self, path: &Path, format: Option<ConfigFormat>) -> Result<(), ConfigError> {
         let io = |source| ConfigError::Io { path: path.to_owned(), source };
         if !fs::metadata(path).map_err(io)?.is_dir() {
@@ -108,7 +108,7 @@ impl ConfigFiles {
             return Err(ConfigError::TooManyFiles { path: path.to_owned(), limit: MAX_FILES });
         }
         for file in files {
-            // Subfolders, and links to folders, are skipped.
+            // Subfolders, and links to directories, are skipped.
             if !fs::metadata(&file).map_err(|source| ConfigError::Io { path: file.clone(), source })?.is_file() {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Forwards: the ports that the agent listens on for programs that know no SRV records. Pure.
+//! Forwards: the ports that the agent listens on for applications that know no SRV records. Pure.
 
 use usher_dns_core::{answer_config::AnswerConfig, instance_query::InstanceQuery, policy::DnsPolicy};
 use usher_forward::{ForwardOptions, ForwardSpec};

@@ -1,4 +1,4 @@
-//! Options of the HTTP API and the web page. Pure.
+//! Options of the HTTP API and the UI. Pure.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Sources of the configuration, and the order in which they are merged. Later sources win.
 //!
 //! ```text
-//!   defaults ◄ dev defaults ◄ lists from flags ◄ files, folders ◄ variables ◄ values from flags ◄ -hcl
+//!   defaults ◄ dev defaults ◄ lists from flags ◄ files, directories ◄ variables ◄ values from flags ◄ -hcl
 //! ```
 //!
 //! Each source is parsed and validated alone, so that an error names its file, and then merged. Services and checks
@@ -92,7 +92,7 @@ pub(crate) fn parse_settings(values: &Map<String, Value>) -> Result<Settings, Co
         .map_err(|error| invalid(format!("the merged configuration: {error}")))
 }
 
-/// Services that files and folders declare, in order. Everything else in them is validated and ignored. With
+/// Services that files and directories declare, in order. Everything else in them is validated and ignored. With
 /// `to_register` it is an error if an agent would refuse one of the definitions.
 pub fn load_services(paths: &[PathBuf], to_register: bool) -> Result<ServiceFiles, ConfigError> {
     let mut files = ConfigFiles::default();

@@ -152,8 +152,8 @@ pub(crate) fn internal_rpc_options(settings: &Settings, warnings: &mut Vec<Warni
     })
 }
 
-/// Certificate files and minimum version. `own` has the certificate, its key, the authorities' file and folder, and the
-/// version.
+/// Certificate files and minimum version. `own` has the certificate, its key, the authorities' file and directory, and
+/// the version.
 fn common_options(settings: &Settings, own: [NamedSetting<&String>; 5]) -> Result<Options, ConfigError> {
     let [certificate, key, ca_file, ca_path, version] = own;
     let defaults = &settings.tls.defaults;
@@ -206,7 +206,7 @@ fn identity(certificate: Option<NamedSetting<&str>>, key: Option<NamedSetting<&s
     })
 }
 
-/// The first entry that sets a file or a folder. If it sets both, both apply.
+/// The first entry that sets a file or a directory. If it sets both, both apply.
 fn authorities<const N: usize>(named: [([&'static str; 2], [&String; 2]); N]) -> CertificateAuthorities {
     let Some((settings, paths)) = named.into_iter().find(|(_, paths)| paths.iter().any(|path| !path.is_empty())) else {
         return CertificateAuthorities::default();
@@ -257,7 +257,7 @@ mod tests {
         let files = options.identity.unwrap();
         assert_eq!((files.certificate, files.key), ("h".into(), "k".into()));
         assert_eq!(files.setting_names, ["tls.https.cert_file", "key_file"]);
-        // A folder in `tls.defaults` is not combined with a file in the older settings.
+        // A directory in `tls.defaults` is not combined with a file in the older settings.
         assert_eq!((options.authorities.file, options.authorities.folder), (None, Some("folder".into())));
         assert!(!options.only_tls13);
     }

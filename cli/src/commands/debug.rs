@@ -140,7 +140,7 @@ fn with_hint(error: CommandError) -> CommandError {
     }
 }
 
-/// Packs a folder into an archive, and removes the folder.
+/// Packs a directory into an archive, and removes the directory.
 fn pack(folder: &Path, archive: &Path) -> Result<PathBuf, CommandError> {
     let packed = || {
         let file = create(archive, IfExists::Fail, PRIVATE)?;
@@ -228,8 +228,8 @@ impl Recording<'_> {
         problems
     }
 
-    /// Records metrics, an object for each interval, and profiles, a folder for each. After an error they are not tried
-    /// again.
+    /// Records metrics, an object for each interval, and profiles, a directory for each. After an error they are not
+    /// tried again.
     async fn samples(&self, until: Instant) -> Vec<CommandError> {
         let mut metrics = self.wants(CaptureTarget::Metrics);
         let mut profiles = self.wants(CaptureTarget::Pprof);

@@ -1,4 +1,4 @@
-//! `usher lock`: runs a program while a lock is held.
+//! `usher lock`: runs a child process while a lock is held.
 //!
 //! ```text
 //!   session ─► acquire ─► start the program ─► exit, loss of the lock, or a signal ─► release ─► cleanup
@@ -39,7 +39,7 @@ const SESSION_TTL: Duration = Duration::from_secs(15);
 const RELEASE_TIMEOUT: Duration = SESSION_TTL;
 /// Time between SIGTERM and SIGKILL. Others get the lock 15 s after its holder was lost.
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Exit code for a failed program with `-child-exit-code`.
+/// Exit code for a failed child process with `-child-exit-code`.
 const CHILD_FAILED: u8 = 2;
 
 /// Run a command under a distributed lock
@@ -167,7 +167,7 @@ impl LockRun<'_> {
         Ok(())
     }
 
-    /// Acquires the lock and runs the program.
+    /// Acquires the lock and runs the child process.
     async fn acquire_and_run(&mut self) -> Result<ExitCode, CommandError> {
         self.print_verbose("Attempting lock acquisition")?;
         let store = self.store;
@@ -189,7 +189,7 @@ impl LockRun<'_> {
         }
     }
 
-    /// Runs the program until it ends or has to be terminated.
+    /// Runs the child process until it ends or has to be terminated.
     async fn run_child(&mut self, mut renewing: SessionEndFuture<'_>) -> Result<ExitCode, CommandError> {
         self.print_verbose("Starting handler")?;
         let command = ChildCommand::from_words(&self.plan.child, self.args.shell);
@@ -217,7 +217,7 @@ impl LockRun<'_> {
                 _ = &mut renewing => break "Lock lost, killing child",
             }
         };
-        // The program is terminated even if messages cannot be printed.
+        // The child process is terminated even if messages cannot be printed.
         let _ignored = self.print_verbose(reason);
         let _ignored = self.print_verbose(format!("Terminating child pid {}", program.id()));
         let ended = match program.terminate(TERMINATE_TIMEOUT).await {
@@ -238,7 +238,7 @@ impl LockRun<'_> {
         Ok(self.code(succeeded))
     }
 
-    /// Reports a failure of the program. Returns whether it succeeded.
+    /// Reports a failure of the child process. Returns whether it succeeded.
     fn report_exit(&mut self, ended: &io::Result<ExitStatus>) -> bool {
         let problem = match ended {
             Ok(status) if status.success() => return true,
@@ -277,7 +277,7 @@ impl LockRun<'_> {
     }
 }
 
-/// Starts the program. Killing this command releases the lock, so the program must end with it.
+/// Starts the child process. Killing this command releases the lock, so the child process must end with it.
 fn start_child(command: &ChildCommand, pass_stdin: bool) -> io::Result<ChildProcess> {
     let (_, mut process) = command.to_process();
     process.stdin(if pass_stdin { Stdio::inherit() } else { Stdio::null() });

@@ -26,7 +26,7 @@ pub struct HostKnowledge {
     pub networks: BTreeSet<IpAddr>,
     /// Whether no server can be reached for what the copy lacks.
     pub is_cut_off: bool,
-    /// Whether the leader leaves silent hosts unmarked.
+    /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
     pub is_held_back: bool,
 }
 

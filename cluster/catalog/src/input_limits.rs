@@ -1,7 +1,7 @@
 //! Holds the commands of API clients to the [limits], before they enter the log. Reads only.
 //!
-//! Removals in a transaction make no room for its other operations. Commands that are under way together do not see each
-//! other, so they may pass a limit by their own size.
+//! Removals in a transaction make no room for its other operations. Commands that are in progress together do not see
+//! each other, so they may pass a limit by their own size.
 
 use std::collections::BTreeMap;
 

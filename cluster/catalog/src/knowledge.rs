@@ -1,12 +1,12 @@
-//! An agent's view while its copy of the catalog may be old: the copy, corrected by its own host's checks and by
-//! gossip. DNS, forwards, explanations and the page read the result.
+//! An agent's view while its catalog cache may be stale: the cached copy, corrected by local checks and by gossip. DNS,
+//! forwards, explanations and the UI read the result.
 //!
 //! ```text
 //!   copy ──────────┐
 //!   HostKnowledge ─┴─► CatalogState::overruled_by ─► a state, read like any other ─► Catalog::known
 //! ```
 //!
-//! While all is well there is no [`CatalogDoubt`], and readers get the copy itself.
+//! While the cache is current there is no [`CatalogDoubt`], and readers get the copy itself.
 
 use std::{
     collections::BTreeSet,
@@ -33,7 +33,7 @@ use super::{
     virtual_node::VirtualNode,
 };
 
-/// Reasons not to take the copy of the catalog as it is.
+/// Reasons why the cached catalog may be stale or need corrections.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CatalogDoubt {
     /// Time since the copy was last known to be current; `None` if it is.
@@ -50,10 +50,10 @@ pub struct KnownCatalog {
     pub age: Option<Duration>,
 }
 
-/// The doubt about a catalog, and the last state that was made with it.
+/// A catalog's current [`CatalogDoubt`], and the last corrected state that was derived from it.
 #[derive(Default)]
 pub(crate) struct DoubtSlot {
-    /// Spares readers a look at `doubt` while there is none.
+    /// Fast path: while this is false, readers do not load `doubt`.
     is_set: AtomicBool,
     doubt: ArcSwapOption<CatalogDoubt>,
     /// A copy, and that copy with its corrections.
@@ -62,13 +62,13 @@ pub(crate) struct DoubtSlot {
 }
 
 impl Catalog {
-    /// Sets the doubt about this catalog. `None` ends it.
+    /// Marks this catalog as possibly stale. `None` marks it as current.
     pub fn set_doubt(&self, doubt: Option<CatalogDoubt>) {
         let slot = &self.doubt;
         let knowledge = |doubt: &CatalogDoubt| doubt.knowledge.clone();
         let (before, after) = (slot.doubt.load().as_deref().map(knowledge), doubt.as_ref().map(knowledge));
         let doubt = doubt.map(|doubt| match &before {
-            // Equal knowledge keeps the corrected state.
+            // Reuse the `Arc` if nothing changed, so that the cached corrected state stays valid.
             Some(known) if *known == doubt.knowledge => CatalogDoubt { knowledge: known.clone(), ..doubt },
             _ => doubt,
         });
@@ -87,7 +87,7 @@ impl Catalog {
         self.doubt.doubt.load_full()
     }
 
-    /// Waits until no server can be reached for what this catalog lacks.
+    /// Waits until no server is reachable, so that missing data cannot be fetched.
     pub async fn wait_until_cut_off(&self) {
         // The sender lives in `self`: the wait cannot fail.
         let _reached = self.doubt.is_cut_off.subscribe().wait_for(|is_cut_off| *is_cut_off).await.is_ok();
@@ -118,7 +118,8 @@ impl Catalog {
 }
 
 impl CatalogState {
-    /// This copy with the corrections that follow from `knowledge`. Of a copy that `is_too_old` nothing remains.
+    /// This copy with the corrections that follow from `knowledge`. If the copy `is_too_old`, only the local
+    /// registrations remain.
     #[must_use]
     pub fn overruled_by(&self, knowledge: &Arc<HostKnowledge>, is_too_old: bool) -> Self {
         let mut state = if is_too_old { Self::new_subscribed() } else { self.clone() };
@@ -138,7 +139,7 @@ impl CatalogState {
         Self { corrections: Some(Arc::new(corrections)), ..state }
     }
 
-    /// Removes all that says that a name does not exist.
+    /// Drops all negative cache entries: the names may have been registered since.
     fn forget_absences(&mut self) {
         let services = self.services.clone();
         let nodes = self.nodes.clone();
@@ -151,7 +152,7 @@ impl CatalogState {
         subscribed.queries.retain(|_, (_, held)| held.query.is_some());
     }
 
-    /// Removes the instances that this host does not have, and applies what gossip says of other hosts.
+    /// Removes instances that were deregistered locally, and applies the gossiped status of other hosts.
     fn correct_instances(&mut self, corrections: &mut CopyCorrections) {
         let knowledge = &corrections.knowledge;
         if knowledge.own_node.is_none() && knowledge.dead_nodes.is_empty() && knowledge.living_nodes.is_empty() {
@@ -254,7 +255,7 @@ impl CatalogState {
         instances.filter_map(|it| Some((fold_case(&it.node.name), *it.host_health()? == HealthStatus::Critical)))
     }
 
-    /// Whether what this state lacks cannot be fetched.
+    /// Whether no server is reachable to fetch missing data from.
     pub fn is_cut_off(&self) -> bool {
         self.corrections.as_ref().is_some_and(|it| it.knowledge.is_cut_off || it.is_too_old)
     }
@@ -264,7 +265,7 @@ impl CatalogState {
         self.corrections.as_ref().is_some_and(|it| it.is_too_old)
     }
 
-    /// Whether the leader leaves silent hosts unmarked.
+    /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
     pub fn is_held_back(&self) -> bool {
         self.corrections.as_ref().is_some_and(|it| it.knowledge.is_held_back)
     }

@@ -12,7 +12,7 @@ use super::kv::KvPair;
 pub enum CommandRefusal {
     #[error("failed inserting check: Missing service registration on node {node:?}")]
     MissingService { node: String },
-    /// The node's name is held by another, living node.
+    /// The node's name is held by another, live node.
     #[error("{0}")]
     Conflict(String),
     /// The compared index (`cas`) is not the current one.

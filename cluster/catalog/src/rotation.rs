@@ -52,7 +52,7 @@ pub enum RotationPhase {
     Ready,
 }
 
-/// A rotation that is under way.
+/// A rotation that is in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunningRotation {
@@ -97,7 +97,8 @@ pub struct RotationTable {
 /// A step of a rotation. One that names another rotation than the current one is refused as stale.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RotationChange {
-    /// Begins a rotation. If one of all secrets is under way, that goes on, with the shorter grace or the newer gossip keys.
+    /// Begins a rotation. If one of all secrets is in progress, that goes on, with the shorter grace or the newer
+    /// gossip keys.
     Begin(Box<RunningRotation>),
     Advance {
         id: Uuid,

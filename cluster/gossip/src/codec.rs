@@ -199,7 +199,7 @@ pub(super) struct DeathVerdict {
 }
 
 impl DeathVerdict {
-    /// Turns the update into one without news: alive, in the first incarnation.
+    /// Neutralises the update: alive, in the first incarnation.
     pub(super) fn withdraw(&self, message: &mut [u8]) {
         if let Some(incarnation_and_state) = message.get_mut(self.end - 3..self.end) {
             incarnation_and_state.fill(0);

@@ -1,6 +1,6 @@
-//! Limits the members that are gone. Where hosts are replaced all the time they would outnumber the living ones, cost every
-//! agent memory and time, and at last fill the table, so that nobody could join. Above the limits those that have been gone
-//! longest are reaped before their time. Pure.
+//! Limits the members that are gone. Where hosts are replaced all the time they would outnumber the live ones, cost
+//! every agent memory and time, and at last fill the table, so that nobody could join. Above the limits those that have
+//! been gone longest are reaped before their time. Pure.
 //!
 //! Others may reap them later, or not early at all, and go on reporting them. So a member remembers up to which time it has
 //! reaped, and ignores unknown members that went before.

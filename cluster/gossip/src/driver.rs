@@ -131,7 +131,7 @@ impl GossipDriver {
                     Ok((length, sender)) => self.on_datagram(sender.ip(), buffer.get(..length).unwrap_or_default()),
                     Err(error) => {
                         pool_log!(self.shared.pool, debug, "receiving: {error}");
-                        // A persistent error must not keep a processor busy.
+                        // A persistent error must not keep a CPU busy.
                         sleep(Duration::from_millis(10)).await;
                     }
                 },
@@ -160,7 +160,7 @@ impl GossipDriver {
 
     fn on_command(&mut self, command: DriverCommand) {
         let now = Instant::now();
-        // The caller may have gone away; then nobody waits for the reply.
+        // Fails only if the caller was cancelled.
         match command {
             DriverCommand::BuildJoinRequest(address, reply_sender) => {
                 self.apply_tags();

@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// One process at a gossip address. A restarted process has a later `started`. A living one that was declared dead
+/// One process at a gossip address. A restarted process has a later `started`. A live one that was declared dead
 /// continues with the next value of `renewals`. The later identity wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct MemberIdentity {

@@ -436,7 +436,7 @@ impl Gossip {
         self.events.subscribe()
     }
 
-    /// Marks a failed member as left; with `prune` it is removed from the whole pool at once. A living member refutes
+    /// Marks a failed member as left; with `prune` it is removed from the whole pool at once. A live member refutes
     /// this. A server signs it in a cluster with access control.
     pub async fn force_leave(
         &self,
@@ -484,7 +484,7 @@ impl Gossip {
         &self.shared.keyring
     }
 
-    /// Applies a key operation at every living member, this one included, and reports the results. A server signs it in
+    /// Applies a key operation at every live member, this one included, and reports the results. A server signs it in
     /// a cluster with access control.
     pub fn apply_keyring_operation<'a>(
         &'a self,
@@ -494,7 +494,7 @@ impl Gossip {
         self.apply_keyring_operation_to(&|_| true, operation, signer)
     }
 
-    /// The same at those living members that `includes` accepts.
+    /// The same at those live members that `includes` accepts.
     pub fn apply_keyring_operation_to<'a>(
         &'a self,
         includes: &'a (dyn Fn(&Member) -> bool + Sync),

@@ -2,14 +2,14 @@
 //! same name or id.
 //!
 //! ```text
-//!   foca alive  + staying, left, pruned -> alive (a living member refutes that it has left)
+//!   foca alive  + staying, left, pruned -> alive (a live member refutes that it has left)
 //!   foca alive  + leaving               -> leaving
 //!   foca down   + staying               -> failed
 //!   foca down   + leaving, left         -> left
 //!   foca down   + pruned                -> hidden, kept as a tombstone
 //! ```
 //!
-//! A living member that reports itself as unreachable is failed. One that has announced its stop is restarting until its
+//! A live member that reports itself as unreachable is failed. One that has announced its stop is restarting until its
 //! grace has passed since it failed.
 //!
 //! If record and liveness belong to different processes, the member keeps its status until the missing counterpart
@@ -316,7 +316,7 @@ impl MemberTable {
         self.entries.get(record.address).is_some_and(|entry| entry.record.precedence() >= record.precedence())
     }
 
-    /// Addresses of the living members whose record is missing, as of the last refresh.
+    /// Addresses of the live members whose record is missing, as of the last refresh.
     pub(super) fn missing_records(&self) -> &BTreeSet<SocketAddr> {
         &self.missing_records
     }
@@ -412,7 +412,7 @@ impl MemberTable {
     }
 
     /// Returns the claimants that own their name, and the conflicts not logged yet. Of several members with one name
-    /// the living one owns it, and of several living ones the one that had it first.
+    /// the live one owns it, and of several live ones the one that had it first.
     fn settle_names(&mut self) -> (HashSet<SocketAddr>, Vec<MemberConflict>) {
         let mut names: HashMap<&str, SocketAddr> = HashMap::new();
         let mut ids: HashMap<&str, SocketAddr> = HashMap::new();

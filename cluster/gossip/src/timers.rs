@@ -15,7 +15,7 @@ pub(super) enum TimerTask {
     RefreshMembers,
     /// The restart grace of a member ends.
     EndGrace,
-    /// Pull the news that this member misses.
+    /// Pull the updates that this member has missed.
     Pull,
     Reap,
     /// Contact the members that others take for dead.

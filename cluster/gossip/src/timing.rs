@@ -20,7 +20,7 @@ pub(super) struct PoolTiming {
     pub(super) push_pull: Duration,
     /// Interval of attempts to reach failed members by UDP. Every sixth one also goes over TCP.
     pub(super) reconnect: Duration,
-    /// Interval of pulls while news is missing, in a small pool. The first one follows after a quarter of it.
+    /// Interval of pulls while updates are missing, in a small pool. The first one follows after a quarter of it.
     pub(super) pull: Duration,
     /// Interval between the steps of a graceful leave.
     pub(super) leave_step: Duration,
@@ -52,7 +52,7 @@ impl PoolTiming {
     }
 }
 
-/// Pools of up to this size publish every change at once, and never slow down for the amount of news.
+/// Pools of up to this size publish every change at once, and never slow down for the number of updates.
 pub(super) const SMALL_POOL: usize = 32;
 /// Shortest time between two publications of the member list, for each member of a larger pool.
 const REFRESH_PAUSE_EACH: Duration = Duration::from_micros(500);

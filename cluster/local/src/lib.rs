@@ -77,8 +77,8 @@ use self::{
     writer::{RegistrationEditor, RegistrationWriter},
 };
 
-/// A registration that is saved and visible on this agent, and not in the catalog yet. While it lives, other changes of
-/// the same service wait.
+/// A registration that is saved and visible on this agent, and not in the catalog yet. Other changes of the same
+/// service wait until it is dropped.
 #[must_use]
 pub struct PendingRegistration<'a> {
     local: &'a LocalRegistry,
@@ -96,7 +96,7 @@ impl PendingRegistration<'_> {
     }
 
     /// Returns once the catalog has the registration or, without a leader within the hold time, once its
-    /// synchronisation is scheduled. If the catalog refuses it for good, the previous state is restored.
+    /// synchronisation is scheduled. If the catalog refuses it permanently, the previous state is restored.
     pub async fn push_to_catalog(self) -> Result<(), LocalError> {
         let Err(reason) = self.local.sync.push_effect(&self.effect).await else {
             self.local.sync.await_new_services(&self.effect).await;
@@ -147,7 +147,7 @@ pub enum LocalError {
     /// A check runs a command, which checks from this source may not.
     #[error("{}", scripts_disabled(*.0))]
     ScriptsDisabled(RegistrationSource),
-    /// The token may not replace a check of something else.
+    /// The token may not replace a check that belongs to another service or to the node.
     #[error("{0}")]
     Denied(#[from] PermissionDenied),
     #[error("the catalog refuses the registration, so nothing was changed: {0}")]
@@ -313,7 +313,7 @@ impl LocalRegistry {
         self.sync.unsent_reason()
     }
 
-    /// This agent's node with `state`, as the catalog would have it without the leader's part.
+    /// This agent's node with `state`, as the catalog would store it, without the entries that the leader manages.
     pub fn node_entry(&self, state: &LocalState) -> NodeEntry {
         NodeEntry::new(
             Arc::new(self.sync.node().to_node()),
@@ -425,8 +425,8 @@ impl LocalRegistry {
         versions.borrow().clone()
     }
 
-    /// Replaces the definitions of configuration files; on an error nothing changes. Returns the targets that the
-    /// catalog has to follow.
+    /// Replaces the definitions of configuration files; on an error nothing changes. Returns the targets that need a
+    /// sync.
     pub async fn reload(
         &self,
         services: Vec<ServiceDefinition>,
@@ -458,7 +458,7 @@ impl LocalRegistry {
         self.sync.sync_full().await
     }
 
-    /// Synchronises these targets. An error concerns all of them.
+    /// Synchronises these targets. An error applies to all of them.
     pub async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ClusterError> {
         self.sync.push_targets(targets, mode).await
     }

@@ -24,7 +24,7 @@ const MAX_WEIGHT: i64 = 65_535;
 const CONSUL_POLLED_KINDS: [CheckKind; 4] = [CheckKind::Script, CheckKind::Http, CheckKind::Tcp, CheckKind::Grpc];
 /// Shortest lease, and shortest time for which a service is kept after its lease.
 const MIN_LEASE: Duration = Duration::from_secs(1);
-/// Longest lease. Leases are for programs that register themselves, which can renew them more often.
+/// Longest lease. Leases are for applications that register themselves, which can renew them more often.
 const MAX_LEASE: Duration = Duration::from_secs(24 * 3600);
 
 /// Whether checks may run commands, by the source of their definition.
@@ -236,7 +236,7 @@ pub(crate) fn validate_script_allowed(
     Ok(())
 }
 
-/// The leader writes this check from membership. Another writer could hide a living node, or show a dead one.
+/// The leader writes this check from membership. Another writer could hide a live node, or show a dead one.
 fn is_managed(check_id: &str) -> bool {
     check_id.eq_ignore_ascii_case(SERF_HEALTH)
 }

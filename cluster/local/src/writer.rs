@@ -119,7 +119,7 @@ impl RegistrationWriter {
             }
         };
         match written {
-            // Before the services are published: a comparison would adopt the catalog's tags.
+            // Must precede publishing, or a concurrent comparison would overwrite the new tags with the catalog's.
             Ok(()) => self.declared_tags.declare(declared_tags),
             Err(_) => next = RegistrationTable::clone(&self.records.load()),
         }
@@ -129,7 +129,7 @@ impl RegistrationWriter {
                 Ok(()) => effect,
                 Err(error) => effect.and(Err(LocalError::Io(io::Error::new(error.kind(), error.to_string())))),
             };
-            // The caller may have gone away; then nobody waits for the reply.
+            // Fails only if the caller was cancelled.
             let _ = reply.send(result);
         }
     }

@@ -1,6 +1,6 @@
 //! Benchmark: registrations a second that one server makes durable, with one client and with several.
 //!
-//! `cargo bench -p usher-raft --bench proposals -- [directory]`: with a directory the log is written to a new folder
+//! `cargo bench -p usher-raft --bench proposals -- [directory]`: with a directory the log is written to a new directory
 //! in it, otherwise it stays in memory.
 
 use std::{

@@ -117,12 +117,12 @@ impl RaftDirectory {
         Ok(names)
     }
 
-    /// Folder of the log.
+    /// Directory of the log.
     pub(super) fn log_path(&self) -> PathBuf {
         self.path.join(LOG)
     }
 
-    /// Folder of the log while it is being created.
+    /// Directory of the log while it is being created.
     pub(super) fn new_log_path(&self) -> PathBuf {
         self.path.join(NEW_LOG)
     }
@@ -137,7 +137,7 @@ impl RaftDirectory {
         self.path.join(NEW_MARK)
     }
 
-    /// Folder of the snapshots.
+    /// Directory of the snapshots.
     pub(super) fn snapshots_path(&self) -> PathBuf {
         self.path.join(SNAPSHOTS)
     }

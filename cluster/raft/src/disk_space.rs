@@ -47,7 +47,7 @@ struct Shortages {
 }
 
 impl DiskSpace {
-    /// Creates the state for a log in that folder.
+    /// Creates the state for a log in that directory.
     pub(super) fn of(folder: PathBuf) -> Self {
         let shortages = watch::Sender::default();
         let left = AtomicUsize::new(usize::MAX);

@@ -43,12 +43,12 @@ impl LeaderContact {
 }
 
 impl Consensus {
-    /// Marks this server as leaving for good, so that the leader does not add it again.
+    /// Marks this server as leaving permanently, so that the leader does not add it again.
     pub fn begin_leaving(&self) {
         self.leader_contact.0.lock().is_leaving = true;
     }
 
-    /// Whether this server is leaving for good.
+    /// Whether this server is leaving permanently.
     pub fn is_leaving(&self) -> bool {
         self.leader_contact.0.lock().is_leaving
     }

@@ -301,8 +301,8 @@ impl Consensus {
         }
     }
 
-    /// Resolves with the reason when Raft has failed for good (the disk refuses writes, or this version does not know a
-    /// command). The process must end then.
+    /// Resolves with the reason when Raft has failed permanently (the disk refuses writes, or this version does not
+    /// know a command). The process must end then.
     pub async fn wait_for_failure(&self) -> String {
         self.failure.wait().await
     }
@@ -376,7 +376,7 @@ async fn take_snapshot(raft: &Raft) -> Option<()> {
         if now.snapshot >= target {
             return Some(());
         }
-        // Triggered again after each change: a snapshot under way at the first trigger may have begun too early.
+        // Triggered again after each change: a snapshot in progress at the first trigger may have begun too early.
         raft.trigger().snapshot().await.ok()?;
         metrics.changed().await.ok()?;
     }

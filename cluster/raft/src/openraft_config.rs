@@ -11,7 +11,7 @@ use super::Options;
 /// The multiplier (1 to 10, by default 5) scales as Consul's does, from shorter times: a heartbeat every 20 ms times
 /// the multiplier. An election starts when the leader's lease of four heartbeats and an election timeout of two to four
 /// more have passed (openraft adds the two). So at 5 a dead leader is replaced 0.6 to 0.8 seconds after its last
-/// heartbeat. The lower bounds (50 ms, 150 ms) keep a machine that is short of processors from needless elections.
+/// heartbeat. The lower bounds (50 ms, 150 ms) keep a machine that is short of CPUs from needless elections.
 pub(super) fn config(options: &Options) -> Config {
     let multiplier = u64::from(options.tuning.multiplier.clamp(1, 10));
     let election = (40 * multiplier).max(150);

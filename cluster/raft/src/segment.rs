@@ -237,7 +237,7 @@ impl Segment {
         Ok((Self { number, file, salt, end: SECTOR + batch.len(), length }, SECTOR))
     }
 
-    /// Renames the folder of a log with this one segment. Its file is closed meanwhile, as Windows demands.
+    /// Renames the directory of a log with this one segment. Its file is closed meanwhile, as Windows demands.
     pub(super) fn rename_folder(self, from: &Path, to: &Path) -> io::Result<Self> {
         let Self { number, file, salt, end, length } = self;
         drop(file);

@@ -82,7 +82,7 @@ impl LogGrowth {
 /// State of the log's disk.
 pub(super) struct LogDisk {
     pub(super) space: DiskSpace,
-    /// When the write began that is under way.
+    /// When the write began that is in progress.
     writing_since: Mutex<Option<Instant>>,
 }
 

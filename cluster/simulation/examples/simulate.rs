@@ -15,7 +15,7 @@ use usher_simulation::{SimulationRun, for_each_seed, measure_traffic};
 enum Task {
     /// Runs one seed.
     Run(SimulationRun),
-    /// Runs seeds from --seed on, on all processors, and prints those that fail.
+    /// Runs seeds from --seed on, on all CPUs, and prints those that fail.
     Search {
         #[command(flatten)]
         first: SimulationRun,

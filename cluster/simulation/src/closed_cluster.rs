@@ -58,7 +58,7 @@ pub(super) async fn rotate_key(shared: SimulationBoard, server: Agent) {
 }
 
 impl AgentCertificates {
-    /// Creates them in that folder.
+    /// Creates them in that directory.
     pub(super) fn create(folder: &Path) -> Self {
         fs::create_dir_all(folder).unwrap();
         let mut params = CertificateParams::default();

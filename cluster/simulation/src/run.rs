@@ -142,7 +142,7 @@ pub fn for_each_seed(
     let next = AtomicU64::new(seeds.start);
     let work = || {
         while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seeds.contains(seed)) {
-            // Equal seeds draw equal names for temporary files. With a common folder, one of two parallel runs would
+            // Equal seeds draw equal names for temporary files. With a common directory, one of two parallel runs would
             // have to draw again, and its randomness would differ from there on.
             let temporary = tempfile::tempdir().unwrap();
             if !goes_on(seed, command(seed).env("TMPDIR", temporary.path()).output().unwrap()) {

@@ -40,7 +40,7 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::time
         libc::CLOCK_MONOTONIC | libc::CLOCK_MONOTONIC_COARSE | libc::CLOCK_MONOTONIC_RAW | libc::CLOCK_BOOTTIME => {
             Some(BEGIN)
         }
-        // Clocks of processor time stay real.
+        // Clocks of CPU time stay real.
         _ => None,
     };
     if let Some((begin, elapsed)) = begin.zip(ELAPSED.get()) {

@@ -8,12 +8,12 @@
 //! ```
 //!
 //! A server votes once. Two sets of initial servers that share a server cannot both get its vote, so servers that see
-//! different parts of the pool cannot create two clusters. If an initial server is lost for good before all have voted,
-//! the others wait: the log names the file to remove then.
+//! different parts of the pool cannot create two clusters. If an initial server is lost permanently before all have
+//! voted, the others wait: the log names the file to remove then.
 //!
 //! A server with `bootstrap_expect` 1 and addresses to join joins them first: its disk may be new while its cluster is
 //! alive. It also asks their server ports, since gossip may refuse its name or key, and the servers that gossip has as
-//! failed, since a partition makes living ones look so. Without such addresses it bootstraps before gossip runs, and this
+//! failed, since a partition makes live ones look so. Without such addresses it bootstraps before gossip runs, and this
 //! module has nothing to do.
 
 use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};

@@ -1,5 +1,5 @@
 //! Cluster id: tells apart two clusters whose members share one gossip pool. That happens when a server bootstraps a
-//! second cluster beside a living one, or when two pools are joined.
+//! second cluster beside a live one, or when two pools are joined.
 //!
 //! ```text
 //!   the leader creates an id ─► gossip tag ─► the other servers of its Raft configuration adopt and store it

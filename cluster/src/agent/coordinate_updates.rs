@@ -207,7 +207,7 @@ mod tests {
         let mut catalog: Option<Coordinate> = None;
         for turn in 0..240_u32 {
             let now = start + Duration::from_secs(15) * turn;
-            // The node oscillates by half a round trip; after half an hour it moves for good.
+            // The node oscillates by half a round trip; after half an hour it moves permanently.
             let position = f64::from(turn % 2) + if turn >= 120 { 50.0 } else { 0.0 };
             let coordinates =
                 PoolCoordinates { own: at("a", position).coordinate, round_trip: 0.002, ..PoolCoordinates::default() };

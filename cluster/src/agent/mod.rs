@@ -309,7 +309,7 @@ impl Agent {
         self.inner.role.forward_api(request, to == Destination::Leader).boxed()
     }
 
-    /// Sends a read-only request to each living server of the datacenter. Returns the responses by server name; `None`
+    /// Sends a read-only request to each live server of the datacenter. Returns the responses by server name; `None`
     /// where there is none.
     pub fn query_each_server(&self, request: ApiRequest) -> BoxFuture<'_, Vec<(String, Option<ApiResponse>)>> {
         self.ask_each_server(request, EACH_TIME)

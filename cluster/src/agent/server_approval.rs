@@ -36,7 +36,7 @@ const KEY_INTERVAL: Duration = Duration::from_secs(5);
 const KEY_BURST: u32 = 6;
 /// Pause before the key is asked for again: the server may not have applied the end of a rotation yet.
 const KEY_PAUSE: Duration = Duration::from_millis(200);
-/// Time after a rotation in which the former key verifies what was under way.
+/// Time after a rotation in which the former key verifies what was in progress.
 const FORMER_KEY_TIME: Duration = Duration::from_secs(10);
 
 /// Signs what this server allows, and verifies the signatures of others.

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A follower saves as well as the leader. Restoring is a series of ordinary commands, so the file need not travel to
-//! another server. Hosts may have new node ids since the snapshot: their nodes get the ids of the living agents with
+//! another server. Hosts may have new node ids since the snapshot: their nodes get the ids of the live agents with
 //! the same names, and keep their sessions and locks ([`LiveNodeIds`]).
 
 use std::{
@@ -150,7 +150,7 @@ impl Write for ChunkWriter {
     }
 }
 
-/// Node ids of the living agents, by lower-case name.
+/// Node ids of the live agents, by lower-case name.
 struct LiveNodeIds(BTreeMap<String, String>);
 
 impl LiveNodeIds {
@@ -159,7 +159,7 @@ impl LiveNodeIds {
         Self(alive.map(|member| (member.name.to_ascii_lowercase(), member.id().to_owned())).collect())
     }
 
-    /// Gives a node the id of the living agent with its name.
+    /// Gives a node the id of the live agent with its name.
     fn remap_node_id(&self, record: &mut SnapshotRecord) {
         if let SnapshotRecord::Node { node, .. } = record
             && let Some(id) = self.0.get(&node.name.to_ascii_lowercase())

@@ -14,7 +14,7 @@
 //! | failed, with `cleanup_dead_servers` | removed, if fewer than half of the voters have failed and `min_quorum` remain |
 //! | wiped: same node or address, other Raft id | the old id is removed |
 //!
-//! A step is only taken if it leaves a quorum of living voters.
+//! A step is only taken if it leaves a quorum of live voters.
 
 use std::{
     collections::HashMap,
@@ -32,7 +32,7 @@ use crate::server_member::ServerMember;
 
 /// Time after which a server unknown to gossip counts as dead.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
-/// Time without contact after which a living server is identified again.
+/// Time without contact after which a live server is identified again.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// State of the cluster at one moment.
@@ -211,8 +211,8 @@ impl AutopilotInput<'_> {
         !remaining.is_empty() && alive.count() > remaining.len() / 2
     }
 
-    /// Whether another living node has the server's name or address, because its host was wiped, or its node responds under
-    /// another Raft id.
+    /// Whether another live node has the server's name or address, because its host was wiped, or its node responds
+    /// under another Raft id.
     fn is_replaced(&self, peer: &RaftPeer) -> bool {
         if self.member_of(peer).is_some() {
             let responds =
@@ -235,7 +235,7 @@ impl AutopilotInput<'_> {
         !peer.leader && progress.and_then(|it| it.last_contact).is_none_or(|ago| ago >= SILENT_AFTER)
     }
 
-    /// A living server that the configuration lacks or lists with other details, or that does not respond to Raft
+    /// A live server that the configuration lacks or lists with other details, or that does not respond to Raft
     /// although it is alive: it may have lost its log.
     fn unlisted_server(&self, may_identify: impl Fn(&ServerMember) -> bool) -> Option<AutopilotStep> {
         let is_listed = |member: &ServerMember| {

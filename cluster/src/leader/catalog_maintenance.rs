@@ -93,7 +93,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
                 mark_restored_nodes(context).await;
             }
             changed = members.changed() => if changed.is_err() { return std::future::pending().await },
-            // Somebody may have removed the node of a living member.
+            // Somebody may have removed the node of a live member.
             () = async { nodes.changed().await; tokio::time::sleep(SHORT_INTERVAL).await } => {}
             () = tokio::time::sleep(pause) => {}
         }

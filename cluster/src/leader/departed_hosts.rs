@@ -1,5 +1,5 @@
 //! Ends the tokens of hosts that have left or were pruned. Each gets a return ticket, so one that was only stopped comes
-//! back by itself, and those that are gone for good leave nothing behind.
+//! back by itself, and those that are gone permanently leave nothing behind.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

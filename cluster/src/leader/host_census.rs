@@ -1,5 +1,5 @@
-//! Before the leader writes bad news of hosts, it checks that the fault is not its own: by a roll call of the hosts, and by
-//! the number of those that cannot reach it.
+//! Before the leader marks hosts as failed, it checks that the fault is not its own: by a roll call of the hosts, and
+//! by the number of those that cannot reach it.
 
 use std::{
     collections::{BTreeSet, HashSet},

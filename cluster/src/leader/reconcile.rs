@@ -267,7 +267,7 @@ pub(crate) fn plan_reconciliation(
 }
 
 /// The member that has each name, by lower-case name. Gossip distinguishes `Web` from `web`, the catalog does not. A
-/// living member has priority, then the one in the catalog, so that the name does not alternate.
+/// live member has priority, then the one in the catalog, so that the name does not alternate.
 fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<String, &'a Member> {
     let mut holders: BTreeMap<String, &Member> = BTreeMap::new();
     for member in members {
@@ -293,7 +293,7 @@ pub(crate) struct ReconciliationPlan {
     pub(crate) commands: Vec<(String, Command)>,
     /// Nodes with `serfHealth` that are not members.
     pub(crate) missing: Vec<Arc<NodeEntry>>,
-    /// Whether a living member has to register its node before that is shown as healthy.
+    /// Whether a live member has to register its node before that is shown as healthy.
     pub(crate) awaits_registration: bool,
 }
 
@@ -463,7 +463,7 @@ mod tests {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&alive);
         for other in [MemberStatus::Failed, MemberStatus::Left, MemberStatus::Leaving, MemberStatus::Alive] {
-            // The order of the members does not matter: a living one has the name, and of two the one in the catalog.
+            // The order of the members does not matter: a live one has the name, and of two the one in the catalog.
             for members in [[reinstalled("N2", other), alive.clone()], [alive.clone(), reinstalled("N2", other)]] {
                 let plan = plan_reconciliation(&own(), &members, &fixture.state, false, |_| true);
                 assert!(plan.commands.is_empty() && plan.missing.is_empty(), "{other:?}: {plan:?}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Memory for the reports of all living agents together, and the most for one. Rare names are left out of a larger one.
+/// Memory for the reports of all live agents together, and the most for one. Rare names are left out of a larger one.
 const SHARED_BYTES: usize = 48 * 1024 * 1024;
 const MAX_REPORT_BYTES: usize = 1024 * 1024;
 /// Memory for all reports on a server, with those of agents that are gone. Above it the oldest are dropped.

@@ -35,7 +35,7 @@ pub enum QuerySubject<'a> {
 /// The reports that one caller may read, at one time.
 pub struct QuerySummary<'a> {
     pub reports: Vec<Arc<NodeReport>>,
-    /// The living nodes that should have one; `None` if only this agent is counted.
+    /// The live nodes that should have one; `None` if only this agent is counted.
     pub expected_nodes: Option<Vec<String>>,
     /// The number of agents in the datacenter, on which the interval of reports depends.
     pub agents: usize,

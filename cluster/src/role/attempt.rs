@@ -1,4 +1,4 @@
-//! Attempts to have a request done by a server: the one rule for which errors get another.
+//! The retry policy for requests to servers.
 
 use std::{net::SocketAddr, pin::pin, time::Duration};
 
@@ -21,14 +21,14 @@ pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);
 const API_TIME: Duration = Duration::from_secs(11 * 60);
 /// Pauses between attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
-/// Age from which a call watches for the replacement of its server. Most end before.
+/// Delay before a call starts to watch for a change of server. Most calls finish earlier and avoid that cost.
 const WATCH_AFTER: Duration = Duration::from_millis(100);
 /// Time in which a replaced server may still respond, as it does after a leadership transfer.
 const LAST_RESPONSE_TIME: Duration = Duration::from_millis(400);
 /// The error of an attempt for which no server is known.
 pub(super) const NO_SERVER: ClusterError = ClusterError::NotLeader(None);
 
-/// The way of an agent's requests to the server that responds to them.
+/// Selects the server for an agent's requests.
 pub(super) trait RequestRoute: Sync {
     fn node(&self) -> &NodeContext;
 
@@ -38,7 +38,7 @@ pub(super) trait RequestRoute: Sync {
     /// Waits until another server has taken the place of this one.
     fn wait_until_replaced(&self, server: SocketAddr) -> BoxFuture<'_, ()>;
 
-    /// Takes note of a server that has not responded.
+    /// Deprioritises a server that has not responded.
     fn avoid(&self, _server: SocketAddr) {}
 
     /// The error when no attempt has succeeded within the hold time.
@@ -51,7 +51,7 @@ pub(super) trait RequestRoute: Sync {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RepetitionSafety {
     Harmless,
-    /// A second write could undo what others wrote in between.
+    /// Never retry: a repeated write could overwrite a concurrent one.
     Unsafe,
 }
 

@@ -1,4 +1,4 @@
-//! A client agent's way to the leader: a server of the datacenter, which forwards what only the leader can do.
+//! Request routing on a client agent: requests go to any server, which forwards them to the leader if necessary.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ use crate::{
     subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
 
-/// A client agent: it has servers do what it cannot do itself.
+/// The client role, which forwards writes and consistent reads to servers.
 pub(crate) struct ClientRole {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) cache: Arc<SubscriptionCache>,
@@ -63,7 +63,7 @@ impl RequestRoute for ClientRole {
     }
 
     fn timeout_error(&self) -> ClusterError {
-        // Without a living server the cluster has no leader, as far as this agent can tell.
+        // Without a live server the cluster has no leader, as far as this agent can tell.
         if self.node.servers.has_alive() { self.node.connections.timeout_error() } else { ClusterError::NoLeader }
     }
 }
@@ -112,8 +112,8 @@ impl ClientRole {
         }
     }
 
-    /// Forgets the log indexes known so far, as the servers of another cluster take the place of the former: a server's
-    /// indexes are those of its own log.
+    /// Resets all known log indexes when the agent switches to another cluster, because indexes of different Raft logs
+    /// are not comparable.
     pub(crate) fn begin_history(&self) {
         self.cache.begin_history();
     }
@@ -125,7 +125,7 @@ impl ClientRole {
         self.cache.refresh_own_node(at_least).await.map_err(|_| self.timeout_error())
     }
 
-    /// Has a server judge a user event by the token, and fire it. `None` if the servers' version does not do that.
+    /// Asks a server to authorize and fire a user event. `None` if the servers' version does not do that.
     pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ClusterError> {
         let request = RpcRequest::FireEvent { event: event.clone(), token };
         match call_until_answered(self, &request, RepetitionSafety::Unsafe).await {
@@ -225,7 +225,7 @@ impl ClientRole {
     }
 }
 
-/// Time without the end of any write, after which waiting ones are stalled.
+/// Pending writes are considered stalled if none has completed for this long.
 const STALL_TIME: Duration = Duration::from_secs(2);
 
 /// The number of waiting writes, and the time at which the first began or the last ended.

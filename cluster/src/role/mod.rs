@@ -1,4 +1,4 @@
-//! The two roles of an agent, and the way of their writes and linearizable reads to the leader.
+//! The two roles of an agent, and how each routes writes and linearizable reads to the leader.
 //!
 //! ```text
 //!   server that leads:    its own Raft node           ┐ server
@@ -7,8 +7,8 @@
 //! ```
 //!
 //! A request that certainly had no effect is retried until the hold time ends: the leader is being elected, has moved,
-//! or cannot be reached (`attempt`). A write that may have been committed is never retried, since a second time could
-//! undo what others wrote in between: the caller gets an error that says so.
+//! or cannot be reached (`attempt`). A write that may have been committed is never retried, since a repeat could
+//! overwrite a concurrent write: the caller gets an error that says so.
 
 mod attempt;
 mod client;
@@ -117,7 +117,7 @@ impl CommandCaller {
 pub(crate) struct LeaderForwarder {
     role: AgentRole,
     caller: CommandCaller,
-    /// The program that the commands come from, for the servers' rate limits.
+    /// The API client that the commands come from, for the servers' rate limits.
     client: Option<Arc<str>>,
 }
 
@@ -127,7 +127,7 @@ impl LeaderForwarder {
         Self { caller: CommandCaller::Token(token.into()), ..self.clone() }
     }
 
-    /// The same forwarder for the requests of a program, which the servers' rate limits count.
+    /// The same forwarder for the requests of an API client, which count towards the servers' rate limits.
     pub(crate) fn for_client(self, client: Option<Arc<str>>) -> Self {
         Self { client, ..self }
     }

@@ -1,4 +1,4 @@
-//! A server's way to the leader: its own Raft node, or the leader that this node knows.
+//! Request routing on a server: to its own Raft node if it leads, else to the leader.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -78,7 +78,7 @@ impl ServerRole {
     ) -> Result<AppliedCommand, ClusterError> {
         let checked = self.node.catalog.load().check_limits(&command);
         let Err(exceeded) = checked else { return self.propose(caller, command, hold).await };
-        // The refusal tells sizes in the catalog, so a lack of permission comes first.
+        // Check permissions first, because the limit error reveals sizes in the catalog.
         Ok(refused(self.authorize(caller, &command).await?.err().unwrap_or(exceeded)))
     }
 

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::query_reports::QueryReport;
 
-/// Longest time that a server waits for news about its log.
+/// Longest time that a server waits for its log to advance.
 pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
 
 /// The complete data of a subscription at one applied index.

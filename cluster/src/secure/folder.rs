@@ -1,4 +1,5 @@
-//! The folder `secure/` of a data directory. It makes the agent a secured one: `agent.json` in it is a configuration file.
+//! The directory `secure/` of a data directory. It makes the agent a secured one: `agent.json` in it is a configuration
+//! file.
 //!
 //! ```text
 //!   a server's new secrets ─► renewal.json ─► all other files ─► renewal.json is removed
@@ -45,7 +46,7 @@ const HTTPS: u16 = 8501;
 /// Former authorities whose agents still accept a server. Verifiers follow chains of up to six.
 const MAX_CROSS_CERTIFICATES: usize = 4;
 
-/// The folder of one agent.
+/// The directory of one agent.
 #[derive(Clone, Debug)]
 pub struct SecureFolder {
     path: PathBuf,

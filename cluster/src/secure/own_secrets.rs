@@ -65,7 +65,7 @@ impl OwnSecrets {
         let (tls, token, replaced) = changed.await?;
         acl_resolver.update_agent_tokens(|tokens| {
             tokens.replaced.clone_from(&replaced);
-            // The operator's own tokens take precedence over those of the folder, and stay.
+            // The operator's own tokens take precedence over those of the directory, and stay.
             for own in [&mut tokens.agent, &mut tokens.dns] {
                 if replaced.contains(&own.fingerprint()) {
                     own.clone_from(&token);

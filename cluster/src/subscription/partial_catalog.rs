@@ -50,8 +50,8 @@ pub(super) enum ApplyResult {
 /// A partial catalog.
 pub(super) struct PartialCatalog {
     catalog: Arc<Catalog>,
-    /// The agent's own node. Its subscription never ends, as the agent compares its registrations with it. Nor does that
-    /// to the names of its datacenter's services, which spares all names that do not exist a subscription.
+    /// The agent's own node. Its subscription never ends, as the agent compares its registrations with it. The list of
+    /// service names is permanent as well, so that a query for an unknown name needs no subscription.
     own_node: SubscriptionKey,
     /// Has the agent's own tokens, whose permissions are always kept.
     acl_resolver: Arc<AclResolver>,

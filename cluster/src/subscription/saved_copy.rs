@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The file has what the agent's own tokens may read, and counts only with the same tokens. It also has the permissions
-//! of the tokens that programs use here, such as for heartbeats. It has no secret.
+//! of the tokens that applications use here, such as for heartbeats. It has no secret.
 
 use std::{
     collections::HashSet,

@@ -20,7 +20,7 @@ use crate::rpc::{
     message::{ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse, SubscribeRequest},
 };
 
-/// Time limit for a response about the server's progress, beside the time that it waits for news.
+/// Time limit for a response about the server's progress, beside the time that it waits for a change.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
 /// A key with next to no data, for requests of which only the applied index and the leader matter.
 pub(super) const PROBE_KEY: SubscriptionKey = SubscriptionKey::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));

@@ -94,7 +94,7 @@ impl UpstreamServers {
         outage.min(longest).mul_f64(0.5 + rand::random::<f64>() / 2.0)
     }
 
-    /// Keeps the list of living servers up to date.
+    /// Keeps the list of live servers up to date.
     pub(super) async fn track_alive(&self) {
         let mut alive = self.selector.watch_alive();
         while let Some(mut alive) = alive.next().await {
@@ -107,13 +107,13 @@ impl UpstreamServers {
         }
     }
 
-    /// Waits until gossip has a living server, at most for `limit`.
+    /// Waits until gossip has a live server, at most for `limit`.
     pub(super) async fn wait_for_server(&self, limit: Duration) {
         let mut alive = self.alive.subscribe();
         let _ = tokio::time::timeout(limit, alive.wait_for(|alive| !alive.is_empty())).await;
     }
 
-    /// The living servers other than `server`.
+    /// The live servers other than `server`.
     pub(super) fn others_alive(&self, server: SocketAddr) -> Vec<SocketAddr> {
         self.alive.borrow().iter().filter(|other| **other != server).copied().collect()
     }

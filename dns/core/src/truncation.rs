@@ -80,7 +80,7 @@ pub struct MessageLimit {
 impl MessageLimit {
     /// The limits of the response to a query with this EDNS record and type.
     pub fn new(client: &DnsClient, edns: Option<&Edns>, qtype: u16, config: &AnswerConfig) -> Self {
-        // Programs that want all instances, such as load balancers, do not set DO.
+        // Applications that want all instances, such as load balancers, do not set DO.
         let is_resolver = config.policy.is_rfc_mode() && edns.is_some_and(|edns| edns.dnssec_ok);
         let rrset_max = if is_resolver { config.policy.rrset_max() } else { usize::MAX };
         if client.transport != DnsTransport::Udp {

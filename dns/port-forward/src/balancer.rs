@@ -186,7 +186,7 @@ impl Balancer {
         if let Some(balanced) = self.find(instance) {
             balanced.errors += 1;
             balanced.on_trial_until = None;
-            // Connections that were under way together fail together.
+            // Connections that were in progress together fail together.
             if balanced.is_left_out(now) {
                 return;
             }

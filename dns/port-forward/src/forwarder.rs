@@ -185,7 +185,7 @@ impl Forwarder {
     }
 
     fn start_runtime(&self) -> io::Result<Runtime> {
-        // Half of the processors, so that no load on forwards takes all from DNS and from the programs of the host.
+        // Half of the CPUs, so that no load on forwards takes all from DNS and from the applications of the host.
         let threads = (thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, MAX_THREADS);
         let runtime =
             Builder::new_multi_thread().worker_threads(threads).thread_name("forward").enable_all().build()?;

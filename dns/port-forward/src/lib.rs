@@ -1,4 +1,5 @@
-//! Forwards connections from ports of this host to the instances of services, for programs that know no SRV records.
+//! Forwards connections from ports of this host to the instances of services, for applications that know no SRV
+//! records.
 //!
 //! ```text
 //!   listener ─► connector ─► relay         one task for each connection, or session of UDP

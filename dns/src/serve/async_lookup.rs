@@ -138,7 +138,7 @@ impl<'q> LookupRounds<'q> {
         Self { needs_permit: true, ..Self::new(query) }
     }
 
-    /// Calls `read` with the current data, and with what the lookups have found.
+    /// Calls `read` with the current data and the lookup results.
     pub(super) fn with_context<T>(&self, read: impl FnOnce(&AnswerContext<'_>) -> T) -> T {
         read(&self.query.state.snapshot().with_progress(&self.progress).context_for(self.query.client))
     }
@@ -293,7 +293,7 @@ impl<'q> LookupRounds<'q> {
         for (name, qtype) in names {
             let resolvers = self.query.state.resolvers_of_host(&name);
             lookups.spawn(async move {
-                // The query goes on, and its reply is cached for the next client.
+                // After a timeout the upstream query continues, and its reply is cached for the next client.
                 let found = timeout(time_max, resolvers.resolve_host(&name, qtype)).await;
                 (found.unwrap_or_else(|_| (rcode::SERVFAIL, Vec::new())), name, qtype)
             });

@@ -34,7 +34,8 @@ pub(super) struct ConnectionLimits {
     buffered_bytes: usize,
 }
 
-/// The limits in use. A host with many programs has many connections from 127.0.0.1, hence a thousand for one client.
+/// The limits in use. A host with many applications has many connections from 127.0.0.1, hence a thousand for one
+/// client.
 pub(super) const LIMITS: ConnectionLimits =
     ConnectionLimits { total: 8192, per_client: 1024, buffered_bytes: 64 << 20 };
 

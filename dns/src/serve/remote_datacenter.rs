@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use usher_catalog::{CatalogState, RemoteDatacenters, SubscriptionSource};
 use usher_dns_core::{answer::read_scope::DnsAuthorizer, answer_config::AnswerConfig, policy::DnsPolicy};
 
-/// The way to other datacenters.
+/// Access to other datacenters.
 pub(super) struct RemoteSources {
     pub(super) datacenters: Option<Arc<dyn RemoteDatacenters>>,
     /// By datacenter: the agent's settings, and those that were derived from them.

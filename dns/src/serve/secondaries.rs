@@ -1,5 +1,5 @@
 //! Status of the secondaries that this server notifies: the version of each zone that they have, the last NOTIFY,
-//! and the last error. Shown by `usher dns secondaries` and the web page.
+//! and the last error. Shown by `usher dns secondaries` and the UI.
 
 use std::{collections::HashMap, net::SocketAddr, time::SystemTime};
 

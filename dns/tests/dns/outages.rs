@@ -15,7 +15,7 @@ use crate::common::{DnsFixture, NOW, service, tagged};
 
 const WEB: &str = "web.service.consul";
 
-/// `web` on the living nodes n1 to n4. Those with an even number have the tag `even`.
+/// `web` on the live nodes n1 to n4. Those with an even number have the tag `even`.
 fn fixture() -> DnsFixture {
     let mut fixture = DnsFixture::new(DnsPolicy::default());
     for number in 1..=4 {

@@ -127,7 +127,7 @@ fn loopback_bytes() -> f64 {
 }
 
 /// Starts the hosts that do not run, and measures until all know of it. Each one is frozen until all exist: this program
-/// would get too little processor time beside them to start the rest.
+/// would get too little CPU time beside them to start the rest.
 fn start_at_once(cluster: &mut TestCluster, name: &str) -> Result<Vec<Figure>> {
     let before = ResourceUsage::of(cluster);
     let mut stopped: Vec<&mut ClusterHost> = cluster.hosts_mut().iter_mut().filter(|host| !host.is_running()).collect();
@@ -180,7 +180,7 @@ fn alive(host: &ClusterHost) -> Option<usize> {
 /// Resources used until one point in time.
 struct ResourceUsage {
     at: Instant,
-    /// Processor time of each running agent.
+    /// CPU time of each running agent.
     times: HashMap<Ipv4Addr, Duration>,
     bytes_sent: HashMap<Ipv4Addr, u64>,
 }
@@ -192,7 +192,7 @@ impl ResourceUsage {
         Self { at: Instant::now(), times, bytes_sent: cluster.routed_network().bytes_sent() }
     }
 
-    /// Milliseconds of processor time and KiB sent of one host.
+    /// Milliseconds of CPU time and KiB sent of one host.
     fn of_host(&self, host: &ClusterHost) -> (f64, f64) {
         let time = self.times.get(&host.address).copied().unwrap_or_default();
         (time.as_secs_f64() * 1e3, self.bytes_sent.get(&host.address).map_or(f64::NAN, |bytes| *bytes as f64 / 1024.0))

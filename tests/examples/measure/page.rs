@@ -1,4 +1,4 @@
-//! Measures the web page:
+//! Measures the UI:
 //!
 //!     cargo run --release -p usher-tests --example measure -- page target/release/usher
 //!

@@ -31,7 +31,7 @@ const MEMORY_PER_BYTE: usize = 1024;
 
 /// A parser, with what checks its results.
 pub struct FuzzTarget {
-    /// Also the name of its folder in `testdata/fuzz`.
+    /// Also the name of its directory in `testdata/fuzz`.
     pub name: &'static str,
     check: fn(&[u8]),
     /// Memory in MiB that it may take for any input.

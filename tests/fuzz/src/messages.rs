@@ -97,7 +97,7 @@ pub(crate) fn gossip(input: &[u8]) {
     usher_gossip::fuzzing::member(parts(input).take(32));
 }
 
-/// A join string, or the JSON in one. An agent then sets up its folder with it.
+/// A join string, or the JSON in one. An agent then sets up its directory with it.
 pub(crate) fn join_string(input: &[u8]) {
     let parsed = JoinString::parse(&String::from_utf8_lossy(input));
     let Ok(parsed) = parsed.or_else(|_| JoinString::parse(&BASE64_URL_SAFE_NO_PAD.encode(input))) else { return };

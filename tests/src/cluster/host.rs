@@ -166,7 +166,7 @@ impl ClusterHost {
         self.folder.join("data")
     }
 
-    /// Its temporary folder, which contains the data directory.
+    /// Its temporary directory, which contains the data directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -197,7 +197,7 @@ impl ClusterHost {
     /// Freezes the process (SIGSTOP), as a hanging machine would.
     pub fn freeze(&mut self) {
         self.running().signal(Signal::STOP);
-        // Each thread stops only when it gets the processor, and answers until then.
+        // Each thread stops only when it gets the CPU, and answers until then.
         let is_running = |task: fs::DirEntry| {
             fs::read_to_string(task.path().join("stat"))
                 .is_ok_and(|stat| stat.contains(") R ") || stat.contains(") S "))

@@ -241,7 +241,7 @@ impl Drop for TestCluster {
 }
 
 impl TestCluster {
-    /// Writes the complete logs into a folder of this test below `folder` (`USHER_TEST_LOGS`).
+    /// Writes the complete logs into a directory of this test below `folder` (`USHER_TEST_LOGS`).
     fn keep_logs(&self, folder: &Path) {
         let folder = folder.join(thread::current().name().unwrap_or("test").replace("::", "-"));
         let _ = std::fs::create_dir_all(&folder);

@@ -132,7 +132,7 @@ impl NamespaceNetwork {
             command.spawn().map_err(|error| format!("cannot run {program}: {error}"))
         };
         let hub = start("vde_switch", &["--hub", "--tap", &near, "--sock", switch])?;
-        // The folder exists before the switch listens in it.
+        // The directory exists before the switch listens in it.
         within(MAX_WAIT, || {
             SockAddr::unix(sockets.path().join("switch/ctl"))
                 .and_then(|control| Socket::new(Domain::UNIX, Type::STREAM, None)?.connect(&control))

@@ -1,4 +1,4 @@
-//! Variables of a case for values that differ in each run: ports, saved values and the agent's folder.
+//! Variables of a case for values that differ in each run: ports, saved values and the agent's directory.
 //!
 //! `${name}` in a step is replaced before the step runs. In expectations, `<port:name>` and `<var:name>` stand for the
 //! values.
@@ -40,7 +40,7 @@ pub struct Bindings {
     pub ports: HashMap<String, u16>,
     /// Values saved by steps.
     pub vars: HashMap<String, SavedValue>,
-    /// The agent's folder, `${tmp}`.
+    /// The agent's directory, `${tmp}`.
     pub folder: PathBuf,
 }
 

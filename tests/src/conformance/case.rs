@@ -24,7 +24,7 @@ pub struct RecordedCase {
     /// Additional flags of the agent.
     #[serde(default)]
     pub agent_args: Vec<String>,
-    /// Files in the agent's folder, by name.
+    /// Files in the agent's directory, by name.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
     #[serde(default = "RecordedCase::node")]
@@ -193,7 +193,7 @@ pub struct CaseStep {
     _instead: Option<Value>,
 }
 
-/// TLS options of a request. Files are in the agent's folder.
+/// TLS options of a request. Files are in the agent's directory.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsOptions {

@@ -23,7 +23,7 @@ mod text;
 
 use std::path::PathBuf;
 
-/// The folder with the cases, their README and the lists of expected differences.
+/// The directory with the cases, their README and the lists of expected differences.
 pub fn folder() -> PathBuf {
     crate::workspace().join("testdata/conformance")
 }

@@ -1,4 +1,4 @@
-//! The environment of one case file: a new agent with its ports, folder, saved values and fixtures.
+//! The environment of one case file: a new agent with its ports, directory, saved values and fixtures.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -345,7 +345,7 @@ impl Sandbox {
         &self.binary
     }
 
-    /// The working folder of the agent and of commands.
+    /// The working directory of the agent and of commands.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

@@ -13,7 +13,7 @@ use rmpv::Value;
 pub use self::samples::samples;
 use crate::released;
 
-/// Environment variable with a folder into which messages are recorded.
+/// Environment variable with a directory into which messages are recorded.
 pub const USHER_RECORD_MESSAGES: &str = "USHER_RECORD_MESSAGES";
 
 /// The recorded messages of one protocol.

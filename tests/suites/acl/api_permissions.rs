@@ -1,4 +1,4 @@
-//! Responses of the HTTP API and the web page to callers with few permissions, or with permissions that were revoked.
+//! Responses of the HTTP API and the UI to callers with few permissions, or with permissions that were revoked.
 
 use std::{
     cell::Cell,

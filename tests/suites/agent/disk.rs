@@ -17,7 +17,7 @@ use usher_tests::{
     small_disk::SmallDisk,
 };
 
-/// All paths below a folder, including the folder.
+/// All paths below a directory, including the directory.
 fn tree(folder: &Path) -> Vec<PathBuf> {
     let mut found = vec![folder.to_path_buf()];
     for entry in fs::read_dir(folder).unwrap() {

@@ -26,7 +26,7 @@ const MANAGEMENT: &str = "11111111-2222-4333-8444-555555555555";
 /// Number of crashes in the test that replaces registrations.
 const CRASHES: usize = 8;
 
-/// A folder of configuration files, and the data directory of the server that reads them.
+/// A directory of configuration files, and the data directory of the server that reads them.
 struct Host {
     folder: TempDir,
 }

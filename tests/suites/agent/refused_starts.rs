@@ -94,7 +94,7 @@ impl UsedDataDir {
     }
 }
 
-/// Checks that the start is refused with these texts on standard error and that the folder is unchanged.
+/// Checks that the start is refused with these texts on standard error and that the directory is unchanged.
 fn refused(builder: &AgentBuilder, folder: &Path, words: &[&str]) -> Finished {
     let before = read_tree(folder);
     let ended = builder.start_refused();
@@ -168,7 +168,7 @@ fn a_data_directory_that_cannot_be_used_is_named() {
     let file = folder.path().join("a-file");
     fs::write(&file, "not a folder").unwrap();
     refused(&AgentBuilder::server(&file), folder.path(), &["a-file"]);
-    // Not even root can create folders there.
+    // Not even root can create directories there.
     let nowhere = Path::new("/proc/usher-data");
     refused(&AgentBuilder::server(nowhere), folder.path(), &["/proc/usher-data"]);
     // Without a data directory.

@@ -1,4 +1,4 @@
-//! The web page in a real browser, operated as by a user.
+//! The UI in a real browser, operated as by a user.
 
 use serde_json::json;
 use usher_tests::{

@@ -1,5 +1,5 @@
 //! Existing clients of the HTTP API: many concurrent watches, base64 with line breaks, Eureka clients, and the script
-//! of the web page.
+//! of the UI.
 
 use std::io::{BufRead, BufReader};
 

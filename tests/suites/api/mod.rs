@@ -1,4 +1,4 @@
-//! The HTTP API and the web page, as programs and browsers use them.
+//! The HTTP API and the UI, as programs and browsers use them.
 
 mod blocking_queries;
 mod browser;

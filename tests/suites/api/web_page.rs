@@ -1,4 +1,4 @@
-//! The web page as HTML: its contents, its paths, and the escaping of user data.
+//! The UI as HTML: its contents, its paths, and the escaping of user data.
 
 use serde_json::{Value, json};
 use usher_tests::{

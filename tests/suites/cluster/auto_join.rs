@@ -18,7 +18,7 @@ const NOBODY: &str = "http://127.0.0.1:1";
 const EC2: &str = "provider=aws tag_key=role tag_value=usher";
 const KEY: &str = "access_key_id=ENTRY secret_access_key=s";
 
-/// A server, and a folder for the client agent that is to find it.
+/// A server, and a directory for the client agent that is to find it.
 struct JoinScene {
     server: TestAgent,
     folder: TempDir,

@@ -55,7 +55,8 @@ fn ended(cluster: &mut TestCluster, name: &str) -> String {
     cluster[name].log()
 }
 
-/// The copy of a running server ends and names the folder to remove. Without that folder it joins as a fourth server.
+/// The copy of a running server ends and names the directory to remove. Without that directory it joins as a fourth
+/// server.
 #[test]
 fn a_copy_beside_its_original_is_refused() {
     let mut cluster = cluster();

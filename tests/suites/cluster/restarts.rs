@@ -107,7 +107,7 @@ fn leadership_is_handed_on() {
     assert!(refused.code != 0 && refused.err().contains("there is no other voter with the id"), "{}", refused.err());
 }
 
-/// Two of three servers are lost for good. A file tells the third that it is alone, and it has all data.
+/// Two of three servers are lost permanently. A file tells the third that it is alone, and it has all data.
 #[test]
 fn a_lost_quorum_is_recovered_by_a_file() {
     let mut cluster = TestCluster::loopback().servers(3);

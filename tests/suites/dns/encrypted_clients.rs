@@ -31,7 +31,7 @@ use usher_tests::{
 /// Time limit of each operation.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A certificate and its key in a temporary folder, where they can be replaced.
+/// A certificate and its key in a temporary directory, where they can be replaced.
 pub(crate) struct Files(TempDir);
 
 impl Files {

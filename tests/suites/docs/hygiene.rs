@@ -23,7 +23,7 @@ const MAX_CODE: usize = 120;
 const MAX_COMMENT: usize = 126;
 /// Maximum length of the README, which is an introduction. Reference texts are in `docs`.
 const MAX_README_LINES: usize = 120;
-/// The only top-level folders with sources.
+/// The only top-level directories with sources.
 const FOLDERS: [&str; 5] = ["cli", "cluster", "dns", "testdata", "tests"];
 
 struct Source {

@@ -8,7 +8,7 @@ use std::{fs, path::PathBuf};
 
 use usher_tests::workspace;
 
-/// The folders of the workspace's crates.
+/// The directories of the workspace's crates.
 fn default_members() -> Vec<String> {
     let manifest = fs::read_to_string(workspace().join("Cargo.toml")).unwrap();
     let (list, _) = manifest.split_once("default-members = [").unwrap().1.split_once(']').unwrap();

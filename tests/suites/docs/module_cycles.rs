@@ -241,7 +241,7 @@ fn cycles_are_found() {
         );
     }
     assert_eq!(cycle(&[root, ("a.rs", "use super::b;"), ("b.rs", "crate::renamed();")]), found("", "a b a"));
-    // Files in a folder, and a folder with a re-export in another file.
+    // Files in a directory, and a directory with a re-export in another file.
     let inner = [root, ("a/mod.rs", "mod c;\nmod d;\npub use self::c::X;"), ("a/c.rs", "use super::d;"), ("b.rs", "")];
     assert_eq!(cycle(&[&inner[..], &[("a/d.rs", "use super::X;")]].concat()), found("a", "c d c"));
     // The code after the declaration of a module of tests.

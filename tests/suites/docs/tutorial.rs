@@ -95,7 +95,7 @@ fn the_reader_stops_the_agent_with_ctrl_c() {
     assert!(status.code().is_some(), "it ended by itself, not by the signal: {status}");
 }
 
-/// A folder for `-config-dir` with the tutorial's service definition.
+/// A directory for `-config-dir` with the tutorial's service definition.
 fn service_folder() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     write_service(folder.path(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 80}}));

@@ -29,7 +29,7 @@ struct Exec {
 }
 
 impl Exec {
-    /// Runs this shell script for the service `web`. `$1` is a temporary folder.
+    /// Runs this shell script for the service `web`. `$1` is a temporary directory.
     fn start(agent: &TestAgent, lease: &str, text: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let at = folder.path().display().to_string();

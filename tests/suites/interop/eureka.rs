@@ -98,7 +98,7 @@ fn any_agent_renews_and_a_new_leader_goes_on() {
     assert_eq!(cluster["c1"].answers("orders.service.consul SRV").unwrap().len(), 1);
 }
 
-/// Starts an interpreter that also searches for libraries in the folder `USHER_CLIENTS`.
+/// Starts an interpreter that also searches for libraries in the directory `USHER_CLIENTS`.
 fn with_clients(program: &str) -> Command {
     let mut command = clean_command(find_program(program));
     if let Some(folder) = std::env::var_os("USHER_CLIENTS").map(PathBuf::from) {

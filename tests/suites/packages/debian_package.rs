@@ -31,7 +31,7 @@ rm -f "$top/root/var/lib/man-db/auto-update"
 chroot "$top/root" sh -eu -c "$2"
 "#;
 
-/// Typical use of the package. systemd does not run there, so the script takes the command, user and folder from the
+/// Typical use of the package. systemd does not run there, so the script takes the command, user and directory from the
 /// unit.
 const AS_A_USER_DOES: &str = r#"
 dpkg --install /usher.deb
@@ -68,7 +68,7 @@ test ! -e /etc/usher.d/usher.hcl
 test -e /var/lib/usher/node-id
 "#;
 
-/// Installations and upgrades on a host that its administrator has changed. Prints the groups of user and folder.
+/// Installations and upgrades on a host that its administrator has changed. Prints the groups of user and directory.
 const ON_A_CHANGED_HOST: &str = r#"
 install() { dpkg --install /usher.deb >/dev/null; }
 groupadd --system usher
@@ -176,7 +176,7 @@ systemctl is-active usher || true
 find /etc/systemd -name usher.service
 "#;
 
-/// Runs the agent with `/example-*.hcl`, whose settings need folders and privileges from the unit.
+/// Runs the agent with `/example-*.hcl`, whose settings need directories and privileges from the unit.
 const WITH_EXAMPLES: &str = r#"
 dpkg --install /usher.deb >/dev/null
 printf 'server = true\nbootstrap_expect = 1\nbind_addr = "127.0.0.1"\nports { dns = 53 }\n' >/etc/usher.d/server.hcl
@@ -265,7 +265,7 @@ fn boot_host(podman: &Podman<'_>, folder: &Path) {
     });
 }
 
-/// Creates a file in the root folder of the booted host, by way of `folder`.
+/// Creates a file in the root directory of the booted host, by way of `folder`.
 fn copy_to_host(podman: &Podman<'_>, folder: &Path, name: &str, content: &[u8]) {
     fs::write(folder.join(name), content).unwrap();
     podman.run(&["cp", &folder.join(name).display().to_string(), &format!("host:/{name}")]);

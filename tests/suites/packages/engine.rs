@@ -23,7 +23,7 @@ default_ulimits = ["nofile=1024:1024", "nproc=1000:1000"]
 # Each `podman exec` leaves a process for this many seconds.
 exit_command_delay = 10
 "#;
-/// CNI records the addresses that are in use in this folder.
+/// CNI records the addresses that are in use in this directory.
 const ISOLATE: &str = r#"ip link set lo up; mkdir -p /var/lib/cni; mount -t tmpfs none /var/lib/cni; exec "$@""#;
 
 /// [`ContainerEngine::privileges`] of the image's user, who may only listen on low ports.

@@ -67,7 +67,7 @@ impl KubeApiServer {
         server
     }
 
-    /// Runs `kubectl` in the folder of the manifests. A warning of the server counts as an error.
+    /// Runs `kubectl` in the directory of the manifests. A warning of the server counts as an error.
     fn try_kubectl(&self, words: &str, input: &str) -> Result<String, String> {
         let mut command = clean_command(find_program("kubectl"));
         command.current_dir(workspace().join("packages/kubernetes")).env("HOME", &self.folder);

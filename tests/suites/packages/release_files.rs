@@ -21,7 +21,7 @@ cat >"${manifest%Cargo.toml}usher.cdx.json" <<END
 END
 "#;
 
-/// Unpacks the files of a release for Linux, and compares their licenses with those in the folder `$1`.
+/// Unpacks the files of a release for Linux, and compares their licenses with those in the directory `$1`.
 const UNPACK: &str = r#"
 sha256sum --check SHA256SUMS
 mkdir archive image layer

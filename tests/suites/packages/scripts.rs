@@ -43,7 +43,7 @@ pub(super) fn static_build() -> PathBuf {
     program
 }
 
-/// A longer time limit: a release compresses an unoptimised program several times, while other tests share the processors.
+/// A longer time limit: a release compresses an unoptimised program several times, while other tests share the CPUs.
 pub(super) fn patient() -> RunOptions {
     RunOptions { timeout: Some(2 * MAX_WAIT), ..RunOptions::default() }
 }

@@ -13,7 +13,7 @@ use usher_tests::{
     ports::free_port,
 };
 
-/// A folder with a self-signed certificate for 127.0.0.1 and its key.
+/// A directory with a self-signed certificate for 127.0.0.1 and its key.
 fn certificate(last_year: i32) -> (TempDir, KeyPair) {
     let folder = tempfile::tempdir().unwrap();
     let key = KeyPair::generate().unwrap();

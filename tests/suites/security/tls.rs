@@ -28,7 +28,7 @@ use usher_tests::{
     ports::free_port,
 };
 
-/// The folder of a certificate authority created with `usher tls`.
+/// The directory of a certificate authority created with `usher tls`.
 pub(crate) struct Authority(TempDir);
 
 impl Authority {

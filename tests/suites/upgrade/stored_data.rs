@@ -1,6 +1,6 @@
 //! Data of released versions opens completely, and features that only those versions had still work.
 //!
-//! `testdata/released` has a folder for each release: a data directory and a snapshot with the API responses for
+//! `testdata/released` has a directory for each release: a data directory and a snapshot with the API responses for
 //! their data, and recorded steps.
 
 use std::{

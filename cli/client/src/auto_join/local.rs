@@ -13,7 +13,7 @@ use crate::settings::EnvLookup;
 
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
 
-/// The folder of the user, in which the clouds' tools keep their files.
+/// The directory of the user, in which the clouds' tools keep their files.
 pub(super) fn home_folder(environment: EnvLookup<'_>) -> Option<PathBuf> {
     environment("HOME").or_else(|| environment("USERPROFILE")).map(PathBuf::from)
 }

@@ -1,4 +1,4 @@
-//! Signals that a command handles while it runs a program, and the exit codes that they lead to.
+//! Signals that a command handles while it runs a child process, and the exit codes that they lead to.
 
 use std::{
     io,
@@ -7,22 +7,23 @@ use std::{
 
 use usher_platform::process::{Signal, SignalListener, exit_signal, is_ignored, signal_number};
 
-/// Shells add this to the number of the signal that ended a program.
+/// Shells add this to the number of the signal that ended a child process.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
-/// Listens for the signals that end a command, or are forwarded to its program. Under `nohup` a hangup is none of them.
+/// Listens for the signals that end a command, or are forwarded to its child process. Under `nohup` a hangup is none of
+/// them.
 pub fn listen_for_signals() -> io::Result<SignalListener> {
     let mut signals = vec![Signal::Terminate, Signal::Interrupt, Signal::Quit, Signal::User1, Signal::User2];
     signals.extend(Some(Signal::Hangup).filter(|signal| !is_ignored(*signal)));
     SignalListener::listen(&signals)
 }
 
-/// Exit code for a program that a signal ended.
+/// Exit code for a child process that a signal ended.
 pub fn signal_exit_code(signal: Signal) -> ExitCode {
     ExitCode::from(u8::try_from(SIGNAL_EXIT_BASE + signal_number(signal)).unwrap_or(u8::MAX))
 }
 
-/// Exit code of a program as a shell reports it.
+/// Exit code of a child process as a shell reports it.
 pub fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or_else(|| exit_signal(status).map(|signal| SIGNAL_EXIT_BASE + signal));
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))

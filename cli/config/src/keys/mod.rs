@@ -475,7 +475,7 @@ settings! {
 }
 
 settings! {
-    /// Newer names of the web page's settings. They override the older ones.
+    /// Newer names of the UI's settings. They override the older ones.
     pub(crate) struct UiConfig { ineffective: unsupported::UI_CONFIG }
     enabled: Option<bool> { default_text: "`ui`", reload: Now, help: "Serve the [UI](web-page.md)." }
     content_path: Option<String> { default_text: "`ui_content_path`", reload: Now, help: "URL path of the UI." }

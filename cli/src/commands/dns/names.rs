@@ -20,7 +20,7 @@ pub(super) fn domain_of(agent: &AgentSelf) -> &str {
     agent.debug_config.get("DNSDomain").and_then(Value::as_str).unwrap_or("consul").trim_end_matches('.')
 }
 
-/// The name to query. For a service's name it is the one that programs use.
+/// The name to query. For a service's name it is the one that applications use.
 pub(super) fn complete(name: &str, domain: &str) -> String {
     if name.contains('.') { name.to_owned() } else { format!("{name}.service.{domain}") }
 }

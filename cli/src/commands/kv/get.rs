@@ -96,7 +96,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if args.recurse || args.detailed {
         print_lines(lines.map(|line| escape_controls_in(&line)), out)
     } else {
-        // A single value is written as it is, because programs read it.
+        // A single value is written as it is, because applications read it.
         print_lines(lines, out)
     }
 }

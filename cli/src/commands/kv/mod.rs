@@ -1,4 +1,4 @@
-//! `usher kv`: the key-value store, for configuration that programs share.
+//! `usher kv`: the key-value store, for configuration that applications share.
 //!
 //! ```text
 //!   arguments ─► data_arg (text, @file, -) ─► /v1/kv ─► text: values, columns, JSON

@@ -10,7 +10,7 @@ use usher_model::ServiceDefinition;
 
 use crate::{commands::error::CommandError, output::Output};
 
-/// Services in files and folders, in order. Prints their warnings.
+/// Services in files and directories, in order. Prints their warnings.
 pub fn load_definitions(paths: &[PathBuf], out: &mut Output) -> Result<Vec<ServiceDefinition>, CommandError> {
     read(paths, true, out)
 }

@@ -50,7 +50,7 @@ pub(super) fn render(report: &StatusReport) -> StyledText {
     StyledText::from_lines(lines)
 }
 
-/// The parts of a report that are news when they change: not its times, outputs or numbers of failures.
+/// The parts of a report whose change triggers new output: not its times, outputs or numbers of failures.
 pub(super) fn essence(report: &StatusReport) -> String {
     let problems: Vec<_> =
         report.problems.iter().map(|it| (&it.id, &it.services, &it.nodes, it.instance_count)).collect();

@@ -48,7 +48,7 @@ pub(crate) enum BodyError {
 }
 
 /// Parses the first JSON value of a body; anything after it is ignored, as in Consul. Invalid UTF-8 and lone surrogates
-/// become U+FFFD, as in Go: programs truncate the output they report at any byte.
+/// become U+FFFD, as in Go: applications truncate the output they report at any byte.
 pub(crate) fn parse(body: &[u8]) -> Result<Value, BodyError> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(BodyError::Empty);

@@ -65,7 +65,7 @@ pub(crate) struct RequestContext {
     pub(crate) wants_text: bool,
     /// Whether `Accept` names JSON.
     pub(crate) wants_json: bool,
-    /// The ID of the login at the web page; empty without one.
+    /// The ID of the login at the UI; empty without one.
     pub(crate) login: String,
     /// Whether `Origin` is an HTTPS page, of this agent or of a proxy before it.
     pub(crate) has_https_origin: bool,

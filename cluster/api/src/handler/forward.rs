@@ -79,7 +79,7 @@ pub(crate) fn is_authorized_here(route: &Route, agent: &Agent, token: &str) -> b
     }
 }
 
-/// The datacenter that a request names; empty if none. The web page has it in its path.
+/// The datacenter that a request names; empty if none. The UI has it in its path.
 pub(crate) fn requested_datacenter<'a>(route: &Route, params: &'a QueryParams, tail: &'a str) -> &'a str {
     match route.handler {
         RouteHandler::Agent(_) => "",

@@ -44,7 +44,7 @@ pub(crate) const MAX_FIELDS: usize = 100;
 /// Default limit of connections per client address; the next one gets 429 and is closed.
 pub(crate) const MAX_CONNECTIONS_PER_CLIENT: usize = 200;
 
-/// The same for programs on this host, together. Many keep a blocking query open for each service that they watch.
+/// The same for applications on this host, together. Many keep a blocking query open for each service that they watch.
 pub(crate) const MAX_LOCAL_CONNECTIONS: usize = 8192;
 
 /// Limit of a list serialised at once, in bytes; a larger one is streamed.

@@ -1,4 +1,4 @@
-//! The web page in browsers: the pages that windows follow, and the logins.
+//! The UI in browsers: the pages that windows follow, and the logins.
 
 use std::{collections::HashMap, sync::Arc};
 

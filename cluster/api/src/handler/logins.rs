@@ -1,4 +1,4 @@
-//! Logins at the web page. The browser gets a random ID in a cookie, and the token's secret stays in this agent's
+//! Logins at the UI. The browser gets a random ID in a cookie, and the token's secret stays in this agent's
 //! memory: browsers send cookies to every port of a host, so that other programs there would learn the secret.
 
 use std::{

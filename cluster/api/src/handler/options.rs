@@ -1,4 +1,4 @@
-//! Options of the HTTP API and of the web page.
+//! Options of the HTTP API and of the UI.
 
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ impl Default for Options {
     }
 }
 
-/// Options of the web page.
+/// Options of the UI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UiOptions {
     /// Its path, such as `/ui/`; `None` if it is disabled.

@@ -103,7 +103,7 @@ pub(crate) fn decode_path(text: &str) -> Option<Cow<'_, str>> {
     String::from_utf8(decode_bytes(text)?).ok().map(Cow::Owned)
 }
 
-/// Like [`decode_path`], with `+` for a space. Invalid UTF-8 becomes U+FFFD, as in Go's JSON: programs truncate the
+/// Like [`decode_path`], with `+` for a space. Invalid UTF-8 becomes U+FFFD, as in Go's JSON: applications truncate the
 /// output they report at any byte.
 fn decode_query(text: &str) -> Option<String> {
     let bytes = decode_bytes(&text.replace('+', " "))?;

@@ -10,7 +10,7 @@ use super::{
     reply::{ApiError, Reply},
 };
 
-/// Path of the web page in the routing table.
+/// Path of the UI in the routing table.
 pub(crate) const UI_PATH: &str = "/ui/";
 
 /// A handler, by the context it needs.

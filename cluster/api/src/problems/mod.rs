@@ -1,4 +1,4 @@
-//! The problems of a datacenter, each once and grouped by cause: for `/v1/status/…`, `usher status` and the web page.
+//! The problems of a datacenter, each once and grouped by cause: for `/v1/status/…`, `usher status` and the UI.
 //!
 //! ```text
 //!   catalog, members, Raft, history, conditions, permissions ─► ClusterFacts ─► report ─► StatusReport

@@ -39,7 +39,7 @@ const fn fingerprint(text: &str) -> u32 {
     hash
 }
 
-/// The sections of the web page.
+/// The sections of the UI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UiSection {
     Services,
@@ -65,7 +65,7 @@ pub(super) struct Site<'a> {
     others: Vec<String>,
     /// Set if there is no leader.
     leaderless: Option<Leadership>,
-    /// Whether the leader leaves silent hosts unmarked.
+    /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
     is_held_back: bool,
     /// Label of the link to the login; `None` for no link.
     user: Option<String>,

@@ -1,4 +1,4 @@
-//! Login to the web page: the user enters a token, and the browser gets a cookie with the ID of the login
+//! Login to the UI: the user enters a token, and the browser gets a cookie with the ID of the login
 //! ([`crate::handler::logins`]) until it is closed. Scripts cannot read the cookie, other sites cannot cause it to be sent,
 //! and it is sent to the paths of this page alone.
 

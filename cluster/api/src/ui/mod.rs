@@ -1,4 +1,4 @@
-//! The web page: the catalog, and how DNS answers. The HTML is rendered here and works without the script, which keeps
+//! The UI: the catalog, and how DNS answers. The HTML is rendered here and works without the script, which keeps
 //! it current ([`live`]) and saves keys.
 //!
 //! ```text

@@ -47,8 +47,8 @@ pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s CatalogState) -
     readable.filter_map(|node| state.node_entry(&node.name.to_ascii_lowercase())).map(AsRef::as_ref).collect()
 }
 
-/// Renders the page: sick hosts first, then those with failing instances. `?filter=` has words to find in names and
-/// addresses.
+/// Renders the page: unhealthy hosts first, then those with failing instances. `?filter=` has words to find in names
+/// and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE);
     let cut_off = datacenter.cut_off_agents();

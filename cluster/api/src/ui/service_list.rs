@@ -73,7 +73,7 @@ fn sort(rows: &mut [ServiceRow<'_>], by: &str) {
         "tags" => {
             rows.sort_by(|one, other| (one.tags.is_empty(), &one.tags).cmp(&(other.tags.is_empty(), &other.tags)))
         }
-        // A service that flaps stays among the sick ones while it passes.
+        // A service that flaps stays among the unhealthy ones while it passes.
         _ => rows.sort_by_key(|row| if row.is_flapping { row.state.min(ServiceState::Degraded) } else { row.state }),
     }
     if descending {

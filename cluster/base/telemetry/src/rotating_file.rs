@@ -23,7 +23,7 @@ const ROTATION_RETRY: Duration = Duration::from_secs(60);
 /// Path and rotation of the log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRotation {
-    /// The path as configured: a file, or a folder (ending in `/`).
+    /// The path as configured: a file, or a directory (ending in `/`).
     pub path: String,
     /// Bytes after which the file is rotated; 0 for no limit.
     pub max_bytes: u64,
@@ -110,7 +110,7 @@ impl RotatingFile {
 }
 
 impl LogRotation {
-    /// Returns the folder, the name of the current file, and the prefix and suffix of rotated files.
+    /// Returns the directory, the name of the current file, and the prefix and suffix of rotated files.
     fn file_names(&self) -> (PathBuf, String, String, String) {
         let (folder, name) = self.path.split_at(self.path.rfind(path::is_separator).map_or(0, |at| at + 1));
         let folder = if folder.is_empty() { "." } else { folder };

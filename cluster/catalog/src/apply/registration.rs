@@ -41,7 +41,7 @@ pub(crate) fn register(
     Ok(Vec::new())
 }
 
-/// A named instance goes before a check, a check before the node: the order in which Consul reads the request.
+/// Removes the instance if the request names one, else the check, else the whole node. This is Consul's precedence.
 pub(crate) fn deregister(
     state: &mut CatalogState,
     index: u64,

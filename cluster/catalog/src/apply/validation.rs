@@ -66,7 +66,7 @@ fn validate_node(
         return Ok(NodeAction::Put);
     }
     let Some(from) = state.node_ids.get(&*fold_case(id)) else {
-        // A living node without an id may be given one.
+        // A live node without an id may be given one.
         if let Some(holder) = known.filter(|entry| !entry.node.id.is_empty() && is_name_reserved(entry, id)) {
             return Err(name_conflict(registration, &format!("{id:?}"), &holder.node));
         }

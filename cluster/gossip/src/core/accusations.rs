@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{CoreOutput, GossipCore};
 use crate::{codec, identity::MemberIdentity, record::LeaveIntent, timers::TimerTask};
 
-/// Probe intervals for which a member counts as returning. Verdicts of an older age are no news either.
+/// Probe intervals for which a member counts as returning. Older verdicts are ignored as well.
 const RETURN_PROBES: u32 = 20;
 /// Unanswered requests after which an accusation is believed. They take as long as a suspicion in a small pool.
 const MAX_ATTEMPTS: u32 = 10;
@@ -183,7 +183,7 @@ impl GossipCore {
     }
 
     /// Whether no suspicion has come before a verdict: its author may have been away without anybody noticing. In a large
-    /// pool a suspicion lasts too long for that, and news of it may be late.
+    /// pool a suspicion lasts too long for that, and its update may arrive late.
     fn is_unexpected(&self, accused: MemberIdentity) -> bool {
         !self.is_large() && self.foca_member(accused.address()).is_some_and(|it| it.state() == State::Alive)
     }

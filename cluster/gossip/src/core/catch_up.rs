@@ -1,14 +1,14 @@
-//! Catching up over TCP when there is more news than datagrams carry, as when a rack starts or fails.
+//! Catching up over TCP when there are more updates than datagrams carry, as when a rack starts or fails.
 //!
 //! ```text
-//!   little news ─► every member repeats each item in about twenty datagrams
-//!   much news ───► a burst: fewer datagrams, in which items are passed on once, and every member pulls what it misses
+//!   few updates ─► every member repeats each item in about twenty datagrams
+//!   many updates ► a burst: fewer datagrams, in which items are passed on once, and every member pulls what it misses
 //! ```
 //!
 //! A member cannot tell whether others are in a burst, so it pulls after many changes in any case.
 //!
 //! A pull lists fingerprints of what the member knows, and the reply has only the rest. So a member receives each record
-//! once, and gossip is at rest a few seconds after any amount of news.
+//! once, and gossip is at rest a few seconds after any number of updates.
 
 use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
 
@@ -44,7 +44,7 @@ pub(super) struct PullSchedule {
     due: Option<Instant>,
     /// Pulls that follow even if nothing is known to be missing.
     remaining: u32,
-    /// End of the burst, unless much news goes on arriving.
+    /// End of the burst, unless many updates keep arriving.
     burst_until: Option<Instant>,
     changes: RecentCount,
 }
@@ -62,7 +62,7 @@ impl RecentCount {
 }
 
 impl GossipCore {
-    /// Whether further news is repeated: the backlog has room, and there is no burst.
+    /// Whether further updates are retransmitted: the backlog has room, and there is no burst.
     pub(super) fn repeats_news(&self, now: Instant) -> bool {
         self.foca.updates_backlog() < MAX_BACKLOG && !self.is_burst(now)
     }
@@ -83,7 +83,7 @@ impl GossipCore {
     }
 
     /// Records that this many members have changed. After many changes this member pulls, also if its own backlog has room:
-    /// members in a burst pass news on only once, so it may have missed some.
+    /// members in a burst forward updates only once, so it may have missed some.
     pub(super) fn count_changes(&mut self, now: Instant, count: usize) {
         if self.pulls.changes.add(now, count, 2 * self.timing.pull) >= MANY_CHANGES && self.is_large() {
             self.pulls.remaining = CALM_PULLS;
@@ -91,7 +91,7 @@ impl GossipCore {
         }
     }
 
-    /// Passes a message to foca, which repeats all news in it; during a burst only once.
+    /// Passes a message to foca, which retransmits all updates in it; during a burst only once.
     pub(super) fn pass_to_foca(&mut self, now: Instant, payload: &[u8]) -> Result<(), foca::Error> {
         if self.repeats_news(now) {
             return self.foca.handle_data(payload, &mut self.effects);
@@ -102,7 +102,7 @@ impl GossipCore {
         self.foca.set_config(config).and(handled)
     }
 
-    /// Schedules a pull if this member may miss news.
+    /// Schedules a pull if this member may have missed updates.
     pub(super) fn review_pulls(&mut self, now: Instant) {
         if self.foca.updates_backlog() >= MAX_BACKLOG {
             self.prolong_burst(now);
@@ -142,7 +142,7 @@ impl GossipCore {
         self.schedule_pull(now + self.pull_interval() * (1 << doublings));
     }
 
-    /// A living server, for a member's share of [`SERVER_PULLS`] in a large pool.
+    /// A live server, for a member's share of [`SERVER_PULLS`] in a large pool.
     fn server_to_pull(&mut self) -> Option<SocketAddr> {
         let is_server = self.table.lock().own().alive.is_server();
         let share = if is_server { 1.0 } else { SERVER_PULLS / self.foca.num_members() as f64 };

@@ -13,12 +13,12 @@ pub struct PoolCoordinates {
     pub own: Coordinate,
     /// Mean round-trip time to other members, in seconds.
     pub round_trip: f64,
-    /// Coordinates of other living members that have acknowledged a probe, by name.
+    /// Coordinates of other live members that have acknowledged a probe, by name.
     pub others: Vec<(String, Coordinate)>,
 }
 
 impl GossipCore {
-    /// Coordinates of this member and of living ones.
+    /// Coordinates of this member and of live ones.
     pub(crate) fn coordinates(&self) -> PoolCoordinates {
         let table = self.table.lock();
         let alive = table.entries().filter(|entry| entry.status == MemberStatus::Alive).map(|entry| &entry.record);

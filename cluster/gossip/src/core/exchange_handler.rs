@@ -95,7 +95,7 @@ impl GossipCore {
         }
         match reply {
             ExchangeReply::PushPull(state) => {
-                // Members that this one did not know are no news to the pool it joins, but to the members it knew
+                // Members that this one did not know are known to the pool it joins, but not to the members it knew
                 // before.
                 let has_others = self.foca.num_members() > 0;
                 self.merge_state(now, from, state, has_others);
@@ -242,7 +242,7 @@ impl GossipCore {
         ExchangeReply::Identity { name: self.settings.name.clone(), id: self.settings.node_id.clone() }
     }
 
-    /// Merges the state of another member. With `spread`, news is broadcast, unless there is too much of it.
+    /// Merges the state of another member. With `spread`, updates are broadcast, unless there are too many.
     fn merge_state(&mut self, now: Instant, from: SocketAddr, mut state: PushPullState, spread: bool) {
         let own = self.settings.advertise;
         self.drop_unconfirmed(&mut state);

@@ -545,7 +545,7 @@ impl GossipCore {
         self.log_foca_error(result);
     }
 
-    /// Whether the pool is so large that news may be more than datagrams carry.
+    /// Whether the pool is so large that updates may exceed what datagrams carry.
     fn is_large(&self) -> bool {
         self.foca.num_members() > timing::SMALL_POOL
     }

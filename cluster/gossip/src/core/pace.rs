@@ -1,5 +1,5 @@
-//! Slows gossip down when it could be the cause of its own news. Busy hosts miss probes, each suspicion and its refutation
-//! make every member send datagrams, and those keep the hosts busy.
+//! Slows gossip down when it could be the cause of its own updates. Busy hosts miss probes, each suspicion and its
+//! refutation make every member send datagrams, and those keep the hosts busy.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{GossipCore, catch_up::RecentCount};
 
-/// Factor by which gossip rounds are rarer during a burst. Probes carry news, too.
+/// Factor by which gossip rounds are rarer during a burst. Probes carry updates, too.
 const BURST_SLOWDOWN: u32 = 10;
 /// Rounds in a row that keep the usual interval in a large pool: enough for a suspicion and the verdict that follows it.
 const FAST_ROUNDS: u32 = 15;
@@ -45,7 +45,7 @@ impl GossipCore {
         next.max(now + (until - now).saturating_sub(FAST_ROUNDS * sustained))
     }
 
-    /// Records that this many living members are new or have changed.
+    /// Records that this many live members are new or have changed.
     pub(super) fn count_arrivals(&mut self, now: Instant, count: usize) {
         let window = 2 * self.pull_interval();
         let many = MASS_START_MEMBERS.max(self.foca.num_members() / MASS_START_ONE_OF);

@@ -473,7 +473,7 @@ impl SimulatedPool {
         self.hosts.get_mut(&address(number)).unwrap()
     }
 
-    /// Number of living members that anybody saw as failed or left after `since`.
+    /// Number of live members that anybody saw as failed or left after `since`.
     pub(crate) fn false_alarms(&self, since: Duration) -> usize {
         let living: BTreeSet<&str> = self.hosts.values().map(|it| it.name.as_str()).collect();
         let is_gone = |status| matches!(status, MemberStatus::Failed | MemberStatus::Left);

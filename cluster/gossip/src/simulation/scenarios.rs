@@ -5,7 +5,7 @@ use std::{cell::Cell, time::Duration};
 use super::pool::{SimulatedPool, name};
 use crate::membership::{Member, MemberStatus};
 
-/// Something that happens to a pool of that many members. Returns the time until all living members know it.
+/// Something that happens to a pool of that many members. Returns the time until all live members know it.
 pub(crate) type Scenario = fn(&mut SimulatedPool, usize) -> Duration;
 
 /// Each one continues the one before.

@@ -25,7 +25,7 @@ fn much_news_spreads_within_seconds_and_then_gossip_is_at_rest() {
     assert!((0..MEMBERS).all(|at| pool.with_core(at, |core, _| core.backlog()) == 0), "gossip is at rest again");
 }
 
-/// Some members have a full backlog and pass news on only once, others have not.
+/// Some members have a full backlog and forward updates only once, others have not.
 #[test]
 #[ignore = "needs time"]
 fn no_member_misses_deaths_that_others_hear_of_in_a_burst() {

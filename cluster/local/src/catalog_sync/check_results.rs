@@ -19,8 +19,8 @@ use super::{
 };
 use crate::registrations::SyncTarget;
 
-/// Longest time that results wait for a registration of their service, which usually takes them along. It may be waiting
-/// for a hung disk.
+/// Maximum time that results wait for a pending registration of their service, which would include them. Bounded
+/// because the registration may be blocked on a hung disk.
 const MAX_WAIT_FOR_CHANGE: Duration = Duration::from_millis(250);
 
 impl CatalogSync {
@@ -42,9 +42,9 @@ impl CatalogSync {
         Ok(())
     }
 
-    /// Sends results that the token of their checks may not write, perhaps because it was deleted, with this agent's own:
-    /// as long as a service is answered, its health has to be known. If that is refused, too, every result goes alone, so
-    /// that one holds up no other.
+    /// Retries denied results with the agent token. The check's token may have been deleted, and DNS would keep
+    /// returning a dead instance. If that is denied as well, each result is sent separately, so that one cannot block
+    /// the others.
     async fn push_denied_results(
         &self,
         token: &Secret,

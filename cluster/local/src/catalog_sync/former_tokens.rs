@@ -1,7 +1,7 @@
 //! Tokens of removed registrations, until the catalog has removed them, too. Pure.
 //!
-//! The agent's own token removes what is not registered any more. An agent that has none, or whose token may not, can
-//! still use the one that something was registered with.
+//! Deregistrations normally use the agent token. If that is missing or lacks permission, they fall back to the token of
+//! the original registration.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use usher_catalog::acl::Secret;
 
 use crate::registrations::SyncTarget;
 
-/// Most tokens that are kept. If more registrations are removed while there is no leader, those of all are forgotten.
+/// Maximum number of tokens kept. If more registrations are removed while there is no leader, the table is cleared.
 const MAX_TOKENS: usize = 4096;
 
 /// The tokens by what was registered with them.
@@ -36,7 +36,7 @@ impl FormerTokens {
         self.0.lock().get(target).cloned()
     }
 
-    /// Forgets the token of a target that the catalog has as it is here.
+    /// Drops the token of a target that is in sync with the catalog.
     pub(super) fn forget(&self, target: &SyncTarget) {
         self.0.lock().remove(target);
     }

@@ -1,6 +1,6 @@
-//! The way of this agent's registrations to the catalog: proposes what differs, under the locks that serialise the
-//! changes of each service. A single registration is one command, or several if it is large. A full sync combines many
-//! small ones into one transaction.
+//! Synchronises this agent's registrations with the catalog: proposes the differences, under the locks that serialise
+//! the changes of each service. A single registration is one command, or several if it is large. A full sync combines
+//! many small ones into one transaction.
 //!
 //! ```text
 //!   target ─► own_writes (is our copy of the catalog new enough?) ─► comparison ─► commands ─► parts ─► proposed ─► report
@@ -69,7 +69,7 @@ struct PushBatch {
     bytes: usize,
 }
 
-/// Keeps the catalog in line with the registrations.
+/// Keeps the catalog in sync with the registrations.
 pub(crate) struct CatalogSync {
     /// This node. Its name never changes; a reload may change its metadata.
     node: ArcSwap<OwnNode>,
@@ -185,7 +185,8 @@ impl CatalogSync {
             self.proposer.refresh_own_node(index).await?;
             self.writes.mark_visible(index);
         }
-        // If the node belongs to another agent in the catalog, it has to be taken over before anything on it counts.
+        // Take over the node first if it has another agent's ID: until then, comparisons ignore its services and
+        // checks.
         if !self.with_comparison(|comparison| comparison.owns_node()) {
             self.push_targets(vec![SyncTarget::Node], SyncMode::AntiEntropy).await?;
             self.await_own_writes([&SyncTarget::Node]).await?;
@@ -220,7 +221,7 @@ impl CatalogSync {
         })
     }
 
-    /// Synchronises these targets. An error concerns all of them.
+    /// Synchronises these targets. An error applies to all of them.
     pub(crate) async fn push_targets(&self, targets: Vec<SyncTarget>, mode: SyncMode) -> Result<(), ClusterError> {
         let groups: Vec<BTreeSet<SyncTarget>> =
             targets.chunks(MAX_BATCH_TARGETS).map(|group| group.iter().cloned().collect()).collect();
@@ -298,7 +299,7 @@ impl CatalogSync {
     }
 
     /// Sends a change to the catalog; the caller holds its lock. Without a leader it is sent later. An error says why
-    /// the catalog refuses it for good.
+    /// the catalog refuses it permanently.
     pub(crate) async fn push_effect(&self, effect: &OperationEffect) -> Result<(), String> {
         let mut outcome = Ok(());
         for target in &effect.targets {
@@ -344,7 +345,8 @@ impl CatalogSync {
         }
     }
 
-    /// [`Self::push_locked`], with a refusal or a denial in the log and among the conditions. A denial is no error here.
+    /// Calls [`Self::push_locked`]. A refusal or an ACL denial is logged and raises a condition, but a denial does not
+    /// fail the call.
     async fn push_and_report(
         &self,
         target: &SyncTarget,
@@ -362,7 +364,7 @@ impl CatalogSync {
             }
             Err(ClusterError::Denied(denied)) => {
                 tracing::warn!(target: "agent", error = %denied, "Blocked by access control: {}", describe(target));
-                // The leader registers the node of an agent that may not.
+                // A denial for the node itself is harmless: the leader registers every member.
                 if *target != SyncTarget::Node {
                     self.raise_refusal(target, &denied);
                 }
@@ -377,8 +379,8 @@ impl CatalogSync {
         self.conditions.raise(ConditionKind::SyncRefused, &subject, format!("{subject}: {reason}"));
     }
 
-    /// Returns the refusal if the catalog refuses the target for good. After a denial every full sync tries again, since the
-    /// token may get the permission.
+    /// Returns the refusal if the catalog refuses the target permanently. After a denial every full sync tries again,
+    /// since the token may get the permission.
     async fn push_locked(&self, target: &SyncTarget, mode: SyncMode) -> Result<Option<CommandRefusal>, ClusterError> {
         for _ in 0..MAX_PLAN_ATTEMPTS {
             let sending = self.send_locks.lock(target).await;
@@ -389,7 +391,7 @@ impl CatalogSync {
             match self.plan(target, mode) {
                 SyncPlan::InSync => {
                     if let Some(removal) = self.unseen_removal(target) {
-                        // The catalog refuses it if it has no such registration.
+                        // A refusal only means that the catalog has no such registration.
                         let _refusal = self.propose_all(target, mode, vec![removal]).await?;
                     }
                     self.former_tokens.forget(target);
@@ -436,7 +438,8 @@ impl CatalogSync {
         }
     }
 
-    /// Removal of a target that is not registered here any more, if this agent may not see what the catalog has.
+    /// An unconditional removal for a deregistered target, used if ACLs hide the catalog's entry so that it cannot be
+    /// compared.
     fn unseen_removal(&self, target: &SyncTarget) -> Option<Command> {
         let is_removed =
             self.former_tokens.get(target).is_some() && self.registrations.load().token_of(target).is_none();
@@ -534,8 +537,8 @@ impl CatalogSync {
         Ok(refusal)
     }
 
-    /// Proposes a removal with `token`, or with another one that may: the token of a service may be gone, and an agent
-    /// may have none of its own. Who removed the registration here was allowed to.
+    /// Proposes a removal with `token`, and falls back to other tokens: the service's token may be deleted, and the
+    /// agent token may be unset. This is safe because the local deregistration was already authorized.
     async fn propose_removal(
         &self,
         target: &SyncTarget,
@@ -577,7 +580,7 @@ impl CatalogSync {
         (Vec::from_iter(names), Vec::from_iter(tokens))
     }
 
-    /// Token of the agent itself. Servers have one in common that may do everything.
+    /// Token of the agent itself. Servers share an internal token with all permissions.
     fn own_token(&self) -> Secret {
         let of_servers = self.catalog.load().server_secret().clone();
         if of_servers.is_empty() { self.acl_resolver.agent_tokens().agent_token().clone() } else { of_servers }

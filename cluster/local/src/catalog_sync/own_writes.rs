@@ -1,4 +1,5 @@
-//! Log indexes of this agent's writes to the catalog, so that no older copy of the catalog is compared. Pure.
+//! Log indexes of this agent's writes to the catalog, so that anti-entropy never compares against a stale cache
+//! (read-your-writes). Pure.
 //!
 //! Each target is tracked separately: a push of one target does not wait until a copy of the catalog, which may be
 //! large, has the writes of another.
@@ -9,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::registrations::SyncTarget;
 
-/// Targets tracked separately. Above it, the last write counts for all.
+/// Targets tracked separately. Above this limit, all targets wait for the most recent write.
 const MAX_TARGETS: usize = 4096;
 
 /// Last writes that this agent's copy of the catalog may not have yet.

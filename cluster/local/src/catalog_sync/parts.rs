@@ -27,7 +27,7 @@ pub(super) fn split_registration(mut registration: Registration) -> Vec<Registra
     let mut parts = vec![registration];
     for check in checks {
         let check_bytes = encoded_length(&check);
-        // A service that has none of its checks yet would count as healthy, so the first check goes with it if
+        // A service without any of its checks would appear healthy, so the first check goes with it if
         // possible.
         let full = |part: &Registration| match part.checks.is_empty() {
             true => bytes + check_bytes > MAX_COMMAND_BYTES && (part.service.is_some() || !part.skip_node_update),

@@ -1,4 +1,4 @@
-//! A lock for each target. Different targets rarely share one.
+//! Striped locks for targets: a fixed set, selected by hash.
 
 use std::collections::BTreeSet;
 

@@ -213,12 +213,12 @@ impl HealthShared {
         let mut last = None;
         for (key, SavedResult { status, output }) in saved.results {
             let Some(spec) = specs.get(&key) else { continue };
-            // The program may have ended meanwhile, as in a reboot. The check starts as a new one.
+            // The application may have ended meanwhile, as in a reboot. The check starts as a new one.
             if spec.interval.is_some_and(|interval| downtime > (interval * MAX_MISSED_RUNS).max(MIN_LONG_DOWNTIME)) {
                 continue;
             }
-            // A program that could not report for longer than its TTL has missed the deadline, as if this agent had
-            // run.
+            // An application that could not report for longer than its TTL has missed the deadline, as if this agent
+            // had run.
             let has_expired = spec.ttl.is_some_and(|ttl| downtime > ttl);
             let result =
                 if has_expired { (HealthStatus::Critical, output::expired(&output)) } else { (status, output) };

@@ -46,7 +46,8 @@ const REWRITE_BYTES: u64 = 1024 * 1024;
 const MAX_FILE_BYTES: u64 = 256 * 1024 * 1024;
 /// Pause after the file could not be written.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Longest time that a report waits until its result is on disk. A hung disk must not block the program that reports.
+/// Longest time that a report waits until its result is on disk. A hung disk must not block the application that
+/// reports.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// One line of the file.

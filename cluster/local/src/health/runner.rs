@@ -225,7 +225,8 @@ impl CheckRunner {
         self.shared.track_critical(&mut timers, key, spec, &status);
         if spec.ttl.is_some() {
             timers.deadlines.add(key, spec, now);
-            // Saved even if its program never reports a new status, so that a TTL missed during a restart is noticed.
+            // Saved even if its application never reports a new status, so that a TTL missed during a restart is
+            // noticed.
             self.shared.result_saver.mark_changed(key);
         }
         drop(timers);
@@ -275,7 +276,7 @@ impl CheckRunner {
         }
     }
 
-    /// Makes TTL checks critical whose programs did not report in time.
+    /// Makes TTL checks critical whose applications did not report in time.
     fn expire(&mut self) {
         let now = Instant::now();
         loop {

@@ -1,4 +1,4 @@
-//! Deadlines of TTL checks, until which their programs must report again. Pure.
+//! Deadlines of TTL checks, until which their applications must report again. Pure.
 //!
 //! A report only sets a time. The queue keeps an earlier one until it is due, and then corrects it, so that a check
 //! costs the queue one step per TTL, however often it is reported. Pauses of this process extend all deadlines, since

@@ -106,8 +106,8 @@ pub(crate) enum RegistrationOperation {
     Undo(Box<UndoRecord>),
     /// Replaces the definitions of configuration files. `keep_api` tells whether registrations of the API survive.
     ///
-    /// A check whose service is not registered waits for it. A new check of something that has been running passes until
-    /// its first run has ended, so that a reload takes nothing out that works.
+    /// A check whose service is not registered waits for it. A new check of an existing service or node starts as
+    /// passing, so that a reload does not remove a working instance from DNS.
     Reload {
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckSpec>,
@@ -142,7 +142,7 @@ struct LocalCheck {
     source: RegistrationSource,
     spec: Arc<CheckSpec>,
     check: Arc<Check>,
-    /// Whether its status and output are the result of `spec`, and not what it began with.
+    /// Whether status and output come from a run of `spec`, rather than being the initial values.
     has_result: bool,
     /// Whether its output has changed since its status did.
     has_new_output: bool,
@@ -155,7 +155,8 @@ pub struct RegistrationTable {
     node: Arc<OwnNode>,
     services: OrdMap<String, LocalService>,
     checks: OrdMap<String, LocalCheck>,
-    /// Definitions of `checks`. Separate, so that the runner sees at once that a result changed none.
+    /// Definitions of `checks`. Kept separately, so that the runner can skip result-only updates with a pointer
+    /// comparison.
     specs: CheckSpecs,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
     orphaned_checks: Vec<OrphanedCheck>,
@@ -356,7 +357,7 @@ impl RegistrationTable {
         }
     }
 
-    /// Whether a check is new, and its definition does not say what it begins with.
+    /// Whether a check is new and has no initial status in its definition.
     fn is_undecided(&self, spec: &CheckSpec) -> bool {
         spec.status.is_none() && !self.checks.contains_key(&fold_id(&spec.id))
     }

@@ -9,7 +9,7 @@ use super::{
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
 };
 
-/// Output of a new check of something that has been running, until it has a result.
+/// Initial output of a check that a reload adds to an existing service or node.
 const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";
 
 impl RegistrationTable {

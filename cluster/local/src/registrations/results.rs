@@ -1,6 +1,6 @@
 //! Check results in the table. They replace status and output, and nothing else. Pure.
 //!
-//! A result counts only while the check still has the definition that was run.
+//! A result is discarded if the check's definition has changed since the run.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ pub(crate) struct CheckResult {
 pub(crate) struct ResultChange {
     /// Folded id of the check.
     pub(crate) key: String,
-    /// Whether the status changed, or this is the first result of the definition, whose output says why a new check
-    /// fails. So is the first new output of a failing check, such as a refusal after a timeout. Any other output can wait.
+    /// Whether to sync immediately: for a status change, the first result of a check, and the first new output of a
+    /// failing check. Other output changes are deferred.
     pub(crate) is_urgent: bool,
 }
 

@@ -56,7 +56,7 @@ impl RegistrationTable {
                     self.remove_check(&key, effect);
                 }
                 Some(LocalCheck { source, spec, check, .. }) => {
-                    // If the check still exists, its newer result counts.
+                    // If the check still exists, keep its newer result.
                     let known = self.checks.get(&key).map(|current| current.check.clone()).unwrap_or(check);
                     self.put_check((*spec).clone(), source, Some(known.as_ref()), effect);
                 }

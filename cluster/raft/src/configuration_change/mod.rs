@@ -218,7 +218,7 @@ impl Consensus {
         }
     }
 
-    /// Whether a retry may succeed: another change is under way, or the leader is new.
+    /// Whether a retry may succeed: another change is in progress, or the leader is new.
     fn is_transient(&self, error: &ClientWriteError<TypeConfig>) -> bool {
         match error {
             ClientWriteError::ChangeMembershipError(

@@ -66,7 +66,7 @@ impl Host {
             node_id: format!("00000000-0000-0000-0000-{number:012}"),
             node_name: format!("n{number}"),
             bootstrap: false,
-            // The default: many tests at once leave a server without a processor for a while.
+            // The default: many tests at once leave a server without a CPU for a while.
             tuning: crate::RaftTuning::default(),
             ..Options::for_tests(None)
         }

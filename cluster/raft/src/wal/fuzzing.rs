@@ -9,7 +9,7 @@ use usher_catalog::command::Command;
 use super::scan::WalScan;
 use crate::{codec, entry_locations::WalReader};
 
-/// The commands of the log in this folder, or why it does not open.
+/// The commands of the log in this directory, or why it does not open.
 ///
 /// # Panics
 ///

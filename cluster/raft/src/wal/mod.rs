@@ -331,8 +331,8 @@ fn entry_location(file: u64, start: usize, record: &[u8]) -> Result<EntryLocatio
     Ok(EntryLocation { file, start: small(start)?, length: small(record.len())? })
 }
 
-/// Syncs recovered data that may be in the page cache alone: the last commits, and the file names in the log's folder
-/// and the two above it.
+/// Syncs recovered data that may be in the page cache alone: the last commits, and the file names in the log's
+/// directory and the two above it.
 fn sync_recovered(log: &Path, newest: &Segment, unsynced: &UnsyncedBatches) -> io::Result<()> {
     newest.rewrite_unsynced(unsynced)?;
     let directories = log.ancestors().take(3).filter(|directory| !directory.as_os_str().is_empty());

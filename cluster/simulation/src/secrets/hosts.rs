@@ -1,4 +1,4 @@
-//! The processes of a secured cluster: each starts from its folder `secure/`, as the program does.
+//! The processes of a secured cluster: each starts from its directory `secure/`, as the program does.
 
 use std::{fs, time::Duration};
 

@@ -143,7 +143,7 @@ impl SecretsSimulation {
         }
     }
 
-    /// Lets the requests under way end, and compares the audit logs with what has happened.
+    /// Lets the requests in progress end, and compares the audit logs with what has happened.
     fn check_audit_logs(&mut self) -> Result<(), String> {
         let until = self.sim.elapsed() + LONGEST_REQUEST;
         while self.sim.elapsed() < until {

@@ -119,7 +119,7 @@ impl ClientContact {
         }
     }
 
-    /// Says in gossip and in the log that this agent reaches no living server, once that has lasted.
+    /// Says in gossip and in the log that this agent reaches no live server, once that has lasted.
     fn announce(&mut self, agent: &Inner, is_half_dead: bool) {
         let now = Instant::now();
         if !is_half_dead {

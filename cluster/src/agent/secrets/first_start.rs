@@ -1,4 +1,4 @@
-//! The first start of a secured agent: creates its folder, for a new cluster or from a join string.
+//! The first start of a secured agent: creates its directory, for a new cluster or from a join string.
 //!
 //! ```text
 //!   no string, on a server ─► authority, keys, tokens ─┐
@@ -45,7 +45,8 @@ pub struct FirstStart<'a> {
 }
 
 impl FirstStart<'_> {
-    /// Creates the folder. With a ticket it waits until a server has admitted or refused the host. Blocks on the disk.
+    /// Creates the directory. With a ticket it waits until a server has admitted or refused the host. Blocks on the
+    /// disk.
     pub fn create_folder(&self) -> BoxFuture<'_, Result<(), SecureError>> {
         Box::pin(async move {
             let bundle = match self.join_string.map(JoinString::parse).transpose()? {

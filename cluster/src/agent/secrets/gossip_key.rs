@@ -25,7 +25,7 @@ use crate::{
 const CUT_OFF_FOR: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-/// Asks for the key whenever this agent knows no living server, until the future is dropped.
+/// Asks for the key whenever this agent knows no live server, until the future is dropped.
 pub(super) async fn recover(secrets: Arc<HostSecrets>, gossip: Gossip, targets: JoinTargets) {
     let own = &secrets.node().options.node_name;
     let is_cut_off = |members: &MemberList| {

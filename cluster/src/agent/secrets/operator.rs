@@ -132,7 +132,7 @@ impl Agent {
         }
     }
 
-    /// Begins to replace all secrets, unless that is under way or `is_dry_run`. Hosts that are down may return within
+    /// Begins to replace all secrets, unless that is in progress or `is_dry_run`. Hosts that are down may return within
     /// `grace`. Without `replaces_gossip_keys` the caller does that.
     pub fn rotate_secrets(
         &self,
@@ -184,7 +184,7 @@ impl Agent {
         })
     }
 
-    /// Ends the former secrets if the rotation is ready for that. Returns whether no rotation is under way then.
+    /// Ends the former secrets if the rotation is ready for that. Returns whether no rotation is in progress then.
     pub fn finish_rotation(&self) -> BoxFuture<'_, Result<bool, RotationError>> {
         Box::pin(async move {
             let table = self.catalog().state().rotations().clone();

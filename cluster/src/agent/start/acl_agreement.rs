@@ -62,7 +62,7 @@ impl AclAgreement {
         }
     }
 
-    /// A living server with access control, if this one has none: its cluster does not take this one in.
+    /// A live server with access control, if this one has none: its cluster does not take this one in.
     pub(super) fn closed_server(&self) -> Option<String> {
         let members = self.0.node.members.borrow();
         let mut servers = members.servers().iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);

@@ -109,7 +109,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     Ok((Agent { inner: inner.clone() }, ServerPort { agent: inner, listener: server }))
 }
 
-/// Imports a data directory of Consul's, and uses the folder with the imported data instead.
+/// Imports a data directory of Consul's, and uses the directory with the imported data instead.
 fn take_over_consul_dir(options: &mut Options) -> Result<(), DataDirError> {
     if let Some(path) = &options.data_dir {
         let resolved = archive::resolve_data_dir(path, options.server)?;

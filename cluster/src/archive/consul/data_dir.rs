@@ -4,8 +4,8 @@
 //!   <data_dir>/{node-id, services/, checks/, serf/*.keyring, acl-tokens.json} ─► <data_dir>/usher/
 //! ```
 //!
-//! Consul's files stay unchanged, so that Consul can run there again. The folder `usher` appears whole or not at all,
-//! and is used from then on: remove it to import again.
+//! Consul's files stay unchanged, so that Consul can run there again. The directory `usher` appears whole or not at
+//! all, and is used from then on: remove it to import again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,9 +24,9 @@ use usher_platform::datadir::{
 
 use super::{SkippedRecords, catalog, fields::RecordFields};
 
-/// Usher's folder in Consul's data directory.
+/// Usher's directory in Consul's data directory.
 const OWN: &str = "usher";
-/// Name of that folder while it is written.
+/// Name of that directory while it is written.
 const UNFINISHED: &str = "usher.new";
 /// Files with the same format in both programs.
 const SHARED: [&str; 4] = ["node-id", "acl-tokens.json", "serf/local.keyring", "serf/remote.keyring"];
@@ -34,7 +34,7 @@ const SHARED: [&str; 4] = ["node-id", "acl-tokens.json", "serf/local.keyring", "
 const LOGS: [&str; 2] = ["raft/raft.db", "raft/wal"];
 
 /// The directory in which an agent with data directory `path` keeps its data: `path` itself, or, if that is Consul's,
-/// the folder with the imported data.
+/// the directory with the imported data.
 pub(crate) fn resolve_data_dir(path: &Path, is_server: bool) -> Result<PathBuf, DataDirError> {
     let own = path.join(OWN);
     if own.is_dir() {
@@ -65,8 +65,8 @@ fn has_consul_snapshot(path: &Path) -> bool {
     first_byte(&path.join("serf/local.snapshot")).is_some_and(|first| first != b'{')
 }
 
-/// Whether there are registrations of a Consul agent, and no folder `serf`, which an agent of either program makes: a
-/// copy that has only these. Usher's registrations do not begin as JSON.
+/// Whether there are registrations of a Consul agent, and no directory `serf`, which an agent of either program makes:
+/// a copy that has only these. Usher's registrations do not begin as JSON.
 fn has_consul_registrations(path: &Path) -> bool {
     let all = ["services", "checks"].iter().filter_map(|folder| files(&path.join(folder)).ok());
     !path.join("serf").exists() && all.flatten().any(|file| first_byte(&file) == Some(b'{'))
@@ -142,7 +142,7 @@ fn read(from: &Path, now: SystemTime) -> io::Result<(InitialRegistrations, Skipp
     Ok((registered, skipped))
 }
 
-/// The content of each file in a folder.
+/// The content of each file in a directory.
 fn records(folder: &Path) -> io::Result<Vec<Value>> {
     let mut all = Vec::new();
     for path in files(folder)? {
@@ -196,7 +196,7 @@ fn check(check: &RecordFields<'_>, kind: &RecordFields<'_>, token: String) -> Ch
 mod tests {
     use super::*;
 
-    /// A folder with these files.
+    /// A directory with these files.
     fn folder(contents: &[(&str, &str)]) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
         for (name, text) in contents {

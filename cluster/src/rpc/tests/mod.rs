@@ -566,7 +566,7 @@ async fn a_server_without_a_sign_of_life_is_given_up() {
         let (mut stream, _) = listener.accept().await.unwrap();
         handshake::receive(&mut stream).await.unwrap().unwrap();
         handshake::accept(&mut stream).await.unwrap();
-        // A paused clock jumps while bytes are under way, so it runs until the request arrives.
+        // A paused clock jumps while bytes are in progress, so it runs until the request arrives.
         stream.read_u8().await.unwrap();
         tokio::time::pause();
         std::future::pending::<()>().await;

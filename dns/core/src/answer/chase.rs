@@ -1,7 +1,8 @@
 //! Follows host names that answers refer to. Names of our own are resolved like a client's, in any datacenter.
 //! External ones are looked up in the answers of recursors.
 //!
-//! Ends after three of our own names, so loops are harmless. Only this part of answering allocates, and it is rare.
+//! Ends after three of our own names, so loops are harmless. This is the only part of the answer path that allocates,
+//! and it is rarely used.
 
 use super::{
     InstancePicker,
@@ -28,7 +29,7 @@ use crate::{
 pub(super) const CHASED_RECORDS_MAX: usize = 5;
 
 impl Answer<'_> {
-    /// Takes over the response code of the last name in a chain of aliases (RFC 6604 section 3).
+    /// Adopts the response code of the last name in a chain of aliases (RFC 6604 section 3).
     pub(super) fn set_final_rcode(&mut self, rcode: u8) {
         match rcode {
             rcode::NXDOMAIN => self.set_ede(info_code::OTHER, format_args!("the target of the alias does not exist")),
@@ -81,7 +82,7 @@ impl<'a> ChaseResult<'a> {
         self.records.extend(other.records.into_iter().filter(|record| !(has_aliases && is_alias(record))));
         self.external_ttl = min_ttl(self.external_ttl, other.external_ttl);
         self.has_address |= other.has_address;
-        // NXDOMAIN holds for every type, so it wins over a SERVFAIL for one.
+        // NXDOMAIN applies to all types, so it takes precedence over a SERVFAIL for a single type.
         self.rcode = if self.has_address { rcode::NOERROR } else { self.rcode.max(other.rcode) };
     }
 }

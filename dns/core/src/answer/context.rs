@@ -1,4 +1,4 @@
-//! Data from which an answer is made: that of one datacenter, and the way to the others.
+//! The inputs of an answer: one datacenter's data, and access to the other datacenters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
 
 /// Maximum TTL in seconds while the catalog may be stale.
 const STALE_CATALOG_TTL_MAX: u32 = 5;
-/// Data of another datacenter that is younger counts as current.
+/// Data of another datacenter is considered current up to this age.
 const MAX_CURRENT_AGE: Duration = Duration::from_secs(2);
 
 /// Everything an answer is made from, at one point in time. Catalog, settings, permissions and age are those of one
@@ -43,7 +43,7 @@ pub struct AnswerContext<'a> {
     pub prefers_zone: bool,
 }
 
-/// The way to other datacenters. The default has none.
+/// Access to other datacenters. The default has none.
 #[derive(Clone, Copy, Default)]
 pub struct RemoteContext<'a> {
     views: Option<&'a dyn DatacenterViews>,

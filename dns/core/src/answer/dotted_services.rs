@@ -1,8 +1,8 @@
 //! Services whose names have dots. `pay.api.service` is the service `api` with the tag `pay`; if there is no such tag,
 //! it is the service `pay.api`.
 //!
-//! So a name that has always been answered keeps its meaning, and any other one finds the service with the fewest
-//! labels that fits. Names above such a service exist, too.
+//! Tags take precedence for compatibility. Otherwise the matching service with the fewest labels is used. Names above
+//! such a service exist, too.
 
 use usher_catalog::SubscriptionKey;
 use usher_model::discoverability::MAX_SERVICE_DOTS;

@@ -1,4 +1,4 @@
-//! Names that stand for instances: those of services and of prepared queries. Both find, select and return them alike.
+//! Names that resolve to instances. Services and prepared queries share this lookup, selection and record generation.
 
 use std::sync::Arc;
 

@@ -21,7 +21,7 @@ pub struct InstancePicker {
     order: Vec<u32>,
 }
 
-/// Spreads keys that are hashes or small numbers.
+/// A fast hasher for keys that are already hashes or small integers.
 #[derive(Default)]
 pub(super) struct KeyHasher(u64);
 
@@ -56,7 +56,7 @@ impl InstancePicker {
         self.rng = SmallRng::seed_from_u64(seed);
     }
 
-    /// Makes another answer in the middle of the current one, which then continues.
+    /// Computes a nested answer, such as that of an alias target, and preserves the state of the current one.
     pub(super) fn nested<T>(&mut self, answer: impl FnOnce(&mut Self) -> T) -> T {
         let draw = std::mem::replace(&mut self.draw, self.spare_draws.pop().unwrap_or_default());
         let seen = std::mem::take(&mut self.seen);

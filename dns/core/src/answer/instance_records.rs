@@ -27,7 +27,7 @@ const CHASED_MAX: usize = 32;
 /// Maximum number of other instances whose host names are tried if the first one leads to an error.
 const ALIASES_MAX: usize = 3;
 
-/// A number of additional records that no message has room for: each takes at least 13 bytes.
+/// Upper bound for the additional records in a message: each takes at least 13 bytes.
 const ADDITIONAL_MAX: usize = 65_535 / 13;
 
 /// An instance as it is returned.

@@ -199,7 +199,7 @@ fn resolve_alias<'a>(
     picker.nested(|picker| resolve::resolve(parsed, name, query, context, picker, out))
 }
 
-/// Says so if the answer rests on data that may be old, or that the agent has overruled.
+/// Adds an extended DNS error if the answer is based on stale or locally corrected data.
 fn mark_old_data(context: &AnswerContext<'_>, out: &mut Answer<'_>) {
     let code = if out.rcode == rcode::NXDOMAIN { info_code::STALE_NXDOMAIN_ANSWER } else { info_code::STALE_ANSWER };
     let is_overruled = out.service.is_some_and(|service| context.catalog.is_overruled(service));

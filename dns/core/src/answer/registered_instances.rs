@@ -1,4 +1,4 @@
-//! All instances of the service that a name is about, each with what speaks against returning it.
+//! All instances of the service that a name is about, each with the reason for excluding it, if any.
 
 use std::net::SocketAddr;
 
@@ -51,7 +51,7 @@ pub(crate) fn registered_instances(
     service.rendered.iter().filter_map(registered).collect()
 }
 
-/// `health` tells whether the name takes the instance for healthy, and is `None` if it does not stand for it.
+/// `health` is whether the instance is healthy for this name, or `None` if the name does not select it.
 fn reason(health: Option<bool>, instance: &ServiceInstance, ignored_checks: &[String]) -> UnlistedReason {
     let critical = || {
         instance

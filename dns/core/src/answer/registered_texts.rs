@@ -27,7 +27,8 @@ pub(super) fn add<'a>(query: &RecordQuery<'a>, name: &QName, context: &AnswerCon
         return;
     }
     if !context.catalog.is_node_loaded(TEXTS_NODE) {
-        // Any name may have such records, and resolvers take NXDOMAIN for all of its types and all names below it.
+        // Any name may have such records, and resolvers cache NXDOMAIN for all types and subdomains (RFC 8020). So
+        // fetch them before denying the name.
         out.need_subscription(context, SubscriptionKey::Node(TEXTS_NODE.to_owned()));
         return;
     }

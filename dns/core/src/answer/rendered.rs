@@ -26,7 +26,7 @@ use crate::{
 /// Index of the SRV record in `record_keys`.
 pub(super) const SRV_KEY: usize = 3;
 
-/// A number that equal records have in common, and others not. Nobody can choose records whose numbers are equal.
+/// A hash that identifies a record, for deduplication. It is randomly keyed, so collisions cannot be crafted.
 pub(super) fn record_key(record: impl Hash) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     HASHER.hash_one(record)
@@ -205,7 +205,7 @@ pub(super) fn get_or_set<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> Opt
 }
 
 impl InstanceRendering {
-    /// Brings what [`Self::new`] reads into the processor's cache, so that instances wait for memory together.
+    /// Prefetches the data that [`Self::new`] reads, so that the cache misses of several instances overlap.
     pub(super) fn preload(instances: &[Arc<ServiceInstance>]) {
         for instance in instances {
             let ServiceInstance { node, service, .. } = &**instance;

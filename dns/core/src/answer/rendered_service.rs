@@ -23,8 +23,8 @@ use super::{
 };
 use crate::query_target::TagFilter;
 
-/// The largest service that is searched for equal records after each change. Answers from larger ones drop these as they go,
-/// and are not cached.
+/// Maximum size of a service that is checked for duplicate records after each change. Larger services are deduplicated
+/// for each answer, and their answers are not cached.
 const SEARCHED_MAX: usize = 256;
 
 /// The chunk of an instance, and its slot there.
@@ -250,7 +250,7 @@ impl RenderedService {
             draining: chunks.iter().any(|(_, chunk)| chunk.draining),
             has_only_ips: chunks.iter().all(|(_, chunk)| chunk.has_only_ips),
             is_mongodb: entry.tags().any(txt::is_mongodb_tag),
-            // Last, when all are in the processor's cache: counting a reference holds up the reads that follow it.
+            // Clone the `Arc`s last, once they are in the CPU cache: an atomic increment stalls later loads.
             chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
             labels: OnceLock::new(),
             metadata_records: OnceLock::new(),
@@ -282,8 +282,8 @@ impl RenderedService {
         self.len > SEARCHED_MAX || self.has_duplicates.get(kind).and_then(|it| get_or_set(it, search)) != Some(&false)
     }
 
-    /// Brings all addresses into the processor's cache. In a large catalog each instance that is picked at random waits for
-    /// memory. Read in their order, they wait together.
+    /// Prefetches all addresses. In a large catalog each random pick is a cache miss, while sequential reads overlap
+    /// their misses.
     pub(super) fn preload_addresses(&self, family: AddressFamily) {
         for rendering in self.chunks.iter().flat_map(|(_, chunk)| &chunk.instances) {
             black_box((rendering.address(family), rendering.record_keys.get(family as usize).copied()));

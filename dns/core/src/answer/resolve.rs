@@ -7,9 +7,10 @@
 //!                 └───────────────────────────── alias: an address that is a name of our own ◄──────┘
 //! ```
 //!
-//! A client's query and every name that its answer refers to take this way. It is bounded: at most
-//! [`CHASES_MAX`](super::record_query::CHASES_MAX) aliases in a row, and for each name one pass over the datacenters of its
-//! failover. Data that is not held here ends it: the answer says what is needed, and the query is resolved again with that.
+//! The client's query and every alias target take this path. It is bounded: at most
+//! [`CHASES_MAX`](super::record_query::CHASES_MAX) aliases in a row, and for each name one pass over the datacenters of
+//! its failover. On a cache miss the answer lists the missing data, and the query is resolved again after it is
+//! fetched.
 
 use usher_catalog::SubscriptionKey;
 

@@ -50,7 +50,7 @@ pub struct Answer<'a> {
     pub truncation_style: TruncationStyle,
     /// Whether there are more answers than were collected.
     pub is_incomplete: bool,
-    /// Whether the answer fits only over a stream, because signatures take the room. The response then has TC.
+    /// Whether the answer fits only over a stream, because of the size of its signatures. The response then has TC.
     pub needs_stream: bool,
     /// Whether the query's name stands for instances, even if none has a record of the query's type.
     pub has_instances: bool,
@@ -58,7 +58,7 @@ pub struct Answer<'a> {
     pub(crate) is_unavailable: bool,
     /// Whether failing instances are among them.
     pub(crate) fails_open: bool,
-    /// Whether the answer rests on data that may be old, or that the agent has overruled.
+    /// Whether the answer is based on stale or locally corrected data.
     pub(crate) is_stale: bool,
     /// The service that the query is for, if it exists.
     pub service: Option<&'a str>,
@@ -115,7 +115,7 @@ impl<'a> Answer<'a> {
         }
     }
 
-    /// Whether data of a catalog is missing, or cannot be had.
+    /// Whether catalog data is missing or unavailable.
     pub(super) fn is_unresolved(&self) -> bool {
         self.needs_datacenters || !self.missing_data.is_empty() || self.failure.is_some()
     }

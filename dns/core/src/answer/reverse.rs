@@ -35,7 +35,7 @@ pub(super) fn answer<'a>(
 ) {
     let address = if let ReverseTarget::Address(address) = reversed { Some(address) } else { None };
     if let Some(address) = address.filter(|address| !context.catalog.is_address_loaded(*address)) {
-        // No server can be asked, and the address is hardly one of the catalog.
+        // No server is reachable, and the address is outside the members' networks, so it is probably external.
         let is_external = context.catalog.is_in_other_network(address)
             && query.may_recurse
             && context.config.has_recursors_for(query.owner_wire)

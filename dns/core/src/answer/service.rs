@@ -65,7 +65,7 @@ impl<'a> InstanceName<'a> for ServiceName<'_> {
         request.select(rtype::SRV, context, picker, out).filter(FoundService::has_instances).or(Some(found))
     }
 
-    /// The settings are those of this agent's datacenter. Who names another one gets its instances alone.
+    /// The settings are those of this agent's datacenter. A query that names another datacenter does not fail over.
     fn failover<'q>(&'q self, named: &FoundService<'a, 'q>) -> Option<&'q QueryFailover>
     where
         'a: 'q,

@@ -1,8 +1,8 @@
 //! Frequent answers in wire format: a query for one takes one lookup, and a copy of its records in a new random order.
 //!
 //! The cache has no rules of its own. `answer` says which answers are just instances in any order, and `truncation` how
-//! many of them are sent. An answer is used only while the catalog has the very entry that it was made from, with the same
-//! settings and permissions, so it is never older than the catalog.
+//! many of them are sent. An answer is used only while its catalog entry, the settings and the permissions are
+//! unchanged, so it is never stale.
 
 use std::{
     hash::{BuildHasher, Hasher},
@@ -27,7 +27,7 @@ use crate::{
 
 /// Maximum size of the answers in bytes.
 const BYTES_MAX: usize = 2 << 20;
-/// One of so many answers that could be cached is. Names that are rarely asked for, or often change, then cost little.
+/// Only one in this many cache misses inserts an entry, so that rare or frequently changing names cost little.
 const MISSES_PER_INSERT: u32 = 16;
 
 /// The cached answers of one responder.
@@ -53,12 +53,13 @@ pub(super) struct CacheKey {
 
 pub(super) struct CachedAnswer {
     key: CacheKey,
-    /// A writer cannot change an entry that has a weak reference, and its address is not given to another one.
+    /// The weak reference prevents in-place mutation and address reuse, so pointer equality proves that the entry is
+    /// unchanged.
     entry: Weak<ServiceEntry>,
     /// The query's name and that of the service in lower case, and then the service's name as it is registered.
     names: Box<str>,
     qname_len: u8,
-    /// The period in which it was last found to be right.
+    /// The period in which it was last validated.
     checked_in: Option<u64>,
     groups: RecordGroups,
     may_fail_open: bool,
@@ -117,7 +118,7 @@ impl AnswerCache {
         }
     }
 
-    /// The answer to a query, if it is cached and still right.
+    /// The answer to a query, if it is cached and still valid.
     pub(super) fn get(
         &mut self,
         key: &CacheKey,
@@ -217,7 +218,7 @@ impl CachedAnswer {
         true
     }
 
-    /// Whether the service has the same entry, and neither an outage nor a rule to fail open has a part in its answers. A
+    /// Whether the service has the same entry, and neither an outage nor a fail-open rule affects its answers. A
     /// partial catalog counts this as a use of the service.
     fn is_right(&self, context: &AnswerContext<'_>) -> bool {
         let (catalog, (name, _)) = (context.catalog, self.service_names());

@@ -1,4 +1,4 @@
-//! The way out for every response: rate limiting, counters and statistics.
+//! The last stage for every response: rate limiting, counters and statistics.
 
 use usher_model::api::QueryOutcome;
 

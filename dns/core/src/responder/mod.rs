@@ -322,7 +322,8 @@ fn query_outcome(answer: &Answer<'_>) -> Option<QueryOutcome> {
     }
 }
 
-/// Whether an update is handled. Without permitted clients that is so on client agents, for the clients of the servers.
+/// Whether to accept an update. A client agent without its own allowlist accepts it too, and forwards it to the
+/// servers.
 fn takes_update(request: &DnsRequest, context: &AnswerContext<'_>) -> bool {
     let is_for_servers = request.tsig.is_some() && !context.catalog.is_complete();
     request.is_update() && (is_for_servers || !context.config.policy.updates.is_empty())

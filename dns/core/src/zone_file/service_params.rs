@@ -69,7 +69,7 @@ pub(super) fn encode(words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(),
 
 fn key(name: &str) -> Option<u16> {
     let known = KEYS.iter().find(|(known, _)| *known == name).map(|(_, key)| *key);
-    // Numbers are for keys without names, and the last one is for none (RFC 9460 section 14.3.2).
+    // `keyNNNNN` is only for unnamed keys, and 65535 is reserved (RFC 9460 section 14.3.2).
     let is_free = |key: &u16| *key != u16::MAX && !KEYS.iter().any(|(_, known)| known == key);
     known.or_else(|| name.strip_prefix("key")?.parse().ok().filter(is_free))
 }

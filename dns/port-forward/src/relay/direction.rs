@@ -111,7 +111,7 @@ impl Direction {
 
     fn stop_delivering(&mut self, error: &io::Error) {
         (self.held, self.progress) = (HeldBytes::None, Progress::Discarding);
-        // A receiver that has ended its own bytes before its reset causes `BrokenPipe`.
+        // `EPIPE` means that the peer sent FIN before RST, so everything it sent has arrived.
         self.has_lost_receiver = error.kind() != io::ErrorKind::BrokenPipe;
     }
 

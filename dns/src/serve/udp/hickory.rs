@@ -34,8 +34,8 @@ use crate::{
     },
 };
 
-/// The addresses to bind in place of `address`. hickory-server does not tell where a datagram was sent to, so a reply from
-/// a wildcard socket could come from another address.
+/// The addresses to bind in place of `address`. hickory-server does not report a datagram's destination address, so a
+/// reply from a wildcard socket could come from another address.
 pub(super) fn addresses_for(address: SocketAddr) -> Vec<SocketAddr> {
     if !address.ip().is_unspecified() {
         return vec![address];
@@ -93,7 +93,8 @@ impl RequestHandler for QueryHandler {
                 let socket = self.socket.clone();
                 let packet = packet.to_vec();
                 self.runtime.spawn(async move {
-                    // The socket is dropped first: whoever holds all permits knows that all sockets are free.
+                    // Drop the socket before the permit: shutdown acquires all permits and then expects the sockets to
+                    // be closed.
                     let _permit = permit;
                     let socket = socket;
                     let reply =

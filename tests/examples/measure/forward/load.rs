@@ -1,4 +1,4 @@
-//! Instances and clients for a proxy under load. One thread runs all of them, so that the proxy has a processor of its
+//! Instances and clients for a proxy under load. One thread runs all of them, so that the proxy has a CPU of its
 //! own on a host with two.
 
 use std::{
@@ -15,7 +15,7 @@ use tokio::{
 };
 
 const INSTANCES: usize = 4;
-/// Clients that each have one request under way.
+/// Clients that each have one request in progress.
 const CLIENTS: usize = 32;
 /// Clients that download.
 const DOWNLOADS: usize = 4;

@@ -1,11 +1,11 @@
 //! Compares forwarded ports with nginx's `stream` and with HAProxy in TCP mode: new connections, requests over kept
-//! ones and downloads, each with its rate and processor time; the memory of idle connections; and the first agent's DNS
+//! ones and downloads, each with its rate and CPU time; the memory of idle connections; and the first agent's DNS
 //! while each proxy is under load.
 //!
 //!     cargo run --release -p usher-tests --example measure -- forward target/release/usher [OTHER-BINARY ...]
 //!
-//! All have the same number of threads and take turns in short rounds, whose medians are printed. Processor time is
-//! that of whole processes, with the kernel's work for loopback. On a host with few processors the rates are those of
+//! All have the same number of threads and take turns in short rounds, whose medians are printed. CPU time is
+//! that of whole processes, with the kernel's work for loopback. On a host with few CPUs the rates are those of
 //! the load generator.
 
 mod dns_probe;

@@ -90,7 +90,7 @@ impl RunningProxy {
         Ok(Some(Self { name: name.to_owned(), address, process: child.id(), child: Some(child) }))
     }
 
-    /// The folders in /proc of its process and of that one's children.
+    /// The directories in /proc of its process and of that one's children.
     fn processes(&self) -> Result<Vec<PathBuf>> {
         let is_own = |folder: &PathBuf| {
             let stat = fs::read_to_string(folder.join("stat")).unwrap_or_default();
@@ -100,7 +100,7 @@ impl RunningProxy {
         Ok(fs::read_dir("/proc")?.flatten().map(|entry| entry.path()).filter(is_own).collect())
     }
 
-    /// The processor time so far of each of its threads, with the thread's name.
+    /// The CPU time so far of each of its threads, with the thread's name.
     pub(super) fn thread_times(&self) -> Result<Vec<(String, Duration)>> {
         let read = |thread: PathBuf| {
             let nanoseconds = fs::read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse().ok()?;
@@ -113,7 +113,7 @@ impl RunningProxy {
         Ok(times)
     }
 
-    /// The processor time so far.
+    /// The CPU time so far.
     pub(super) fn processor_time(&self) -> Result<Duration> {
         Ok(self.thread_times()?.into_iter().map(|(_, time)| time).sum())
     }

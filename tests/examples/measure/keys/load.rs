@@ -37,7 +37,7 @@ pub(super) fn puts(binary: &Path) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Writes per second and their processor time without and with an audit log, which only Usher has.
+/// Writes per second and their CPU time without and with an audit log, which only Usher has.
 pub(super) fn audited_puts(binary: &Path) -> Result<Vec<Figure>> {
     let binary = binary.to_str().context("the binary's name is not UTF-8")?;
     let mut figures = Vec::new();

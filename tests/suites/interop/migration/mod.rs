@@ -97,7 +97,7 @@ fn an_agent_goes_on_where_consuls_ended() {
         found => Err(format!("{found:?}")),
     });
 
-    // From here on Usher uses its own folder, and Consul could continue with its own.
+    // From here on Usher uses its own directory, and Consul could continue with its own.
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "new"}));
     agent.put_ok("/v1/agent/service/deregister/db", &Value::Null);
     drop(agent);

@@ -34,7 +34,7 @@ fn output_of(command: &mut Command) -> String {
     ended.out().trim().to_owned()
 }
 
-/// Fills a root folder with the program `/lookup`, and a search list for this resolver.
+/// Fills a root directory with the program `/lookup`, and a search list for this resolver.
 fn install(compiler: &Path, root: &Path, resolver: Ipv4Addr) {
     fs::write(root.join("lookup.c"), PROGRAM).unwrap();
     output_of(clean_command(compiler).current_dir(root).args(["-static", "-o", "lookup", "lookup.c"]));

@@ -1,4 +1,4 @@
-//! systemd-resolved. It runs without systemd, but needs its own system folders, which it gets in a mount namespace.
+//! systemd-resolved. It runs without systemd, but needs its own system directories, which it gets in a mount namespace.
 
 use std::{fs, path::Path};
 
@@ -12,7 +12,7 @@ use crate::interop::resolvers::{documented_configs, expected_answers};
 
 /// The user it runs as.
 const USER: &str = "systemd-resolve";
-/// Mounts the folders it reads and writes, and starts it. `$0` is the folder, `$1` the program.
+/// Mounts the directories it reads and writes, and starts it. `$0` is the directory, `$1` the program.
 const START: &str = "mount -t tmpfs tmpfs /run && mkdir /run/systemd && \
     mount --bind \"$0/etc\" /etc/systemd && mount --bind \"$0/passwd\" /etc/passwd && exec \"$1\"";
 

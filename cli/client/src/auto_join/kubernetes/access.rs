@@ -17,7 +17,7 @@ use super::{
 };
 use crate::settings::EnvLookup;
 
-/// Folder with the credentials of a pod.
+/// Directory with the credentials of a pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 pub(super) enum ClusterAccess {

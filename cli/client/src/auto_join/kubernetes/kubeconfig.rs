@@ -21,7 +21,7 @@ const UNSUPPORTED: [(&str, &str); 4] = [
     ("proxy-url", "set HTTPS_PROXY in the agent's environment"),
 ];
 
-/// A part of a file. Its paths are relative to the file's folder.
+/// A part of a file. Its paths are relative to the file's directory.
 #[derive(Clone, Copy)]
 struct ConfigSection<'a> {
     settings: &'a Value,

@@ -1,4 +1,4 @@
-//! Findings about the way from a program of this host to the agent's DNS.
+//! Findings about the way from an application of this host to the agent's DNS.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -46,13 +46,13 @@ pub(super) struct NameRecords {
 }
 
 impl NameRecords {
-    /// Whether a program gets nothing to connect to.
+    /// Whether an application gets nothing to connect to.
     pub(super) fn is_empty(&self) -> bool {
         self.addresses.is_empty() && self.alias.is_none()
     }
 }
 
-/// The kind of resolver that programs use.
+/// The kind of resolver that applications use.
 #[derive(Clone, Debug)]
 pub(super) enum SystemResolver {
     /// `has_file` tells whether the file of the remedy exists.

@@ -19,7 +19,7 @@ const HTTP_PORT: u16 = 80;
 #[serde(rename_all = "lowercase")]
 pub(super) enum FindingStatus {
     Ok,
-    /// Programs find the name, but something else is in their way.
+    /// Applications find the name, but something else is in their way.
     Warning,
     Failed,
     /// Advice.
@@ -144,7 +144,7 @@ fn proxy_warning(facts: &HostFacts) -> Option<ResolverFinding> {
     Some(FindingStatus::Warning.finding(text, [step]))
 }
 
-/// Says how to reach the port, which most programs do not look up.
+/// Says how to reach the port, which most applications do not look up.
 fn port_advice(facts: &HostFacts, records: &NameRecords) -> Option<ResolverFinding> {
     let HostFacts { name, domain, .. } = facts;
     if *name == format!("{SERVERS}.service.{domain}") {

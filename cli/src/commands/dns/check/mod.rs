@@ -1,4 +1,4 @@
-//! `usher dns check`: finds out why programs of this host do not find a service by its name.
+//! `usher dns check`: finds out why applications of this host do not find a service by its name.
 //!
 //! ```text
 //!   probes: the agent, the system's resolver, its settings ─► HostFacts ─► findings, with `remedy` ─► text or JSON
@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// Exit code if programs do not find the name.
+/// Exit code if applications do not find the name.
 const NOT_FOUND: u8 = 2;
 /// Width of the column with the status.
 const STATUS_WIDTH: usize = 9;

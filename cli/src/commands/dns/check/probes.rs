@@ -148,7 +148,7 @@ async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<
     Err(io::ErrorKind::TimedOut.into())
 }
 
-/// Resolves a name as other programs do.
+/// Resolves a name as other applications do.
 async fn system_lookup(name: &str) -> Result<Vec<IpAddr>, String> {
     match timeout(SYSTEM_TIMEOUT, resolver::resolve(name, 0)).await {
         Ok(Ok(addresses)) => Ok(addresses.iter().map(SocketAddr::ip).collect()),
@@ -173,7 +173,7 @@ async fn rotating_servers_without(name: &str) -> Vec<IpAddr> {
     if lacking.len() < settings.servers.len().min(MAX_NAME_SERVERS) { lacking } else { Vec::new() }
 }
 
-/// The kind of resolver. A name server on this host is asked for the name that programs miss.
+/// The kind of resolver. A name server on this host is asked for the name that applications miss.
 async fn system_resolver(domain: &str, missed: Option<&str>) -> SystemResolver {
     match std::env::consts::OS {
         "windows" => return SystemResolver::Windows,

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::facts::{AgentDns, DNS_PORT, FirstServer, SystemResolver};
 
-/// Place of the settings for systemd-resolved, and the folder in which macOS has a file for each domain.
+/// Place of the settings for systemd-resolved, and the directory in which macOS has a file for each domain.
 pub(super) const RESOLVED_FOLDER: &str = "/etc/systemd/resolved.conf.d";
 pub(super) const RESOLVED_FILE: &str = "usher.conf";
 pub(super) const MACOS_FOLDER: &str = "/etc/resolver";
@@ -124,7 +124,7 @@ fn resolv_conf_steps(servers: &[IpAddr], first: FirstServer, agent: &AgentDns, d
 pub(super) fn restart_with_recursor(reason: &str, servers: &[IpAddr], agent: &AgentDns) -> RemedyStep {
     let other = servers.iter().find(|server| !server.is_loopback() && **server != agent.address.ip());
     let recursor = other.map_or_else(|| "ADDRESS_OF_YOUR_ROUTER".to_owned(), ToString::to_string);
-    // The PATH of sudo lacks the folders of users.
+    // The PATH of sudo lacks the directories of users.
     restart_step(reason, r#"sudo "$(command -v usher)""#, agent, &format!("-dns-port=53 -recursor={recursor}"))
 }
 

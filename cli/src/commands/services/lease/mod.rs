@@ -5,9 +5,9 @@
 //!                     └─► cannot be started: deregister
 //! ```
 //!
-//! Without a program the lease is declared, and others renew it. With one (`-exec`) this process runs beside it and
-//! forwards signals to it. If the agent is away for a while, or has forgotten the service, it is registered again as
-//! soon as possible. If this process is killed, the lease expires and the service is removed.
+//! Without a child process the lease is declared, and others renew it. With one (`-exec`) this process runs beside it
+//! and forwards signals to it. If the agent is away for a while, or has forgotten the service, it is registered again
+//! as soon as possible. If this process is killed, the lease expires and the service is removed.
 
 mod port;
 mod renewal;
@@ -40,9 +40,9 @@ use crate::{
     output::Output,
 };
 
-/// Lease of a service with a program, unless one is given.
+/// Lease of a service with a child process, unless one is given.
 const DEFAULT_LEASE: Duration = Duration::from_secs(10);
-/// Variable in which the program gets the ID of its instance.
+/// Variable in which the child process gets the ID of its instance.
 const ID_VARIABLE: &str = "USHER_SERVICE_ID";
 /// Status of a registration whose ID belongs to another instance.
 const ID_TAKEN: u16 = 409;
@@ -76,7 +76,7 @@ impl LeaseFlags {
         service.lease_deregister_after = self.lease_deregister_after;
     }
 
-    /// Gives the service of a program a port, if it has none.
+    /// Gives the service of a child process a port, if it has none.
     pub fn assign_port(&self, services: &mut [ServiceDefinition]) -> Result<PortSource, CommandError> {
         let failed = |error| CommandError::Other(format!("cannot find a free port: {error}. Set one with -port."));
         match services {
@@ -85,13 +85,13 @@ impl LeaseFlags {
         }
     }
 
-    /// The program to run and its arguments. Empty for none.
+    /// The child process to run and its arguments. Empty for none.
     pub fn program(&self) -> &[String] {
         &self.exec
     }
 }
 
-/// Registers the only service, runs `words` while renewing its lease, and exits with the program's code.
+/// Registers the only service, runs `words` while renewing its lease, and exits with the child process's code.
 pub async fn run(
     services: Vec<ServiceDefinition>,
     port_source: PortSource,
@@ -119,7 +119,7 @@ pub async fn run(
         }
     }
     let mut program = match LeaseChild::start(words, leased.variables(out)) {
-        // Messages go to standard error, because standard output belongs to the program.
+        // Messages go to standard error, because standard output belongs to the child process.
         Ok(program) => {
             out.problem(format!("Registered service: {}", leased.service.name));
             if port_source == PortSource::Assigned || (!has_given_id && leased.id() != leased.service.name) {
@@ -175,7 +175,8 @@ impl LeasedService<'_> {
         own.iter().any(|(field, value)| known.get(field) != Some(value))
     }
 
-    /// Variables that the program gets. A port in the environment stays: in a container it may differ from the published one.
+    /// Variables that the child process gets. A port in the environment stays: in a container it may differ from the
+    /// published one.
     fn variables(&self, out: &mut Output) -> Vec<(&'static str, String)> {
         let mut variables = vec![(ID_VARIABLE, self.id().to_owned())];
         match (self.service.port, port::inherited()) {
@@ -199,7 +200,7 @@ impl LeasedService<'_> {
             .await
     }
 
-    /// Renews the lease until the program ends, and forwards signals to it.
+    /// Renews the lease until the child process ends, and forwards signals to it.
     async fn renew_until_exit(
         &self,
         program: &mut LeaseChild,
@@ -285,14 +286,14 @@ fn own_id(service: &ServiceDefinition) -> String {
     if address.is_empty() { format!("{name}-{port}") } else { format!("{name}-{address}-{port}") }
 }
 
-/// Exit codes of shells for a program that was not found, and for one that could not be run.
+/// Exit codes of shells for a child process that was not found, and for one that could not be run.
 const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
 
-/// Time that processes have after SIGTERM if the program has ended without them.
+/// Time that processes have after SIGTERM if the child process has ended without them.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A program cannot be started.
+/// A child process cannot be started.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot run {program}: {source}")]
 struct SpawnError {
@@ -307,11 +308,11 @@ impl SpawnError {
     }
 }
 
-/// A running program.
+/// A running child process.
 struct LeaseChild(ChildProcess);
 
 impl LeaseChild {
-    /// Starts the program with the input, outputs and environment of this process, and these variables.
+    /// Starts the child process with the input, outputs and environment of this process, and these variables.
     fn start(words: &[String], variables: Vec<(&str, String)>) -> Result<Self, SpawnError> {
         let (program, mut command) = ChildCommand::from_words(words, false).to_process();
         command.envs(variables);
@@ -320,13 +321,13 @@ impl LeaseChild {
             .map_err(|source| SpawnError { program, source })
     }
 
-    /// Waits for the program's end, ends the processes that it left, and returns its exit code. The future may be dropped,
-    /// and this called again.
+    /// Waits for the child process's end, ends the processes that it left, and returns its exit code. The future may be
+    /// dropped, and this called again.
     async fn wait(&mut self) -> io::Result<ExitCode> {
         self.0.wait_and_end_group(LEFTOVER_TIMEOUT).await.map(exit_code)
     }
 
-    /// Forwards a signal. A terminal sends its own signals to the whole foreground group, so a program in that
+    /// Forwards a signal. A terminal sends its own signals to the whole foreground group, so a child process in that
     /// group has got those already.
     fn signal(&self, signal: Signal) {
         let is_from_terminal = matches!(signal, Signal::Interrupt | Signal::Quit) && is_in_foreground();

@@ -1,4 +1,4 @@
-//! The port of a program that runs under `-exec`.
+//! The port of a child process that runs under `-exec`.
 
 use std::{io, net::Ipv4Addr};
 
@@ -6,7 +6,7 @@ use tokio::net::TcpSocket;
 use usher_client::settings::process_environment;
 use usher_model::ServiceDefinition;
 
-/// Variable in which the program gets its port.
+/// Variable in which the child process gets its port.
 pub(super) const PORT_VARIABLE: &str = "PORT";
 
 /// Source of the port of a service.
@@ -18,7 +18,7 @@ pub enum PortSource {
     Assigned,
 }
 
-/// Gives a service without a port the one that the program would use: that in the variable, or else a free one.
+/// Gives a service without a port the one that the child process would use: that in the variable, or else a free one.
 pub(super) fn assign(service: &mut ServiceDefinition) -> io::Result<PortSource> {
     let has_socket = service.locality.as_ref().is_some_and(|locality| !locality.socket_path.is_empty());
     if service.port != 0 || has_socket {

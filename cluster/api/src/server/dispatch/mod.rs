@@ -259,7 +259,7 @@ async fn prepare<B>(
     Ok(PreparedRequest::Handler(route, forwarded, cx, has_body.then_some(body)))
 }
 
-/// The caller's token, and the ID of its login on the web page. Both may be empty.
+/// The caller's token, and the ID of its login on the UI. Both may be empty.
 fn caller_secret(
     api: &ApiState,
     route: &Route,

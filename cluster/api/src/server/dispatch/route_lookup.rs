@@ -30,7 +30,7 @@ pub(super) enum RouteLookup<'p> {
 /// The route of a request.
 pub(super) struct RequestedRoute<'p> {
     pub(super) route: &'static Route,
-    /// The encoded path. For the web page, its path in the table of routes.
+    /// The encoded path. For the UI, its path in the table of routes.
     pub(super) path: Cow<'p, str>,
     /// The decoded part of the path after the route's pattern.
     pub(super) tail: String,
@@ -60,7 +60,7 @@ pub(super) fn find_route<'p>(
     let (path_route, tail) = match routes::find(&path, head.method.as_str()) {
         RouteMatch::Route(route, tail) => (route, tail.into_owned()),
         RouteMatch::Redirect(path) => return Ok(RouteLookup::Reply(redirect_to(&path, head))),
-        // Programs get Consul's reply where the web page is disabled.
+        // Programs get Consul's reply where the UI is disabled.
         RouteMatch::NotFound if decoded == "/" => {
             let is_browser = head.headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
             let text = if is_browser { ui::DISABLED_NOTICE } else { "Consul Agent" };

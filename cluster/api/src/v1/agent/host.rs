@@ -1,4 +1,4 @@
-//! `GET /v1/agent/host`: memory, processors, disk and system of the machine, from `/proc`, `/etc/os-release` and system
+//! `GET /v1/agent/host`: memory, CPUs, disk and system of the machine, from `/proc`, `/etc/os-release` and system
 //! calls.
 //!
 //! One blocking task reads the files; parsing them is pure. A file that cannot be read leaves its section empty and is
@@ -108,7 +108,7 @@ fn memory(meminfo: &str) -> Value {
     })
 }
 
-/// `/proc/cpuinfo`: one object per processor.
+/// `/proc/cpuinfo`: one object per CPU.
 fn cpus(cpuinfo: &str) -> Value {
     let blocks = cpuinfo.split("\n\n").map(|block| pairs(block).collect::<BTreeMap<_, _>>());
     let cpus: Vec<Value> = blocks

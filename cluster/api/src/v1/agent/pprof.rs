@@ -1,4 +1,4 @@
-//! `/debug/pprof/…`: memory and processor time of the running agent, under the names of Go's profiles.
+//! `/debug/pprof/…`: memory and CPU time of the running agent, under the names of Go's profiles.
 //!
 //! Rust has no runtime profiler: memory and threads are text from the kernel's counters, and the trace is the agent's
 //! log over the requested time. Where ACLs are disabled, the endpoints need `enable_debug`.
@@ -97,7 +97,7 @@ fn memory() -> io::Result<String> {
 struct Thread {
     name: String,
     state: char,
-    /// Processor time in user mode, in ticks of 10 ms; `kernel` is that in kernel mode.
+    /// CPU time in user mode, in ticks of 10 ms; `kernel` is that in kernel mode.
     own: u64,
     kernel: u64,
 }
@@ -140,7 +140,7 @@ fn table(threads: &BTreeMap<u32, Thread>) -> String {
     text
 }
 
-/// Measures the processor time of each thread over the given duration.
+/// Measures the CPU time of each thread over the given duration.
 async fn cpu_profile(cx: &AgentContext, duration: Duration) -> Result<String, ApiError> {
     let before = run_blocking(threads).await?;
     cx.wait(Instant::now() + duration, std::future::pending::<()>()).await?;

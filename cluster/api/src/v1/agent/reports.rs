@@ -1,4 +1,4 @@
-//! Reports from programs: results of TTL checks, and renewals of service leases.
+//! Reports from applications: results of TTL checks, and renewals of service leases.
 
 use serde_json::Value;
 use usher_local::health::ReportError;

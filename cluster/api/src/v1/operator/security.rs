@@ -49,7 +49,7 @@ async fn rotation_status(cx: &AgentContext) -> RotationStatus {
     of_leader.unwrap_or_else(|| cx.api.agent.rotation_status())
 }
 
-/// Adds revocations, and a rotation that is under way, which counts for the agent that was `asked`.
+/// Adds revocations, and a rotation that is in progress, which counts for the agent that was `asked`.
 fn add_membership(
     members: &[MemberSecurity],
     status: &RotationStatus,

@@ -1,4 +1,4 @@
-//! The texts of an explanation for people: for `usher dns explain` and the web page. The API keeps its own words, which
+//! The texts of an explanation for people: for `usher dns explain` and the UI. The API keeps its own words, which
 //! programs may compare.
 
 /// Response codes as the API words them, with the names that `dig` shows.

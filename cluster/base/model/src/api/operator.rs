@@ -96,7 +96,7 @@ api_types! {
 
     /// `GET /v1/operator/rotation`. Times are in RFC 3339.
     pub struct RotationStatus {
-        /// `servers`, `hosts`, `gossip` or `ready`; empty if no rotation is under way.
+        /// `servers`, `hosts`, `gossip` or `ready`; empty if no rotation is in progress.
         phase: String,
         /// Whether it replaces the gossip key alone.
         gossip_only: bool,

@@ -261,8 +261,8 @@ macro_rules! service_fields {
             $($(#[doc = $help])+ $(#[serde($($serde)+)])? pub $name: <$type as FieldValue>::Declared,)+
             pub checks: Vec<CheckSpec>,
             pub token: String,
-            /// The instance is returned only while its program renews the lease within this time. A lease is a TTL check
-            /// with the id `lease:<id>` that starts as passing.
+            /// The instance is returned only while its application renews the lease within this time. A lease is a TTL
+            /// check with the id `lease:<id>` that starts as passing.
             pub lease: Option<Duration>,
             /// Time from the end of the lease to the removal of the service; `None` means three times the lease.
             pub lease_deregister_after: Option<Duration>,

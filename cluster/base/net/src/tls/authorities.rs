@@ -23,12 +23,12 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     Arc::new(roots)
 });
 
-/// Certificate authorities in PEM files. As in Consul, the folder counts only if there is no file.
+/// Certificate authorities in PEM files. As in Consul, the directory counts only if there is no file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateAuthorities {
     pub file: Option<PathBuf>,
     pub folder: Option<PathBuf>,
-    /// Names of the settings for file and folder, for error messages.
+    /// Names of the settings for file and directory, for error messages.
     pub settings: [&'static str; 2],
 }
 
@@ -83,7 +83,7 @@ impl CertificateAuthorities {
         let mut all = Vec::new();
         for (setting, path) in &paths {
             let is_named = Some(path) == self.file.as_ref();
-            // A folder may have other files, too.
+            // A directory may have other files, too.
             let certificates = if is_named { pem::read_certificates(path) } else { pem::find_certificates(path) };
             for certificate in certificates.map_err(|error| unreadable(setting, path, &error))? {
                 roots.add(certificate.clone()).map_err(|error| unreadable(setting, path, &error))?;

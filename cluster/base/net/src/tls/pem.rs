@@ -16,7 +16,7 @@ use usher_syntax::decode_text;
 
 /// Maximum size of a file, in bytes. All public certificate authorities together take half a megabyte.
 const MAX_FILE_BYTES: u64 = 16 << 20;
-/// Maximum number of files read from a folder.
+/// Maximum number of files read from a directory.
 const MAX_FOLDER_FILES: usize = 10_000;
 
 /// Magic number of Java's key stores.
@@ -143,7 +143,7 @@ pub fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError>
     PrivateKeyDer::from_pem_slice(&contents).map_err(|error| PemError::explain(&error, &contents, PemError::NoKey))
 }
 
-/// The files in a folder, ordered by name.
+/// The files in a directory, ordered by name.
 pub fn list_files(folder: &Path) -> Result<Vec<PathBuf>, PemError> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)?.take(MAX_FOLDER_FILES) {

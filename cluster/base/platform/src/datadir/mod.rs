@@ -190,7 +190,7 @@ enum StagedPlacement {
     Exchanged,
     /// In place, where no file was before.
     New,
-    /// In place for good.
+    /// In place permanently.
     Kept,
 }
 
@@ -223,7 +223,7 @@ impl StagedFile {
         Ok((staged, file))
     }
 
-    /// Moves the new content into place for good. The caller has to sync the directory.
+    /// Moves the new content into place permanently. The caller has to sync the directory.
     pub fn publish(mut self) -> io::Result<()> {
         system::rename(&self.temporary, &self.path)?;
         self.placement = StagedPlacement::Kept;

@@ -1,7 +1,7 @@
 //! Files: private ones, durable renames, allocated space, offsets, and the usage of a disk.
 //!
 //! Permissions are Unix modes. On Windows a mode that denies others reading becomes an access list with the user, the
-//! administrators and the system; any other mode leaves the file to its folder's list.
+//! administrators and the system; any other mode leaves the file to its directory's list.
 //!
 //! A sync is `fsync` on Linux, `F_FULLFSYNC` on macOS, `FlushFileBuffers` on Windows.
 

@@ -18,12 +18,12 @@ pub(super) fn open(options: &mut OpenOptions, path: &Path, _is_new: bool, mode: 
     options.mode(mode).open(path)
 }
 
-/// Creates a folder that only its owner can open. It must not exist, and its parent must.
+/// Creates a directory that only its owner can open. It must not exist, and its parent must.
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
-/// Opens a folder for a sync; `None` if the system syncs none.
+/// Opens a directory for a sync; `None` if the system syncs none.
 pub(crate) fn open_folder(path: &Path) -> io::Result<Option<File>> {
     File::open(path).map(Some)
 }
@@ -36,13 +36,13 @@ pub fn set_owner(path: &Path, user: Option<u32>, group: Option<u32>) -> io::Resu
     std::os::unix::fs::chown(path, user, group)
 }
 
-/// Removes other users' access to a file or folder.
+/// Removes other users' access to a file or directory.
 pub(crate) fn restrict_to_owner(path: &Path) -> io::Result<()> {
     let mode = fs::metadata(path)?.permissions().mode();
     if mode & OTHERS == 0 { Ok(()) } else { set_mode(path, mode & !OTHERS) }
 }
 
-/// Renames a file or folder, replacing a file at `to`. That is durable once the folder is synced.
+/// Renames a file or directory, replacing a file at `to`. That is durable once the directory is synced.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     fs::rename(from, to)
 }

@@ -36,7 +36,7 @@ pub fn kernel_report(name: &str) -> io::Result<PathBuf> {
 /// Keeps all freed memory within reach of [`release_free_memory`]. Must be called before other threads allocate.
 ///
 /// glibc shortens the heap of a thread only if its free end exceeds a threshold, whatever `malloc_trim` asks for. Unless
-/// the threshold is set, it rises for good to twice the largest block ever freed, up to 64 MiB for each thread.
+/// the threshold is set, it rises permanently to twice the largest block ever freed, up to 64 MiB for each thread.
 pub fn limit_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: the calls take the allocator's own lock, and change only two numbers, for which any value is valid.

@@ -56,7 +56,7 @@ pub async fn status_of(unit: &str) -> io::Result<ServiceStatus> {
 }
 
 /// Sockets that the service manager keeps for the next process, by a name. The unit needs `FileDescriptorStoreMax`
-/// (systemd.service(5)). If the service is stopped for good, they are closed.
+/// (systemd.service(5)). If the service is stopped permanently, they are closed.
 pub mod socket_store {
     use std::{
         collections::BTreeSet,

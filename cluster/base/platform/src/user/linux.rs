@@ -69,7 +69,7 @@ pub(super) fn assume(requested: ProcessUser, files: NeededFiles<'_>) -> io::Resu
     Ok(user)
 }
 
-/// The owner of a folder, if that is neither root nor the requested user.
+/// The owner of a directory, if that is neither root nor the requested user.
 fn other_owner(folder: &Path, requested: ProcessUser) -> Option<ProcessUser> {
     let metadata = fs::metadata(folder).ok().filter(|it| it.uid() != 0 && it.uid() != requested.uid)?;
     let gid = if metadata.gid() == 0 { requested.gid } else { metadata.gid() };
@@ -85,7 +85,7 @@ fn writing_group(socket: &Path) -> io::Result<u32> {
     Ok(metadata.gid())
 }
 
-/// Fails if a folder above `path` is closed to other users than its owner.
+/// Fails if a directory above `path` is closed to other users than its owner.
 fn require_reachable(path: &Path) -> io::Result<()> {
     for above in path.ancestors().skip(1) {
         if fs::metadata(above)?.mode() & OTHERS_SEARCH == 0 {
@@ -95,7 +95,7 @@ fn require_reachable(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes `user` the owner of a folder and of all in it. Links are not followed, and other file systems are left out.
+/// Makes `user` the owner of a directory and of all in it. Links are not followed, and other file systems are left out.
 fn give_folder(folder: &Path, user: ProcessUser) -> io::Result<()> {
     folder.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| create_directory(folder)).map_err(at(folder))?;
     let folder = folder.canonicalize().map_err(at(folder))?;

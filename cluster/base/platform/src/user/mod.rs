@@ -26,8 +26,8 @@ pub struct ProcessUser {
 /// Files that the process still uses after the change.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NeededFiles<'a> {
-    /// A folder that is created if it is missing, and given to the user with all that is in it. If it belongs to another
-    /// user than root, the process changes to that one instead: a folder of the host stays with its owner.
+    /// A directory that is created if it is missing, and given to the user with all that is in it. If it belongs to
+    /// another user than root, the process changes to that one instead: a directory of the host stays with its owner.
     pub folder: Option<&'a Path>,
     /// A unix socket of another program. The user becomes a member of its group.
     pub socket: Option<&'a Path>,

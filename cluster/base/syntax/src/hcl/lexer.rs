@@ -312,7 +312,7 @@ fn join_heredoc(lines: &[String], indent: Option<&str>) -> String {
     lines.iter().map(|line| format!("{}\n", line.strip_prefix(strip).unwrap_or(line))).collect()
 }
 
-/// Hint for characters that word processors and web pages substitute for ASCII ones.
+/// Hint for characters that word CPUs and web pages substitute for ASCII ones.
 fn typography_hint(character: char) -> &'static str {
     match character {
         '“' | '”' | '„' | '«' | '»' | '‘' | '’' => ": a typographic quotation mark; use \"",

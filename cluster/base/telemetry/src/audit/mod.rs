@@ -100,7 +100,7 @@ pub struct AuditEvent {
 /// The interfaces of an agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuditInterface {
-    /// The HTTP API and the web page.
+    /// The HTTP API and the UI.
     #[default]
     Http,
     DnsUpdate,

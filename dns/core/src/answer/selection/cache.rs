@@ -32,7 +32,7 @@ struct CachedSelection {
     selection: Arc<InstanceSelection>,
 }
 
-/// The bytes that values give to a hasher. They are equal only for equal values.
+/// A `Hasher` that collects the hashed bytes, which makes a collision-free cache key.
 #[derive(Default)]
 struct SelectionKey(Vec<u8>);
 
@@ -66,7 +66,7 @@ impl SelectionCache {
         service: &RenderedService,
         inputs: &SelectionInputs<'_>,
     ) -> Arc<InstanceSelection> {
-        // The names of single instances would only displace others.
+        // Do not cache the names of single instances: they would evict more useful entries.
         let is_one_instance = matches!(inputs.criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
         if service.len <= MAX_UNCACHED_INSTANCES || is_one_instance {
             Arc::make_mut(&mut self.uncached).update(service, inputs, false, &mut self.buffers);

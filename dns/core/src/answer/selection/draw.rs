@@ -1,8 +1,8 @@
 //! Draws the instances of one answer from a selection, which it does not change. Each instance takes constant time.
 //!
-//! Within a tier each instance comes next with the probability of its weight among those left (RFC 2782). A point is chosen
-//! as if all instances had the highest weight of their class, and chosen again if it is beyond the true weight. That is less
-//! likely than not.
+//! Within a tier each instance comes next with the probability of its weight among those left (RFC 2782). It uses
+//! rejection sampling: draw as if all instances had the highest weight of their class, and retry if the point exceeds
+//! the true weight. Fewer than half of the draws are rejected.
 
 use std::ops::Range;
 
@@ -80,7 +80,7 @@ impl InstanceDraw {
                 [only] => only,
                 classes => {
                     let point = rng.random_range(0..self.weight_left);
-                    // Counted without a branch, which could not be predicted.
+                    // Branchless, because a branch on a random number would be mispredicted.
                     let (_, before) = classes.iter().fold((0, 0), |(end, before), class| {
                         let end = end + class.weight_bound();
                         (end, before + usize::from(end <= point))

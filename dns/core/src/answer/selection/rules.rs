@@ -90,7 +90,7 @@ impl SelectionRules {
         }
         let has = |kind| rules.in_service(groups).any(|group| rules.address_kind(&group.traits) == kind);
         (rules.has_family, rules.has_other_family) = (has(AddressKind::Matching), has(AddressKind::OtherFamily));
-        // While a name fails open nobody knows how healthy its zones are.
+        // No zone preference while failing open: check results then say nothing about a zone's capacity.
         let zone = inputs.zone.filter(|_| inputs.purpose != SelectionPurpose::Metadata && rules.failing_open.is_none());
         rules.zones = zone.and_then(|own| {
             let registered = groups.iter().filter(|group| rules.has_best_priority(&group.traits));

@@ -1,4 +1,4 @@
-//! Shares the answers among the agent's zone, the other zones of its region, and the rest.
+//! Distributes the answers among the agent's zone, the other zones of its region, and the rest.
 //!
 //! The zone gets all answers while it has at least 70 % of an even share of the healthy weight, and below that proportionally
 //! fewer. So no instance gets more than 1/0.7 times the load that it would get without zones, if each zone has the same
@@ -129,7 +129,7 @@ impl ZoneArea {
         }
         let weight: f64 = all.iter().map(|area| area.weight).sum();
         let zones: u32 = all.iter().map(|area| area.zones).sum();
-        // Whole numbers up to the division, so that exactly 70 % give exactly 1.
+        // Divide last to avoid rounding errors: exactly 70 % must give exactly 1.
         (100.0 * self.weight * f64::from(zones) / (MIN_HEALTHY_PERCENT * weight * f64::from(self.zones))).min(1.0)
     }
 

@@ -144,7 +144,8 @@ impl UdpWorker {
         let client = query.client.clone();
         self.runtime.spawn(async move {
             let PendingLookup { lookup, permit: _permit } = pending;
-            // Dropped before the permit: whoever holds all permits knows that all sockets are free.
+            // Drop the socket before the permit: shutdown acquires all permits and then expects the sockets to be
+            // closed.
             let socket = socket;
             let lookup = async_lookup::run(ClientQuery { state: &state, packet: &packet, client: &client }, lookup);
             let reply = state.ending.run_until_cancelled(lookup).await.unwrap_or_default();

@@ -22,7 +22,7 @@ use windows_sys::Win32::{
 
 use crate::error_codes::check;
 
-/// A security descriptor with that list. What is created in a folder that has it inherits it.
+/// A security descriptor with that list. What is created in a directory that has it inherits it.
 pub(super) struct PrivateAccess(*mut c_void);
 
 impl PrivateAccess {
@@ -51,7 +51,7 @@ impl PrivateAccess {
         }
     }
 
-    /// Replaces the list of a file or folder, whose path ends with a zero.
+    /// Replaces the list of a file or directory, whose path ends with a zero.
     pub(super) fn apply_to(&self, path: &[u16]) -> io::Result<()> {
         let parts = DACL_SECURITY_INFORMATION | PROTECTED_DACL_SECURITY_INFORMATION;
         // SAFETY: the descriptor is valid, and the path ends with a zero.

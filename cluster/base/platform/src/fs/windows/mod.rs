@@ -115,7 +115,7 @@ fn create_private_file(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a folder that only its owner can open. It must not exist, and its parent must.
+/// Creates a directory that only its owner can open. It must not exist, and its parent must.
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
     let path = wide(path)?;
     let access = PrivateAccess::new()?;
@@ -123,7 +123,7 @@ pub fn create_private_folder(path: &Path) -> io::Result<()> {
     check(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })
 }
 
-/// Opens a folder for a sync; `None` if its file system syncs none, as those of other hosts.
+/// Opens a directory for a sync; `None` if its file system syncs none, as those of other hosts.
 pub(crate) fn open_folder(path: &Path) -> io::Result<Option<File>> {
     match File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
@@ -139,18 +139,18 @@ pub fn set_owner(_: &Path, _user: Option<u32>, _group: Option<u32>) -> io::Resul
     Err(unavailable("an owner by number"))
 }
 
-/// Removes other users' access to a file or folder.
+/// Removes other users' access to a file or directory.
 pub(crate) fn restrict_to_owner(path: &Path) -> io::Result<()> {
     PrivateAccess::new()?.apply_to(&wide(path)?)
 }
 
-/// Renames a file or folder, replacing a file at `to`, and writes that through to the disk. A folder must have no open file.
-/// It waits briefly for other processes, such as virus scanners, that have one open.
+/// Renames a file or directory, replacing a file at `to`, and writes that through to the disk. A directory must have no
+/// open file. It waits briefly for other processes, such as virus scanners, that have one open.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     retry_while(may_be_open, RENAME_TIMEOUT, || rename_once(from.as_ref(), to.as_ref()))
 }
 
-/// Whether an open file can be the cause of an error. One in a folder causes the same error as missing permissions.
+/// Whether an open file can be the cause of an error. One in a directory causes the same error as missing permissions.
 fn may_be_open(error: &io::Error) -> bool {
     matches!(error.raw_os_error().map(i32::cast_unsigned), Some(ERROR_ACCESS_DENIED | ERROR_SHARING_VIOLATION))
 }
@@ -161,7 +161,7 @@ fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
     // SAFETY: both paths end with a zero.
     match check(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH) })
     {
-        // Only the standard library's call replaces a file that is open. The sync of the folder makes that durable.
+        // Only the standard library's call replaces a file that is open. The sync of the directory makes that durable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => fs::rename(from, to),
         moved => moved,
     }
@@ -181,7 +181,7 @@ pub fn file_identity(file: &Metadata) -> u64 {
     file.creation_time()
 }
 
-/// The usage of the file system that holds the folder `path`.
+/// The usage of the file system that holds the directory `path`.
 pub fn disk_usage(path: &Path) -> io::Result<DiskUsage> {
     let path = wide(path)?;
     let mut writable = 0;
