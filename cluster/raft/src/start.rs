@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use openraft::{
     ChangeMembers, Config, RaftLogReader,
     async_runtime::watch::WatchReceiver as _,
-    errors::{ClientWriteError, Fatal, RaftError},
+    errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError},
 };
 use tokio::{runtime::Handle, sync::watch};
 use usher_catalog::{Catalog, CatalogState};
@@ -269,8 +269,11 @@ async fn publish_address(raft: &Raft, raft_id: u64, own_node: RaftNode) -> Resul
         let change = ChangeMembers::SetNodes(BTreeMap::from([(raft_id, own_node.clone())]));
         match raft.change_membership(change, true).await {
             Ok(_) => break,
-            // A new leader has no lease yet and cannot commit a change.
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
+            // A new leader rejects changes until it has a lease and has committed the first entry of its term.
+            Err(RaftError::APIError(
+                ClientWriteError::ForwardToLeader(_)
+                | ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_)),
+            )) => {
                 tokio::time::sleep(ADDRESS_PAUSE).await;
             }
             Err(error) => return Err(RaftStartError::Stopped(error.to_string())),
