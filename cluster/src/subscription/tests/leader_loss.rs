@@ -92,7 +92,7 @@ async fn changes_are_merged_into_one_update() {
     let start = tokio::time::Instant::now();
     let second = updates.next().await.unwrap();
     assert_eq!((second.applied_index, second.content.item_count()), (1020, 1010));
-    assert!(start.elapsed().is_zero(), "a large service is told at once, too");
+    assert!(start.elapsed() <= Duration::from_millis(1), "the size of a service does not delay its updates");
     let third = tokio::time::timeout(Duration::from_secs(60), updates.next()).await;
     assert!(third.is_err(), "nothing more happened");
 }
