@@ -162,14 +162,7 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
     // there.
     for (server, response) in cx.api.agent.query_each_server(request("/v1/internal/ui/followers/")).await {
         let Some(answers) = servers.get(&server) else { continue };
-        let Some(subscribers) = read_list::<SubscribedAgentView>(response).await else {
-            // Its client agents are unknown, so the lists are incomplete.
-            view.silent.push(server);
-            continue;
-        };
-        for SubscribedAgentView { agent, current } in subscribers {
-            view.list_for(*answers == current).push(agent);
-        }
+        view.add_subscribers(server, *answers, response).await;
     }
     for list in [&mut view.with, &mut view.without, &mut view.silent] {
         *list = std::mem::take(list).into_iter().map(|agent| readable_name(&cx, agent)).collect();
@@ -196,6 +189,17 @@ struct AnsweringAgentsView {
 }
 
 impl AnsweringAgentsView {
+    /// Adds the client agents in the `response` of a server, which `answers` with the instance or does not.
+    async fn add_subscribers(&mut self, server: String, answers: bool, response: Option<ApiResponse>) {
+        let Some(subscribers) = read_list::<SubscribedAgentView>(response).await else {
+            // Its client agents are unknown, so the lists are incomplete.
+            return self.silent.push(server);
+        };
+        for SubscribedAgentView { agent, current } in subscribers {
+            self.list_for(answers == current).push(agent);
+        }
+    }
+
     fn list_for(&mut self, answers: bool) -> &mut Vec<String> {
         if answers { &mut self.with } else { &mut self.without }
     }
@@ -256,4 +260,20 @@ fn deregister_command(action: &RemoteAction) -> Command {
     let node = action.node.clone();
     let service_id = action.service_id.clone();
     Command::Deregister(Deregistration { node, service_id, ..Deregistration::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_does_not_list_its_subscribers_is_reported() {
+        let body = br#"[{"Agent": "c1", "Current": true}, {"Agent": "c2", "Current": false}]"#.to_vec();
+        let headers = vec![("content-type".to_owned(), "application/json".to_owned())];
+        let listed = ApiResponse { status: 200, headers, body, ..ApiResponse::default() };
+        let mut view = AnsweringAgentsView::default();
+        view.add_subscribers("s1".to_owned(), true, Some(listed)).await;
+        view.add_subscribers("s2".to_owned(), true, None).await;
+        assert_eq!([view.with, view.without, view.silent], [["c1"], ["c2"], ["s2"]]);
+    }
 }
