@@ -45,8 +45,6 @@ const CONTROL_QUEUE: usize = 8;
 const LEAVE_TIME: Duration = Duration::from_secs(15);
 /// Maximum time that open HTTP requests may take to end.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
-/// Threads of Raft. With two, heartbeats go on while a large entry is applied.
-const RAFT_THREADS: usize = 2;
 
 /// The way in which an agent has ended.
 pub(crate) enum AgentEnd {
@@ -99,7 +97,7 @@ impl RunningAgent {
         metrics.install()?;
 
         let raft_threads = match config.agent.server {
-            true => ThreadGroup::start("raft", RAFT_THREADS)?,
+            true => ThreadGroup::start("raft", 1)?,
             false => ThreadGroup::default(),
         };
         let gossip_threads = ThreadGroup::start("gossip", 1)?;

@@ -11,20 +11,35 @@ use std::{
     time::Instant,
 };
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream::TryReadyChunksError};
 use openraft::{
     EntryPayload, RaftSnapshotBuilder, Snapshot,
-    alias::SnapshotOf,
+    alias::{EntryOf, SnapshotOf},
     storage::{EntryResponder, RaftStateMachine},
 };
-use tokio::sync::watch;
-use usher_catalog::{Catalog, CatalogState, ChangeSet, command::CommandOutcome};
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    sync::watch,
+};
+use usher_catalog::{
+    Catalog, CatalogState, ChangeSet,
+    command::{Command, CommandOutcome},
+    kv::KvVerb,
+    registration::Registration,
+};
 
 use super::{
     snapshot::{SnapshotData, SnapshotStore},
     telemetry::ThreadSaturation,
     types::{LogId, Proposal, ProposalResponse, SnapshotMeta, StoredMembership, TypeConfig},
 };
+
+/// Maximum number of entries in one version of the catalog.
+const MAX_BATCH: usize = 4096;
+/// Maximum number of entries, and of checks in each, in a batch that is applied on Raft's own thread.
+const MAX_QUICK_ITEMS: usize = 64;
+/// Maximum number of instances on a node that such a batch writes to.
+const MAX_QUICK_INSTANCES: usize = 1024;
 
 /// The state machine with its own copy of the catalog's state.
 pub(super) struct StateMachine {
@@ -53,6 +68,49 @@ impl StateMachine {
         let mut machine = Self { catalog, state, last_applied, membership, snapshots, busy, access_control };
         machine.publish(ChangeSet::default());
         machine
+    }
+
+    /// Whether applying an entry normally takes a small fraction of the heartbeat interval.
+    fn is_quick(&self, entry: &EntryOf<TypeConfig>) -> bool {
+        let EntryPayload::Normal(proposal) = &entry.payload else { return true };
+        match proposal.command() {
+            // A change of a node or of its checks is copied to each of its instances.
+            Command::Register(Registration { node, checks, .. }) => {
+                let instances = self.state.node(node).value.map_or(0, |node| node.size().instances);
+                checks.len() <= MAX_QUICK_ITEMS && instances <= MAX_QUICK_INSTANCES
+            }
+            Command::Key(operation) => operation.verb == KvVerb::Set,
+            _ => false,
+        }
+    }
+
+    /// Applies entries, publishes the new state, and then responds to their proposers.
+    fn apply_batch(&mut self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
+        let mut changes = ChangeSet::default();
+        let mut answers = Vec::new();
+        for (entry, responder) in batch {
+            #[cfg(feature = "simulation")]
+            super::simulated::applied(&self.snapshots, &entry);
+            let outcome = match entry.payload {
+                EntryPayload::Blank => None,
+                EntryPayload::Normal(proposal) => {
+                    Some(self.apply_command(entry.log_id.index, proposal, &mut changes)?)
+                }
+                EntryPayload::Membership(membership) => {
+                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    None
+                }
+            };
+            self.last_applied = Some(entry.log_id);
+            if let Some(responder) = responder {
+                answers.push((responder, ProposalResponse(outcome)));
+            }
+        }
+        self.publish(changes);
+        for (responder, answer) in answers {
+            responder.send(answer);
+        }
+        Ok(())
     }
 
     /// Applies one command. A panic in the catalog stops the server, and the partial state is not published.
@@ -91,34 +149,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok((self.last_applied, self.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let mut changes = ChangeSet::default();
-        let mut answers = Vec::new();
-        while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
-            #[cfg(feature = "simulation")]
-            super::simulated::applied(&self.snapshots, &entry);
-            let outcome = match entry.payload {
-                EntryPayload::Blank => None,
-                EntryPayload::Normal(proposal) => {
-                    Some(self.apply_command(entry.log_id.index, proposal, &mut changes)?)
-                }
-                EntryPayload::Membership(membership) => {
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                    None
-                }
-            };
-            self.last_applied = Some(entry.log_id);
-            if let Some(responder) = responder {
-                answers.push((responder, ProposalResponse(outcome)));
+        let mut batches = entries.try_ready_chunks(MAX_BATCH);
+        while let Some(batch) = batches.next().await {
+            let batch = batch.map_err(|TryReadyChunksError(_, error)| error)?;
+            if batch.len() <= MAX_QUICK_ITEMS && batch.iter().all(|(entry, _)| self.is_quick(entry)) {
+                self.apply_batch(batch)?;
+            } else {
+                beside_the_runtime(|| self.apply_batch(batch))?;
             }
-        }
-        self.publish(changes);
-        for (responder, answer) in answers {
-            responder.send(answer);
         }
         Ok(())
     }
@@ -159,7 +201,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.publish(ChangeSet::default());
             return Ok(());
         }
-        self.publish(ChangeSet::everything());
+        // This frees the previous state, which may be large.
+        beside_the_runtime(|| self.publish(ChangeSet::everything()));
         Ok(())
     }
 
@@ -189,6 +232,15 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         // for one.
         let (meta, snapshot) = newest.unwrap_or_else(|| (SnapshotMeta::default(), SnapshotData::State(Box::default())));
         Ok(Snapshot { meta, snapshot })
+    }
+}
+
+/// Runs long work while another thread takes over the runtime, so that heartbeats continue. The single-threaded runtimes
+/// of tests and simulations cannot be handed over.
+fn beside_the_runtime<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
+        _ => work(),
     }
 }
 
