@@ -16,7 +16,10 @@ use usher_platform::{
 
 use super::{AgentError, print_error, signals};
 
+/// Interval at which an agent without an address looks for one.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which it verifies an address that it has. Each wake-up adds to the CPU time of an idle agent.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(4);
 /// Interval at which a waiting agent says so.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -68,7 +71,7 @@ pub(crate) fn watch(
         let mut was_lost = false;
         let mut seen = Vec::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            sleep(if was_lost { POLL_INTERVAL } else { VERIFY_INTERVAL }).await;
             let lost = watched.iter().find(|address| !is_assigned(**address));
             conditions.set(
                 ConditionKind::AddressLost,

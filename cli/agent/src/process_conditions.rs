@@ -9,7 +9,7 @@ use usher_platform::{
 };
 use usher_telemetry::audit::AuditGaps;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs until it is dropped.
 pub(crate) async fn observe(conditions: ConditionRegistry, dns: Option<DnsHandle>, audit_gaps: Arc<AuditGaps>) {

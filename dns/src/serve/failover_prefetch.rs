@@ -15,6 +15,8 @@ use super::server_state::DnsServerState;
 
 /// Interval at which the list of these services is updated.
 const LOOK: Duration = Duration::from_secs(1);
+/// The interval while no other datacenter is known, which spares most idle agents a wake-up each second.
+const IDLE_LOOK: Duration = Duration::from_secs(4);
 /// Maximum number of subscriptions, each for one service in one datacenter.
 const PREFETCHED_MAX: usize = 1024;
 /// Service and datacenter.
@@ -24,7 +26,8 @@ type FailoverService = (String, String);
 pub(super) async fn run(state: Arc<DnsServerState>) {
     let mut subscribed: HashMap<FailoverService, SubscriptionPin> = HashMap::new();
     loop {
-        tokio::time::sleep(LOOK).await;
+        let is_federated = state.datacenters().is_some_and(|known| !known.names_by_distance().is_empty());
+        tokio::time::sleep(if is_federated { LOOK } else { IDLE_LOOK }).await;
         let Some(datacenters) = state.datacenters().filter(|datacenters| datacenters.may_exist()) else { continue };
         let others = datacenters.names_by_distance();
         let services = {
