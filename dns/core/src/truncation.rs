@@ -6,20 +6,16 @@
 //! | rule | here |
 //! |---|---|
 //! | UDP: at most `udp_payload_size` bytes, whatever the client accepts | [`MessageLimit`] |
-//! | UDP without EDNS, or with at most 512 bytes: at most `min(8, udp_answer_limit)` answers of a service |
-//! `answers_max_without_edns` |
+//! | UDP without EDNS, or with at most 512 bytes: at most `min(8, udp_answer_limit)` answers of a service | `answers_max_without_edns` |
 //! | RFC mode: that limit counts no aliases, and does not apply to SRV records | `uncounted_aliases`, [`MessageLimit`] |
 //! | if that limit truncates, the length is computed with uncompressed names, otherwise with compressed ones | [`truncate`] |
 //! | a truncated answer keeps one address for each of its targets, and no other additional record | `pick_additional` |
-//! | Consul leaves 7 bytes free and ignores its own OPT record; in RFC mode the whole message is within the size |
-//! [`MessageLimit`] |
+//! | Consul leaves 7 bytes free and ignores its own OPT record; in RFC mode the whole message is within the size | [`MessageLimit`] |
 //! | TC follows the settings, and is always set if no answer fits | [`TcPolicy`] |
-//! | other answers, which Consul sends at any length: additional records go first, then answers with TC, then all |
-//! [`TruncationStyle::Generic`] |
+//! | other answers, which Consul sends at any length: additional records go first, then answers with TC, then all | [`TruncationStyle::Generic`] |
 //! | TCP and the other streams: 65,523 bytes, 4,096 answers, 1,024 of SRV | [`MessageLimit`] |
 //! | resolvers, which set DO, get no more records of a type than they take | [`DnsPolicy::rrset_max`] |
-//! | over a stream TC is never set: there is no larger transport to retry with, and resolvers answer SERVFAIL |
-//! [`TruncationPlan`] |
+//! | over a stream TC is never set: there is no larger transport to retry with, and resolvers answer SERVFAIL | [`TruncationPlan`] |
 //!
 //! [`DnsPolicy::rrset_max`]: crate::policy::DnsPolicy::rrset_max
 

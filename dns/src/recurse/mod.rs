@@ -13,12 +13,9 @@
 //! | a domain may have recursors of its own | `Inner::upstreams_in_order` |
 //! | recursors are tried in order, or in random order; each has `recursor_timeout` | `Inner::ask_in_turn` |
 //! | a recursor that timed out three times in a row is tried last for 10 s | [`upstream_health`] |
-//! | NOERROR and NXDOMAIN are passed on; after other codes and timeouts the next recursor is tried, with
-//! `recursor_retry_nxdomain` also after NXDOMAIN, which then counts only if no recursor has failed |
-//! `Inner::ask_in_turn` |
+//! | NOERROR and NXDOMAIN are passed on; after other codes and timeouts the next recursor is tried, with `recursor_retry_nxdomain` also after NXDOMAIN, which then counts only if no recursor has failed | `Inner::ask_in_turn` |
 //! | queries use the client's transport, unencrypted; truncated replies over UDP are fetched over TCP | [`exchange`] |
-//! | id, size and EDNS are rewritten for the client; a reply that is too large becomes the question with TC |
-//! [`reply_rewrite`] |
+//! | id, size and EDNS are rewritten for the client; a reply that is too large becomes the question with TC | [`reply_rewrite`] |
 //! | if all recursors fail, the response is SERVFAIL with RA | `serve::async_lookup` |
 //! | answers are cached, and served stale if `recursor_stale_max` allows it and no recursor answers | [`cache`] |
 //! | recursors that forward to this agent are left out | [`self_detection`], [`loop_detection`], [`loop_probe`] |

@@ -2,10 +2,8 @@
 //!
 //! | client's request | query to the recursor | cached |
 //! |---|---|---|
-//! | one question, with or without plain EDNS | the question, with RD, AD, CD and DO of the client, and our own payload size
-//! | yes |
-//! | also options for the next server only (cookie, keepalive, padding) | the same, without these options (RFC 7873, 7828,
-//! 7830) | yes |
+//! | one question, with or without plain EDNS | the question, with RD, AD, CD and DO of the client, and our own payload size | yes |
+//! | also options for the next server only (cookie, keepalive, padding) | the same, without these options (RFC 7873, 7828, 7830) | yes |
 //! | anything else: other options, a signature, another opcode, a meta type | the request unchanged | no |
 //!
 //! Cached answers are complete and valid for every client. They are truncated for each client when they are sent. Pure.

@@ -3,8 +3,7 @@
 //! | rule | source |
 //! |---|---|
 //! | cached for the shortest TTL, at most a day | RFC 2181 section 5.2, RFC 8767 section 4 |
-//! | negative answers: for the SOA record's TTL and minimum, at most 15 minutes; without a SOA record not at all | RFC 2308
-//! section 5 |
+//! | negative answers: for the SOA record's TTL and minimum, at most 15 minutes; without a SOA record not at all | RFC 2308 section 5 |
 //! | truncated replies, and codes other than NOERROR and NXDOMAIN: not at all | RFC 2181 section 9 |
 //! | TTLs are counted down, and cached answers are not authoritative | RFC 1034 section 6.2.7 |
 //! | stale answers have a TTL of 30 s | RFC 8767 section 4 |

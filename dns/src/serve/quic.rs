@@ -12,8 +12,7 @@
 //! |---|---|
 //! | 64 concurrent handshakes with unvalidated addresses | further clients must validate theirs first (Retry) |
 //! | 100 concurrent queries per connection | the client waits |
-//! | an id other than 0, edns-tcp-keepalive, two queries on a stream, an incomplete query | closed with `DOQ_PROTOCOL_ERROR`
-//! |
+//! | an id other than 0, edns-tcp-keepalive, two queries on a stream, an incomplete query | closed with `DOQ_PROTOCOL_ERROR` |
 //! | a query cancelled by its client | no response |
 //!
 //! Clients cannot migrate to another address, because permissions may depend on it. They have to connect again.

@@ -5,8 +5,7 @@
 //! | has `serfHealth`, or has no mark | an original of its side: it is copied |
 //! | has the mark of this direction | a copy: kept up to date, and deleted with its original |
 //! | is an original on both sides | left alone, because the host is moving |
-//! | is the same, but its agent is dead here and alive there, or it is from a snapshot of the other side | turned into a
-//! copy |
+//! | is the same, but its agent is dead here and alive there, or it is from a snapshot of the other side | turned into a copy |
 //! | is the same host, but has no agent here and a live one there | turned into a copy |
 //!
 //! The last kind are remains: an agent that leaves may report a check once more when its node is already deregistered,

@@ -18,15 +18,12 @@
 //! | `/v1/health/state/any` | [`CatalogState::checks_in_state`]`(None)` | [`Topic::Checks`] |
 //! | `/v1/health/state/:state` | [`CatalogState::checks_in_state`]`(Some(_))` | [`Topic::ChecksInState`] |
 //! | `/v1/kv/:key` | [`CatalogState::key`] | [`Topic::Key`] |
-//! | `/v1/kv/:prefix?recurse`, `?keys` | [`CatalogState::keys_with_prefix`], [`CatalogState::key_names`] |
-//! [`Topic::KeyPrefix`] |
+//! | `/v1/kv/:prefix?recurse`, `?keys` | [`CatalogState::keys_with_prefix`], [`CatalogState::key_names`] | [`Topic::KeyPrefix`] |
 //! | `/v1/session/list` | [`CatalogState::sessions`] | [`Topic::Sessions`] |
 //! | `/v1/session/node/:node` | [`CatalogState::sessions_of_node`] | [`Topic::SessionsOfNode`] |
 //! | `/v1/session/info/:id` | [`CatalogState::session`] | [`Topic::Session`] |
-//! | `/v1/query`, `/v1/query/:id` | [`CatalogState::prepared_queries`], [`CatalogState::prepared_query`] |
-//! [`Topic::Queries`] |
-//! | `/v1/coordinate/nodes`, `/v1/coordinate/node/:node` | [`CatalogState::coordinates`], [`CatalogState::node_coordinates`]
-//! | [`Topic::Coordinates`] |
+//! | `/v1/query`, `/v1/query/:id` | [`CatalogState::prepared_queries`], [`CatalogState::prepared_query`] | [`Topic::Queries`] |
+//! | `/v1/coordinate/nodes`, `/v1/coordinate/node/:node` | [`CatalogState::coordinates`], [`CatalogState::node_coordinates`] | [`Topic::Coordinates`] |
 //!
 //! [`Topic`]: crate::Topic
 //! [`Topic::Catalog`]: crate::Topic::Catalog

@@ -1,8 +1,7 @@
 //! Comparison of this agent's registrations with the catalog's entry of its node, for anti-entropy. Pure.
 //!
 //! ```text
-//!   RegistrationTable + NodeEntry ─► targets that differ ─► for each: SyncPlan (nothing, adopt the catalog's tags, or
-//!   commands)
+//!   RegistrationTable + NodeEntry ─► targets that differ ─► for each: SyncPlan (nothing, adopt the catalog's tags, or commands)
 //! ```
 //!
 //! The agent is authoritative for its node: registrations in the catalog that it does not know are removed. Two of them

@@ -8,8 +8,7 @@
 //! | `web.service` | SVCB, HTTPS, SSHFP |
 //! | `_443._tcp.web.service` | TLSA of the instances at that port |
 //! | `_8443._https.web.service`, `_8443._foo.web.service` | HTTPS; SVCB |
-//! | `n1.node`, `_443._tcp.n1.node` | SSHFP; TLSA of the node and of the instances at its port, because SRV targets are node
-//! names (RFC 7673) |
+//! | `n1.node`, `_443._tcp.n1.node` | SSHFP; TLSA of the node and of the instances at its port, because SRV targets are node names (RFC 7673) |
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -9,8 +9,7 @@
 //! | no question, but a cookie | NOERROR with a server cookie; BADCOOKIE if the client has an invalid one (RFC 7873 5.4) |
 //! | not exactly one question (RFC 9619) | FORMERR |
 //! | malformed records, missing records, bytes after the last one | FORMERR |
-//! | several OPT records, one outside the additional section or with an owner (RFC 6891 6.1.1), a malformed option or cookie
-//! | FORMERR |
+//! | several OPT records, one outside the additional section or with an owner (RFC 6891 6.1.1), a malformed option or cookie | FORMERR |
 //! | EDNS version other than 0 (RFC 6891 6.1.3) | BADVERS |
 //! | a TSIG record that is malformed or not the last record (RFC 8945 5.1) | FORMERR |
 //! | class other than IN and ANY | REFUSED |

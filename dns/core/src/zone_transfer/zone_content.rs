@@ -2,8 +2,7 @@
 //!
 //! | entry | names |
 //! |---|---|
-//! | service | `S.service`, `TAG.S.service`, `S.service.PORT.port`; `_S._tcp.service`, `_S._TAG.service`; its DNS-SD
-//! instances; TLSA names of its ports |
+//! | service | `S.service`, `TAG.S.service`, `S.service.PORT.port`; `_S._tcp.service`, `_S._TAG.service`; its DNS-SD instances; TLSA names of its ports |
 //! | node | `N.node` |
 //! | SRV target | `HEX.addr.DATACENTER`; TLSA names of its ports |
 //! | address | its reverse name |

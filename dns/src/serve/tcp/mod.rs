@@ -13,8 +13,7 @@
 //! | no request; an incomplete one; responses not read; a TLS handshake | 10 s each | closed |
 //! | concurrent lookups of one connection | 128 | no more is read until one ends |
 //! | bytes buffered for slow clients, over all connections | 64 MiB | the connection that needs more is closed |
-//! | responses collected for one write | 32 KiB, and the one that exceeds it | further requests are answered after the write
-//! |
+//! | responses collected for one write | 32 KiB, and the one that exceeds it | further requests are answered after the write |
 //! | wait for pending responses at shutdown | 1 s | closed |
 //!
 //! Clients must expect an idle connection to be closed at any time (RFC 7766 6.2.4), and then open another, while a

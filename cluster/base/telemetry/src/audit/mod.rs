@@ -1,8 +1,7 @@
 //! The audit log: who did what through this agent, and what was refused.
 //!
 //! ```text
-//!   HTTP API, logins, joins, DNS updates ─► AuditLog::record ─► queue ─► writer thread ─► rotated files, a JSON object per
-//!   line
+//!   HTTP API, logins, joins, DNS updates ─► AuditLog::record ─► queue ─► writer thread ─► rotated files, a JSON object per line
 //! ```
 //!
 //! The format is that of Consul Enterprise, with an event for each completed operation. Nobody waits for a disk: events

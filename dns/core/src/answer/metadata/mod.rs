@@ -3,8 +3,7 @@
 //! | key | of | record | format |
 //! |---|---|---|---|
 //! | `dns-alpn`, `dns-svcparams` | an instance | SVCB, HTTPS (RFC 9460) | `h2,h3`; parameters separated by spaces |
-//! | the keys in `record_types` | an instance or a node | the type with the key | as in a zone file, several separated by
-//! `;` |
+//! | the keys in `record_types` | an instance or a node | the type with the key | as in a zone file, several separated by `;` |
 //!
 //! Invalid values make no record. [`describe_errors`] reports them. Pure.
 
