@@ -42,7 +42,7 @@ const MIN_MOVE_TIME: Duration = Duration::from_millis(100);
 /// Longer than any run.
 const NEVER: Duration = Duration::from_secs(3600);
 
-/// What all emulated agents share.
+/// Shared state of all emulated agents.
 pub(super) struct FleetContext {
     pub(super) layout: FleetLayout,
     pub(super) servers: Vec<SocketAddr>,
