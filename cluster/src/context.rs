@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, authz::AclResolver};
 use usher_gossip::membership::MemberList;
 use usher_net::transport::AgentTransport;
-use usher_platform::{conditions::ConditionRegistry, tasks::Tasks};
+use usher_platform::{conditions::ConditionRegistry, tasks::TaskSet};
 
 use crate::{
     datacenter::{KnownServers, Router},
@@ -36,7 +36,7 @@ pub(crate) struct NodeContext {
     pub(crate) secrets_problem: Arc<Mutex<String>>,
     /// Signals that the files in `secure/` have changed.
     pub(crate) secrets_changed: watch::Sender<()>,
-    pub(crate) tasks: Tasks,
+    pub(crate) tasks: TaskSet,
     pub(crate) stop: CancellationToken,
 }
 
@@ -48,7 +48,7 @@ impl NodeContext {
         members: watch::Receiver<Arc<MemberList>>,
     ) -> Arc<Self> {
         let datacenter = &options.datacenter;
-        let tasks = Tasks::default();
+        let tasks = TaskSet::default();
         let stop = CancellationToken::new();
         let transport = AgentTransport::new(options.tls.clone(), datacenter);
         let connections = ServerConnections::for_node(&node_id, transport.clone());

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use usher_platform::{
     net::{TcpListener, TcpStream, UdpSocket},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 use super::{
@@ -88,7 +88,7 @@ pub(super) struct GossipShared {
     pub(super) security: SecurityReporter,
     pub(super) commands: mpsc::Sender<DriverCommand>,
     pub(super) rejections: Arc<RejectionLog>,
-    pub(super) tasks: Tasks,
+    pub(super) tasks: TaskSet,
     pub(super) stop: CancellationToken,
 }
 

@@ -78,7 +78,7 @@ use usher_platform::{
     clock,
     net::{TcpListener, UdpSocket},
     supervisor,
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 pub use self::{
@@ -232,7 +232,7 @@ pub struct Gossip {
 
 impl Gossip {
     /// Starts a pool member on these sockets, which runs until `stop`.
-    pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &Tasks, stop: CancellationToken) -> Self {
+    pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &TaskSet, stop: CancellationToken) -> Self {
         let mut known = options.snapshot.as_deref().map(MemberSnapshot::read).unwrap_or_default();
         // This agent may have the former address of another one.
         known.members.retain(|address| *address != options.advertise);

@@ -241,7 +241,7 @@ impl LocalRegistry {
         options: Options,
         catalog: Arc<Catalog>,
         proposer: Arc<dyn Proposer>,
-        tasks: &usher_platform::tasks::Tasks,
+        tasks: &usher_platform::tasks::TaskSet,
         stop: CancellationToken,
     ) -> Result<Arc<Self>, DataDirError> {
         let node = options.node.clone();

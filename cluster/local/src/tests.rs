@@ -11,7 +11,7 @@ use usher_catalog::{
     command::{CommandRefusal, Deregistration},
 };
 use usher_model::HealthStatus;
-use usher_platform::tasks::Tasks;
+use usher_platform::tasks::TaskSet;
 
 use super::*;
 
@@ -76,7 +76,7 @@ impl Proposer for FakeConsensus {
 struct Host {
     local: Arc<LocalRegistry>,
     consensus: Arc<FakeConsensus>,
-    tasks: Tasks,
+    tasks: TaskSet,
     stop: CancellationToken,
 }
 
@@ -86,7 +86,7 @@ impl Host {
     }
 
     async fn try_start(data_dir: Option<&Path>, consensus: &Arc<FakeConsensus>) -> Result<Self, DataDirError> {
-        let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+        let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
         let node = OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
         let scripts = ScriptPolicy::default();
         let options = Options {

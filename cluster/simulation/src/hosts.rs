@@ -16,7 +16,7 @@ use usher_gossip::{Gossip, GossipPool};
 use usher_model::ServiceDefinition;
 use usher_platform::{
     net::{TcpListener, UdpSocket},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 use super::{
@@ -176,7 +176,7 @@ pub(super) async fn run_gossip(shared: SimulationBoard, host: Host) -> turmoil::
         ..gossip_options(&name(host), &node_id(host), advertise)
     };
     let (udp, tcp) = (UdpSocket::bind(advertise).await?, TcpListener::bind(advertise).await?);
-    let gossip = Gossip::start(options, udp, tcp, &Tasks::default(), CancellationToken::new());
+    let gossip = Gossip::start(options, udp, tcp, &TaskSet::default(), CancellationToken::new());
     shared.gossip_started(host, gossip.clone());
     let mut joined = host == 0;
     loop {

@@ -15,7 +15,7 @@ use usher_cluster::agent::Agent;
 use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
 use usher_platform::{
     net::{TcpListener, UdpSocket},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 use super::{
@@ -66,7 +66,7 @@ async fn visit(
         keyring: Arc::new(Keyring::load(Some(GOSSIP_KEY), None).unwrap()),
         ..hosts::gossip_options(&claimed, &id, at)
     };
-    let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+    let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
     let gossip = Gossip::start(options, udp, tcp, &tasks, stop.clone());
     let mut joined = false;
     for server in 0..hosts {

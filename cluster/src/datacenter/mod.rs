@@ -33,7 +33,7 @@ use usher_gossip::{
     membership::{Member, MemberList, MemberStatus},
 };
 use usher_net::transport::AgentTransport;
-use usher_platform::tasks::Tasks;
+use usher_platform::tasks::TaskSet;
 
 pub(crate) use self::known_servers::KnownServers;
 use self::remote_datacenter::{RemoteCatalogContext, RemoteDatacenter};
@@ -69,7 +69,7 @@ struct Inner {
     acl_resolver: Arc<AclResolver>,
     /// Threads that serve DNS create routes, too, and they have no runtime.
     runtime: Handle,
-    tasks: Tasks,
+    tasks: TaskSet,
     stop: CancellationToken,
 }
 
@@ -103,7 +103,7 @@ impl Router {
         local: &str,
         transport: AgentTransport,
         acl_resolver: &Arc<AclResolver>,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: &CancellationToken,
     ) -> Self {
         let mode = RouteMode::Directly(watch::Sender::new(Arc::default()));
@@ -116,7 +116,7 @@ impl Router {
         members: watch::Receiver<Arc<MemberList>>,
         connections: ServerConnections,
         acl_resolver: &Arc<AclResolver>,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: &CancellationToken,
     ) -> Self {
         let mode =
@@ -129,7 +129,7 @@ impl Router {
         mode: RouteMode,
         connections: ServerConnections,
         acl_resolver: &Arc<AclResolver>,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: &CancellationToken,
     ) -> Self {
         Self(Arc::new(Inner {
@@ -357,7 +357,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_router_knows_its_own_datacenter() {
-        let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+        let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
         let router = Router::of_server("DC1", AgentTransport::default(), &Arc::default(), &tasks, &stop);
         for (datacenter, expected) in [("", true), ("dc1", true), ("Dc1", true), ("dc2", false)] {
             assert_eq!(router.is_local(datacenter), expected, "{datacenter}");

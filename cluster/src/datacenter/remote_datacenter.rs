@@ -12,7 +12,7 @@ use usher_catalog::{Catalog, RemoteCatalog, authz::AclResolver, proposal::Cluste
 use usher_gossip::ServerKey;
 use usher_platform::{
     backoff::{Backoff, Retries},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 use super::{
@@ -59,7 +59,7 @@ pub(super) struct RemoteCatalogContext<'r> {
     pub(super) connections: ServerConnections,
     pub(super) acl_resolver: &'r Arc<AclResolver>,
     pub(super) runtime: &'r Handle,
-    pub(super) tasks: &'r Tasks,
+    pub(super) tasks: &'r TaskSet,
     pub(super) stop: &'r CancellationToken,
 }
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, RemoteCatalog, acl::Secret, authz::AclResolver};
-use usher_platform::{supervisor, tasks::Tasks};
+use usher_platform::{supervisor, tasks::TaskSet};
 
 use crate::subscription::{ReadRules, SubscriberAcl, SubscriberTokens, SubscriptionCache};
 
@@ -37,7 +37,7 @@ pub(super) struct CopyContext<'c> {
     /// The catalog of the server's own datacenter, which has the tokens.
     pub(super) own: &'c Arc<Catalog>,
     pub(super) acl_resolver: &'c Arc<AclResolver>,
-    pub(super) tasks: &'c Tasks,
+    pub(super) tasks: &'c TaskSet,
     pub(super) stop: &'c CancellationToken,
 }
 

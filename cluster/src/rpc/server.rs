@@ -24,7 +24,7 @@ use usher_platform::{
     net::{TcpListener, TcpStream},
     optional_call::TCP_NODELAY,
     supervisor,
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 use usher_raft::Consensus;
 use uuid::Uuid;
@@ -63,7 +63,7 @@ pub(crate) fn serve(
     handler: Arc<dyn RpcHandler>,
     consensus: Consensus,
     subscribers: SubscriberRegistry,
-    tasks: &Tasks,
+    tasks: &TaskSet,
     stop: CancellationToken,
 ) {
     let port = PortListener {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver, proposal::ClusterError,
 };
-use usher_platform::{supervisor::restarting, tasks::Tasks};
+use usher_platform::{supervisor::restarting, tasks::TaskSet};
 
 use super::{
     SubscriberTokens, SubscriptionContext, SubscriptionKey,
@@ -61,7 +61,7 @@ pub struct SubscriptionCache {
     pub(super) saved_rights: SavedRights,
     /// Held during a fetch, so that concurrent callers share its result.
     fetching: tokio::sync::Mutex<()>,
-    tasks: Tasks,
+    tasks: TaskSet,
     stop: CancellationToken,
 }
 
@@ -74,7 +74,7 @@ impl SubscriptionCache {
         connections: ServerConnections,
         servers: Arc<dyn ServerSelector>,
         acl_resolver: Arc<AclResolver>,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: CancellationToken,
     ) -> Arc<Self> {
         let tokens = SubscriberTokens::Own(acl_resolver.clone());
@@ -86,7 +86,7 @@ impl SubscriptionCache {
     }
 
     /// [`SubscriptionCache::new`] for another datacenter, where this agent has no node.
-    pub(crate) fn for_remote(options: RemoteCacheOptions, tasks: &Tasks, stop: &CancellationToken) -> Arc<Self> {
+    pub(crate) fn for_remote(options: RemoteCacheOptions, tasks: &TaskSet, stop: &CancellationToken) -> Arc<Self> {
         let RemoteCacheOptions { catalog, connections, servers, through, tokens, acl_resolver } = options;
         let upstream = Arc::new(RpcUpstream { connections, relayed: through, tokens });
         let catalog = PartialCatalog::new(catalog, "", acl_resolver, true);
@@ -96,7 +96,7 @@ impl SubscriptionCache {
     pub(super) fn start(
         catalog: PartialCatalog,
         servers: UpstreamServers,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: &CancellationToken,
     ) -> Arc<Self> {
         let context = Arc::new(SubscriptionContext { catalog, servers, writes: WriteHistory::default() });

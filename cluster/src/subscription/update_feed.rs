@@ -13,7 +13,7 @@ use futures_util::{
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_catalog::{Catalog, CatalogState, TopicWatch};
-use usher_platform::{supervisor, tasks::Tasks};
+use usher_platform::{supervisor, tasks::TaskSet};
 use usher_raft::Leadership;
 
 use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate, shared_filters::SharedFilters};
@@ -76,7 +76,7 @@ impl UpdateFeed {
     pub(crate) fn start(
         catalog: Arc<Catalog>,
         leadership: impl Fn() -> Leadership + Send + 'static,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: &CancellationToken,
     ) -> Self {
         let check = move || {
@@ -259,7 +259,7 @@ mod tests {
     async fn the_first_agent_hears_of_progress_at_once_and_a_thousand_in_turn() {
         let (catalog, stop) = (Arc::new(Catalog::default()), CancellationToken::new());
         let leadership = || Leadership { is_known: true, ..Leadership::default() };
-        let feed = UpdateFeed::start(catalog.clone(), leadership, &Tasks::default(), &stop);
+        let feed = UpdateFeed::start(catalog.clone(), leadership, &TaskSet::default(), &stop);
         let start = Instant::now();
         let wait = async |_| {
             feed.wait_for_progress(0).await;

@@ -50,7 +50,7 @@ use usher_platform::{
     optional_call::{SO_KEEPALIVE, TCP_NODELAY},
     process::open_file_limit,
     supervisor,
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 use usher_telemetry::{
     audit::AuditEvent,
@@ -119,8 +119,8 @@ pub fn serve(
     server_port.serve(Arc::new(ForwardedRequestHandler::new(&api, &shutdown)));
     Box::pin(async move {
         let server = HttpServer::new(api, shutdown.clone());
-        let accepting = Tasks::default();
-        let connections = Tasks::default();
+        let accepting = TaskSet::default();
+        let connections = TaskSet::default();
         for listener in listeners {
             accepting.spawn(supervisor::essential("http", accept(Arc::clone(&server), listener, connections.clone())));
         }
@@ -179,7 +179,7 @@ async fn collect_events(server: Arc<HttpServer>) {
     server.shutdown.run_until_cancelled(collecting).await;
 }
 
-async fn accept(server: Arc<HttpServer>, http_listener: HttpListener, connections: Tasks) {
+async fn accept(server: Arc<HttpServer>, http_listener: HttpListener, connections: TaskSet) {
     let HttpListener { socket: listener, tls } = http_listener;
     let shutdown = server.shutdown.clone();
     loop {
@@ -242,7 +242,7 @@ fn admit(
     stream: ClientStream,
     tls: Option<&TlsConfigurator>,
     peer: RequestSource,
-    connections: &Tasks,
+    connections: &TaskSet,
 ) {
     let key = client_key(peer);
     let limit = connection_limit(server.api.options.load().http_max_conns_per_client, stream.is_local(key));

@@ -19,12 +19,12 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
 
 /// Set of tasks that shutdown waits for. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Tasks {
+pub struct TaskSet {
     tracker: TaskTracker,
     threads: ThreadGroup,
 }
 
-impl Tasks {
+impl TaskSet {
     /// The same set, for tasks that run on these threads.
     #[must_use]
     pub fn on(&self, threads: &ThreadGroup) -> Self {
@@ -49,7 +49,7 @@ impl Tasks {
         self.spawn(stop.clone().run_until_cancelled_owned(future))
     }
 
-    /// Closes the set, so that [`Tasks::wait`] returns once all its tasks have ended.
+    /// Closes the set, so that [`TaskSet::wait`] returns once all its tasks have ended.
     pub fn close(&self) {
         self.tracker.close();
     }

@@ -55,7 +55,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::{net, tasks::Tasks};
+    use crate::{net, tasks::TaskSet};
 
     #[tokio::test]
     async fn a_moved_connection_is_served_while_the_runtime_that_accepted_it_is_blocked() {
@@ -64,7 +64,7 @@ mod tests {
         let (mut stream, _) = listener.accept().await.unwrap();
         let group = ThreadGroup::start("urgent", 1).unwrap();
         let (moved, has_moved) = mpsc::channel();
-        Tasks::default().on(&group).spawn(async move {
+        TaskSet::default().on(&group).spawn(async move {
             net::move_to_current_runtime(&mut stream).unwrap();
             moved.send(()).unwrap();
             let byte = stream.read_u8().await.unwrap();

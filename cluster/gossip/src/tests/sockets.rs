@@ -10,7 +10,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use usher_platform::{
     net::{TcpListener, TcpStream, UdpSocket},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 use crate::{
@@ -28,7 +28,7 @@ struct TestMember {
     gossip: Gossip,
     address: SocketAddr,
     stop: CancellationToken,
-    tasks: Tasks,
+    tasks: TaskSet,
 }
 
 impl TestMember {
@@ -65,7 +65,7 @@ impl TestMember {
             leave_guard: LeaveGuard::default(),
         };
         change(&mut options);
-        let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+        let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
         let address = options.advertise;
         let gossip = Gossip::start(options, udp, tcp, &tasks, stop.clone());
         Self { gossip, address, stop, tasks }

@@ -8,7 +8,7 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{SubscriptionKey, Topic};
 use usher_model::check::{CheckKind, CheckSpec};
-use usher_platform::tasks::Tasks;
+use usher_platform::tasks::TaskSet;
 
 use super::{HealthShared, alias};
 use crate::{CheckSpecs, LocalRegistry, fold_id};
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Runs until `stop`.
-pub(crate) async fn run(shared: Arc<HealthShared>, tasks: Tasks, stop: CancellationToken) {
+pub(crate) async fn run(shared: Arc<HealthShared>, tasks: TaskSet, stop: CancellationToken) {
     let runner = AliasRunner {
         shared,
         tasks,
@@ -32,7 +32,7 @@ pub(crate) async fn run(shared: Arc<HealthShared>, tasks: Tasks, stop: Cancellat
 
 struct AliasRunner {
     shared: Arc<HealthShared>,
-    tasks: Tasks,
+    tasks: TaskSet,
     /// Check definitions that this task knows.
     seen: CheckSpecs,
     /// Alias checks with a target on this node.

@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_model::{Check, HealthStatus, check::CheckSpec};
-use usher_platform::{supervisor, tasks::Tasks};
+use usher_platform::{supervisor, tasks::TaskSet};
 use usher_probe::CheckOutcome;
 
 pub use self::options::Options;
@@ -94,7 +94,7 @@ impl HealthChecks {
         local: Arc<LocalRegistry>,
         options: Options,
         data_dir: Option<PathBuf>,
-        tasks: &Tasks,
+        tasks: &TaskSet,
         stop: CancellationToken,
     ) -> Self {
         let result_saver = Arc::new(if data_dir.is_some() { ResultSaver::default() } else { ResultSaver::disabled() });

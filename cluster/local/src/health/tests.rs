@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use usher_model::ServiceDefinition;
-use usher_platform::tasks::Tasks;
+use usher_platform::tasks::TaskSet;
 use usher_probe::ProbeOptions;
 
 use super::*;
@@ -14,13 +14,13 @@ struct Host {
     local: Arc<LocalRegistry>,
     health: HealthChecks,
     consensus: Arc<FakeConsensus>,
-    tasks: Tasks,
+    tasks: TaskSet,
     stop: CancellationToken,
 }
 
 impl Host {
     async fn start(data_dir: Option<&Path>, consensus: &Arc<FakeConsensus>, options: Options) -> Self {
-        let (tasks, stop) = (Tasks::default(), CancellationToken::new());
+        let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
         let node = OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
         let data_dir = data_dir.map(Path::to_owned);
         let scripts = ScriptPolicy { from_config: true, from_api: true };

@@ -13,13 +13,13 @@ use usher_net::transport::{
 };
 use usher_platform::{
     net::{TcpListener, TcpStream},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 
 use super::*;
 
 /// Accepts Raft's connections, as the server port of an agent does.
-async fn serve(listener: TcpListener, consensus: Consensus, tasks: Tasks, stop: CancellationToken) {
+async fn serve(listener: TcpListener, consensus: Consensus, tasks: TaskSet, stop: CancellationToken) {
     while let Ok((stream, _)) = listener.accept().await {
         tasks.spawn_until(&stop, serve_connection(stream, consensus.clone()));
     }
@@ -49,7 +49,7 @@ pub(super) struct Host {
     pub(super) options: Options,
     directory: Option<TempDir>,
     stop: CancellationToken,
-    tasks: Tasks,
+    tasks: TaskSet,
 }
 
 impl Host {
@@ -84,7 +84,7 @@ impl Host {
         };
         options.address = listener.local_addr().unwrap();
         let server = Server::start(options.clone()).await.unwrap();
-        let (stop, tasks) = (CancellationToken::new(), Tasks::default());
+        let (stop, tasks) = (CancellationToken::new(), TaskSet::default());
         tasks.spawn_until(&stop, serve(listener, server.consensus.clone(), tasks.clone(), stop.clone()));
         Self { server, options, directory, stop, tasks }
     }

@@ -27,7 +27,7 @@ use usher_net::transport::{
 };
 use usher_platform::{
     net::{TcpListener, TcpStream},
-    tasks::Tasks,
+    tasks::TaskSet,
 };
 use usher_raft::Consensus;
 
@@ -175,7 +175,7 @@ pub(super) struct Served {
     echo: Echo,
     pub(super) consensus: Consensus,
     stop: CancellationToken,
-    tasks: Tasks,
+    tasks: TaskSet,
 }
 
 impl Served {
@@ -198,7 +198,7 @@ impl Served {
             threads: Default::default(),
         };
         let consensus = Consensus::start(options, Arc::new(Catalog::default())).await.unwrap();
-        let (echo, stop, tasks) = (Echo::default(), CancellationToken::new(), Tasks::default());
+        let (echo, stop, tasks) = (Echo::default(), CancellationToken::new(), TaskSet::default());
         serve(
             listener,
             transport,

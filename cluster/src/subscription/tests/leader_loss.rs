@@ -44,7 +44,7 @@ async fn a_server_without_a_leader_is_left_for_one_that_has() {
 
 #[tokio::test(start_paused = true)]
 async fn subscriptions_end_when_the_leader_is_lost_and_when_it_is_back() {
-    let tasks = Tasks::default();
+    let tasks = TaskSet::default();
     let stop = CancellationToken::new();
     let server = Server::default();
     server.register("n1", "web");
@@ -99,7 +99,7 @@ async fn changes_are_merged_into_one_update() {
 
 #[tokio::test(start_paused = true)]
 async fn news_about_the_log_wait_for_an_entry_or_the_loss_of_the_leader() {
-    let tasks = Tasks::default();
+    let tasks = TaskSet::default();
     let stop = CancellationToken::new();
     let server = Server::default();
     let index = server.register("n1", "web");

@@ -26,7 +26,7 @@ use usher_catalog::{
     proposal::ClusterError,
 };
 use usher_model::Service;
-use usher_platform::tasks::Tasks;
+use usher_platform::tasks::TaskSet;
 use usher_raft::Leadership;
 
 use super::{
@@ -229,13 +229,13 @@ struct Client {
     cluster: Arc<Cluster>,
     catalog: Arc<Catalog>,
     cache: Arc<SubscriptionCache>,
-    tasks: Tasks,
+    tasks: TaskSet,
     stop: CancellationToken,
 }
 
 impl Client {
     fn of(cluster: Cluster) -> Self {
-        let (tasks, stop, catalog) = (Tasks::default(), CancellationToken::new(), Arc::new(Catalog::partial()));
+        let (tasks, stop, catalog) = (TaskSet::default(), CancellationToken::new(), Arc::new(Catalog::partial()));
         let cluster = Arc::new(cluster);
         let partial = PartialCatalog::new(catalog.clone(), "Own", Arc::default(), false);
         let servers = UpstreamServers::new(cluster.clone(), cluster.clone(), ServerTimeouts::LOCAL);
@@ -495,7 +495,7 @@ async fn a_relayed_stream_ends_with_the_subscription_that_it_reads() {
     cluster.add(1).register("n1", "web");
     let cluster = Arc::new(cluster);
     let catalog = Arc::new(Catalog::partial());
-    let tasks = Tasks::default();
+    let tasks = TaskSet::default();
     let stop = CancellationToken::new();
     let partial = PartialCatalog::new(catalog.clone(), "", Arc::default(), true);
     let servers = UpstreamServers::new(cluster.clone(), cluster, ServerTimeouts::REMOTE);
