@@ -97,10 +97,10 @@ impl RunningAgent {
         metrics.install()?;
 
         let raft_threads = match config.agent.server {
-            true => ThreadGroup::start("raft", 1)?,
+            true => ThreadGroup::start("raft")?,
             false => ThreadGroup::default(),
         };
-        let gossip_threads = ThreadGroup::start("gossip", 1)?;
+        let gossip_threads = ThreadGroup::start("gossip")?;
         let options = Options {
             tls: certificates.internal_rpc.clone(),
             secure,

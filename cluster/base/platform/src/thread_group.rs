@@ -16,9 +16,9 @@ pub struct ThreadGroup(Option<Arc<OwnRuntime>>);
 struct OwnRuntime(Option<Runtime>);
 
 impl ThreadGroup {
-    /// Starts `count` threads with this name.
-    pub fn start(name: &str, count: usize) -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread().worker_threads(count).thread_name(name).enable_all().build()?;
+    /// Starts one worker thread with this name.
+    pub fn start(name: &str) -> io::Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build()?;
         Ok(Self(Some(Arc::new(OwnRuntime(Some(runtime))))))
     }
 
@@ -62,7 +62,7 @@ mod tests {
         let listener = net::listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut stream, _) = listener.accept().await.unwrap();
-        let group = ThreadGroup::start("urgent", 1).unwrap();
+        let group = ThreadGroup::start("urgent").unwrap();
         let (moved, has_moved) = mpsc::channel();
         TaskSet::default().on(&group).spawn(async move {
             net::move_to_current_runtime(&mut stream).unwrap();
