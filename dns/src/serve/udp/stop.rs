@@ -1,20 +1,33 @@
 //! The signal that ends the threads of UDP.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+#[cfg(target_os = "linux")]
+use std::{
+    io::{self, PipeReader, PipeWriter, Write as _},
+    sync::OnceLock,
+};
 
 use tokio_util::sync::CancellationToken;
 
-/// Batches read a flag, which takes no lock, and hickory-server awaits a token.
+/// Busy batch threads read a flag, which takes no lock, idle ones poll a pipe, and hickory-server awaits a token.
 #[derive(Default)]
 pub(in crate::serve) struct WorkerStop {
     flag: AtomicBool,
     token: CancellationToken,
+    #[cfg(target_os = "linux")]
+    pipe: OnceLock<io::Result<(PipeReader, PipeWriter)>>,
 }
 
 impl WorkerStop {
     pub(in crate::serve) fn set(&self) {
         self.flag.store(true, Ordering::Relaxed);
         self.token.cancel();
+        #[cfg(target_os = "linux")]
+        if let Ok((_, writer)) = self.pipe.get_or_init(io::pipe)
+            && let Err(error) = (&*writer).write_all(&[0])
+        {
+            tracing::error!(%error, "cannot wake the idle UDP threads");
+        }
     }
 
     pub(super) async fn wait(&self) {
@@ -24,5 +37,11 @@ impl WorkerStop {
     #[cfg(target_os = "linux")]
     pub(super) fn is_set(&self) -> bool {
         self.flag.load(Ordering::Relaxed)
+    }
+
+    /// A pipe that is readable once the signal is set; `None` if the host refuses one.
+    #[cfg(target_os = "linux")]
+    pub(super) fn pipe(&self) -> Option<&PipeReader> {
+        self.pipe.get_or_init(io::pipe).as_ref().ok().map(|(reader, _)| reader)
     }
 }

@@ -49,8 +49,8 @@ use crate::serve::{
     pipeline::{ClientQuery, PendingLookup, publish_counts},
 };
 
-/// Maximum time that a thread waits before it checks whether to stop. Shutdown also wakes it; this is for systems where
-/// that fails.
+/// Receive timeout, after which a thread publishes its counters and sleeps until the next datagram or the stop signal.
+/// Shutdown also ends a receive call, but not on every system.
 const LOOK_UP: Duration = Duration::from_secs(1);
 /// Maximum number of datagrams received at once.
 const BATCH: usize = 64;
@@ -99,7 +99,10 @@ impl UdpWorker {
                     self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen);
                 }
                 Err(error) if is_pause(&error) => {
-                    self.counters.add_services_if_requested(responder.service_counters(), &mut services_seen)
+                    self.counters.add_services(responder.service_counters());
+                    if let Some(stop) = self.stop.pipe() {
+                        socket::wait_while_idle(&self.socket, stop);
+                    }
                 }
                 Err(error) => {
                     tracing::error!(address = %self.address, %error, "cannot receive DNS requests");

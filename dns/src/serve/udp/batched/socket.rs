@@ -39,6 +39,15 @@ pub(in crate::serve::udp) fn wake(socket: &UdpSocket) {
     let _ = unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RD) };
 }
 
+/// Blocks until the socket or the pipe is readable. It returns early on an error, after which the caller waits in the
+/// socket again.
+pub(super) fn wait_while_idle(socket: &UdpSocket, stop: &io::PipeReader) {
+    let mut files =
+        [socket.as_raw_fd(), stop.as_raw_fd()].map(|fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 });
+    // SAFETY: the array has the length that is passed.
+    let _ = unsafe { libc::poll(files.as_mut_ptr(), files.len() as libc::nfds_t, -1) };
+}
+
 /// Time since an arrival. If the wall clock was set back it is zero. If it was set forward, one batch may be dropped.
 pub(super) fn age(arrival: SystemTime) -> Duration {
     SystemTime::now().duration_since(arrival).unwrap_or_default()
