@@ -1,6 +1,6 @@
 //! Detects recursors that are this agent itself. A query to one would come back at once.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The addresses of this host's interfaces; none if the system does not report them.
 pub(crate) fn interface_addresses() -> Vec<IpAddr> {
@@ -10,7 +10,12 @@ pub(crate) fn interface_addresses() -> Vec<IpAddr> {
 /// Whether `address` reaches an agent that listens on `listening`, on a host with these interfaces.
 pub(crate) fn is_own_address(address: SocketAddr, listening: &[SocketAddr], interfaces: &[IpAddr]) -> bool {
     let ip = address.ip().to_canonical();
-    let is_local = ip.is_loopback() || ip.is_unspecified() || interfaces.iter().any(|own| own.to_canonical() == ip);
+    // NAT redirects port 53 of loopback aliases such as Docker's 127.0.0.11. The loop probe finds those that lead back
+    // here.
+    let may_be_redirected = address.port() == 53 && ip.is_ipv4() && ip != Ipv4Addr::LOCALHOST;
+    let is_local = (ip.is_loopback() && !may_be_redirected)
+        || ip.is_unspecified()
+        || interfaces.iter().any(|own| own.to_canonical() == ip);
     listening.iter().any(|own| {
         let same_family = own.ip().to_canonical().is_ipv4() == ip.is_ipv4();
         let by_wildcard = own.ip().is_unspecified() && same_family && is_local;
@@ -40,12 +45,15 @@ mod tests {
                     "[::ffff:192.0.2.1]:8600",
                 ],
             ),
+            ("0.0.0.0:53", &["127.0.0.1:53"]),
+            ("127.0.0.11:53", &["127.0.0.11:53"]),
             ("192.0.2.1:8600", &["192.0.2.1:8600", "[::ffff:192.0.2.1]:8600"]),
             ("[::]:8600", &["[::1]:8600", "[2001:db8::1]:8600", "[::]:8600"]),
         ];
         let all = [
             "127.0.0.1:8600",
             "127.0.0.1:53",
+            "127.0.0.11:53",
             "127.9.9.9:8600",
             "192.0.2.1:8600",
             "192.0.2.2:8600",
