@@ -106,8 +106,8 @@ pub(crate) fn networks(setting: &str, texts: &[String]) -> Result<Vec<IpNet>, Co
     texts.iter().map(network).collect()
 }
 
-/// The address to advertise when bound to all addresses: the only private IPv4 address, or the only public IPv6
-/// address. A host without other addresses advertises its loopback address.
+/// The address to advertise when bound to all addresses: the only private IPv4 address, or the only public, or else
+/// unique local, IPv6 address. A host without other addresses advertises its loopback address.
 pub(crate) fn default_advertise_address(bind: IpAddr, host: &[HostInterface]) -> Result<IpAddr, AddressError> {
     let up = host.iter().filter(|each| each.flags.contains(InterfaceFlags::UP)).map(|each| each.address.addr());
     let is_reachable =
@@ -121,7 +121,8 @@ pub(crate) fn default_advertise_address(bind: IpAddr, host: &[HostInterface]) ->
         let found = [matching(is_private), matching(is_public), link_local].into_iter().find(|found| !found.is_empty());
         (found.unwrap_or_default(), AddressError::NoPrivate, AddressError::ManyPrivate)
     } else {
-        (matching(is_public), AddressError::NoPublicV6, AddressError::ManyPublicV6)
+        let found = [matching(is_public), matching(is_private)].into_iter().find(|found| !found.is_empty());
+        (found.unwrap_or_default(), AddressError::NoPublicV6, AddressError::ManyPublicV6)
     };
     match found.as_slice() {
         [one] => Ok(*one),
@@ -223,6 +224,8 @@ mod tests {
             (any, public.clone(), Ok("8.8.4.4")),
             (any, vec![], Err(AddressError::NoPrivate)),
             (any_v6, public, Ok("2001:db8::1")),
+            (any_v6, host(&[lo, ("eth0", "fd00::2"), ("eth0", "fe80::1")]), Ok("fd00::2")),
+            (any_v6, host(&[("eth0", "fd00::2"), ("eth0", "2001:db8::1")]), Ok("2001:db8::1")),
             (any_v6, host(&[lo, ("eth0", "10.1.2.3")]), Err(AddressError::NoPublicV6)),
             (any_v6, host(&[lo, ("lo", "::1")]), Ok("::1")),
         ];

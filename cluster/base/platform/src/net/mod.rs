@@ -96,6 +96,15 @@ pub fn is_out_of_ports(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<OutOfPorts>())
 }
 
+/// Whether the kernel has IPv6. One that was booted without it refuses such sockets.
+pub fn has_ipv6() -> bool {
+    #[cfg(unix)]
+    if let Err(error) = Socket::new(Domain::IPV6, Type::DGRAM, None) {
+        return error.raw_os_error() != Some(libc::EAFNOSUPPORT);
+    }
+    true
+}
+
 fn socket_of_family(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     if address.is_ipv6() {
