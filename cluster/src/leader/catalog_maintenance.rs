@@ -34,6 +34,9 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 const ABSENT_AFTER: Duration = Duration::from_secs(30);
 /// The same before it is removed. With access control its name stays taken for as long as that of a failed member.
 const REMOVED_AFTER: Duration = Duration::from_secs(60);
+/// Time that an agent has to register its new address before its node counts as failed. With access control only the
+/// agent can do that, and a pod gets a new address at each restart.
+const MOVE_GRACE: Duration = Duration::from_secs(5);
 /// Commands in flight at once.
 const MAX_WRITES: usize = 32;
 
@@ -45,6 +48,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut before: Arc<MemberList> = Arc::default();
     let mut nodes = context.node.catalog.watch(Topic::Nodes);
     let mut absent = FirstSeen::default();
+    let mut moved = FirstSeen::default();
     let mut census = HostCensus::new(context, holds_back);
     let mut session_grace = SessionGrace::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.node.catalog.state());
@@ -61,7 +65,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut pauses = RETRY_PAUSES;
     loop {
         let current = members.borrow_and_update().clone();
-        let written = reconcile(context, &before, &current, &mut absent, &mut census).await;
+        let written = reconcile(context, &before, &current, &mut absent, &mut moved, &mut census).await;
         let written = match written {
             Ok(outcome) => end_sessions(context, &mut session_grace).await.map(|ended| outcome.max(ended)),
             Err(error) => Err(error),
@@ -167,6 +171,7 @@ async fn reconcile(
     before: &[Member],
     members: &MemberList,
     absent: &mut FirstSeen,
+    moved: &mut FirstSeen,
     census: &mut HostCensus<'_>,
 ) -> Result<ReconcileOutcome, DutyError> {
     let mut commands = Vec::new();
@@ -193,7 +198,10 @@ async fn reconcile(
             consul_is_taken,
             may_take_over,
         );
-        commands.extend(plan.commands.into_iter().filter(|(name, _)| review.may_change(name)));
+        let now = Instant::now();
+        moved.observe(plan.moved.iter().map(String::as_str), now);
+        let is_moving = |name: &String| plan.moved.contains(name) && moved.elapsed(name, now) < MOVE_GRACE;
+        commands.extend(plan.commands.into_iter().filter(|(name, _)| review.may_change(name) && !is_moving(name)));
         if plan.awaits_registration {
             outcome = ReconcileOutcome::Pending;
         }
@@ -204,7 +212,6 @@ async fn reconcile(
             let mut namesakes = reaped.iter().filter(|old| old.name.eq_ignore_ascii_case(&entry.node.name));
             namesakes.any(|old| !is_closed || reconcile::is_registered_as(old, entry))
         };
-        let now = Instant::now();
         absent.observe(plan.missing.iter().map(|entry| entry.node.name.as_str()), now);
         let removed_after = if is_closed {
             context.node.options.lan.gossip.reconnect_timeout.max(REMOVED_AFTER)

@@ -19,7 +19,10 @@
 //! addresses and metadata of its node itself; here only gossip's data is written. Nodes without `serfHealth` were
 //! registered by hand and are not changed.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use usher_catalog::{
     CatalogState, NodeEntry,
@@ -236,6 +239,7 @@ pub(crate) fn plan_reconciliation(
     let holders = name_holders(members, state);
     let mut commands = Vec::new();
     let mut awaits_registration = false;
+    let mut moved = BTreeSet::new();
     for member in holders.values() {
         let is_own = member.name.eq_ignore_ascii_case(&own.name);
         let is_claimed = |entry: &NodeEntry| {
@@ -248,6 +252,9 @@ pub(crate) fn plan_reconciliation(
             .node_entry(&member.name.to_ascii_lowercase())
             .filter(|entry| is_claimed(entry) && !is_own && !may_take_over(member));
         awaits_registration |= former.is_some() && member.status == MemberStatus::Alive;
+        if former.is_some_and(|entry| !is_other_agents_node(entry, member.id())) {
+            moved.insert(member.name.clone());
+        }
         let command = match former {
             Some(former) => mark_critical(own, former),
             None => reconcile_member(own, member, state, is_own && consul_is_taken),
@@ -263,7 +270,7 @@ pub(crate) fn plan_reconciliation(
     }
     let known = |entry: &NodeEntry| holders.contains_key(&entry.node.name.to_ascii_lowercase());
     let missing = state.agent_nodes().filter(|entry| !known(entry)).cloned().collect();
-    ReconciliationPlan { commands, missing, awaits_registration }
+    ReconciliationPlan { commands, missing, moved, awaits_registration }
 }
 
 /// The member that has each name, by lower-case name. Gossip distinguishes `Web` from `web`, the catalog does not. A
@@ -293,6 +300,8 @@ pub(crate) struct ReconciliationPlan {
     pub(crate) commands: Vec<(String, Command)>,
     /// Nodes with `serfHealth` that are not members.
     pub(crate) missing: Vec<Arc<NodeEntry>>,
+    /// Live members that have their node's id but another address, and have yet to register that.
+    pub(crate) moved: BTreeSet<String>,
     /// Whether a live member has to register its node before that is shown as healthy.
     pub(crate) awaits_registration: bool,
 }

@@ -62,6 +62,28 @@ fn a_rolling_restart_loses_no_answer() {
     }
 }
 
+/// As a pod does. With ACLs the leader waits for the agent to register its new address.
+#[test]
+fn an_agent_that_restarts_at_a_new_address_stays_healthy() {
+    let tokens = json!({"initial_management": "root", "default": "root", "agent": "root"});
+    let settings =
+        json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}, "leave_on_terminate": false});
+    let mut cluster = TestCluster::loopback().with(settings).servers(1).clients(1);
+    cluster.wait_until_formed();
+    cluster["c1"].register("web", 80);
+    cluster.wait_for_answer_everywhere("web.service.consul A", &[&cluster.address("c1").to_string()]);
+    let address = cluster.prepare("unused", HostRole::Client, json!({})).address;
+    cluster["c1"].stop(Signal::TERM);
+    cluster["c1"].address = address;
+    cluster["c1"].start();
+    eventually("the new address", || match cluster["s1"].answers("web.service.consul A")? {
+        answers if answers.iter().any(|it| it.ends_with(&address.to_string())) => Ok(()),
+        answers => Err(format!("{answers:?}")),
+    });
+    let log = cluster["s1"].log();
+    assert!(!log.contains("marking health critical"), "{log}");
+}
+
 /// SIGHUP and `reload` apply changes of the configuration file, at servers and client agents.
 #[test]
 fn reloading_rereads_what_can_be_reread() {
