@@ -382,7 +382,8 @@ impl GossipShared {
                         other => pool_log!(
                             self.pool,
                             info,
-                            "{holder} does not use its name {other:?} any more: another member takes it"
+                            "{holder} has not confirmed its name, so another member takes it: {}",
+                            other.map_or_else(|error| error.to_string(), |_| "it is another agent".to_owned())
                         ),
                     }
                     let (sender, done) = oneshot::channel();
