@@ -704,6 +704,10 @@ paths:
           in: query
           schema: {type: boolean}
           description: Also require a leader, or a reachable server, at this moment.
+        - name: rollout
+          in: query
+          schema: {type: boolean}
+          description: Also require that this process has caught up with its cluster once, a server as a voter.
       responses:
         '200':
           description: Ready.

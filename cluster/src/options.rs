@@ -49,6 +49,8 @@ pub struct Options {
     pub advertise_reconnect_timeout: Option<Duration>,
     /// How long the instances and sessions of this agent stay after it has stopped without leaving.
     pub restart_grace: Duration,
+    /// Revision of the deployment that has started this agent; empty if it has none.
+    pub rollout_revision: String,
     /// When a leader leaves silent hosts unmarked.
     pub hold_back: HoldBackOptions,
     /// Autopilot's settings until an operator changes them.
@@ -139,6 +141,7 @@ impl Default for Options {
             disable_keyring_file: false,
             advertise_reconnect_timeout: None,
             restart_grace: Duration::from_secs(20),
+            rollout_revision: String::new(),
             hold_back: HoldBackOptions::default(),
             autopilot: AutopilotConfig::default(),
             bind: loopback,

@@ -27,6 +27,7 @@ mod listen;
 mod query_reporting;
 mod retry_join;
 mod revisions;
+mod rollout;
 mod rpc_handler;
 mod secrets;
 mod self_check;
@@ -67,7 +68,7 @@ pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
 
 use self::{
-    coordinate_updates::CoordinateBatch, events::EventService, query_reporting::QueryReporting,
+    coordinate_updates::CoordinateBatch, events::EventService, query_reporting::QueryReporting, rollout::RolloutGate,
     server_approval::ServerApproval, snapshot_service::SnapshotService,
 };
 pub use self::{
@@ -216,6 +217,7 @@ struct Inner {
     /// Changes of services, on a server that records them.
     history: Option<History>,
     query_reporting: QueryReporting,
+    rollout_gate: RolloutGate,
     /// Held until the agent has stopped: its lock keeps other agents out.
     data_dir: Mutex<Option<DataDir>>,
     /// Ends anti-entropy; a child of `stop`.
@@ -285,6 +287,12 @@ impl Agent {
         let leadership =
             |consensus: &Consensus| freshness::with_true_age(consensus.leadership(), &self.inner.node.catalog);
         self.inner.role.consensus().map(leadership).unwrap_or_default()
+    }
+
+    /// Whether a rolling update may go on to the next agent: this server has been a voter with a current log since its
+    /// start, or this client agent has had a current cache.
+    pub fn is_ready_for_rollout(&self) -> BoxFuture<'_, bool> {
+        self.inner.rollout_gate.is_open(&self.inner.role).boxed()
     }
 
     /// The reason why this client agent reaches no server; `None` if it does, and on a server.

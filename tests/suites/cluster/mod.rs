@@ -23,6 +23,7 @@ mod members;
 mod outages;
 mod peers_json;
 mod restarts;
+mod rollouts;
 mod servers;
 mod sessions;
 mod snapshots;

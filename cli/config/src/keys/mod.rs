@@ -63,6 +63,8 @@ settings! {
         help: "Leave the cluster on SIGTERM." }
     restart_grace: DurationNs => AgentOptions.restart_grace {
         help: "[Grace period](outages.md#an-agent-restarts) during which this agent's instances and sessions remain after it stops without leaving. At most 30m." }
+    rollout_revision: String => AgentOptions.rollout_revision {
+        help: "Revision of this agent's deployment, such as that of a pod template, for the [readiness probe of rollouts](kubernetes.md#rolling-updates)." }
     skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
         help: "Do not leave the cluster on SIGINT." }
     run_unprotected: bool {

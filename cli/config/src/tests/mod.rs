@@ -83,6 +83,7 @@ const OURS: &[&str] = &[
     "ports.dns_quic",
     "ports.dns_tls",
     "restart_grace",
+    "rollout_revision",
     "run_unprotected",
     "secure",
     "secure_join_file",

@@ -34,7 +34,8 @@ use uuid::Uuid;
 use self::pools::PoolKeyrings;
 use super::{
     Agent, AgentStartError, Inner, Options, ServerPort, acl, identity, listen::AgentSockets,
-    query_reporting::QueryReporting, server_approval::ServerApproval, snapshot_service::SnapshotService,
+    query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
+    snapshot_service::SnapshotService,
 };
 use crate::{
     archive,
@@ -86,6 +87,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     let health = HealthChecks::start(local.clone(), checks, data_path, &node.tasks, node.stop.clone()).await;
     let inner = Arc::new(Inner {
         leaving: node.stop.child_token(),
+        rollout_gate: RolloutGate::new(&node.options),
         node,
         data_dir: Mutex::new(data_dir),
         local,

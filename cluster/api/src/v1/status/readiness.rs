@@ -15,9 +15,17 @@ use crate::handler::{
     reply::{ApiError, Reply},
 };
 
-/// `GET /v1/status/ready`: status 200 or 503. With `?current` an old catalog is not enough.
+/// `GET /v1/status/ready`: status 200 or 503. With `?current` an old catalog is not enough, and with `?rollout` this
+/// process must have caught up with its cluster once.
 pub(crate) async fn ready(cx: AgentContext) -> Result<Reply, ApiError> {
-    let view = readiness(&cx.api.agent, cx.options.dns_max_stale);
+    let mut view = readiness(&cx.api.agent, cx.options.dns_max_stale);
+    if view.ready && cx.params.has("rollout") && !cx.api.agent.is_ready_for_rollout().await {
+        let reason = match cx.api.agent.is_server() {
+            true => "this server has not been a voter with a current log since its start",
+            false => "this agent has not reached a server with a leader since its start",
+        };
+        view = ReadinessView { ready: false, current: false, reason: reason.to_owned() };
+    }
     let is_enough = if cx.params.has("current") { view.current } else { view.ready };
     Ok(Reply::json(&view)?.with_status(if is_enough { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }))
 }

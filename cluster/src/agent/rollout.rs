@@ -1,0 +1,84 @@
+//! Decides when a rolling update may go on to the next agent: once this process has caught up with its cluster.
+//!
+//! Kubernetes has one readiness signal for both updates and traffic. An agent that restarts during an outage cannot catch up,
+//! but its DNS is needed. So the gate also opens if an earlier process of the same revision has caught up, which shows that
+//! the restart is no update.
+
+use std::{
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use tokio::time::{Instant, timeout};
+use usher_platform::{
+    blocking,
+    datadir::{read_optional, write_atomically},
+};
+
+use crate::{options::Options, role::AgentRole};
+
+/// File with the revision that has last caught up.
+const FILE: &str = "rollout-revision";
+/// Time for a restarted agent to find a leader, after which it assumes an outage.
+const OUTAGE_AFTER: Duration = Duration::from_secs(15);
+/// Time limit for the leader's confirmation and for the disk, well below the timeout of a probe.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) struct RolloutGate {
+    started: Instant,
+    has_caught_up: AtomicBool,
+    revision: String,
+    /// `None` without a revision or a data directory.
+    path: Option<PathBuf>,
+}
+
+impl RolloutGate {
+    pub(super) fn new(options: &Options) -> Self {
+        let revision = options.rollout_revision.trim().to_owned();
+        let path = options.data_dir.as_ref().filter(|_| !revision.is_empty()).map(|directory| directory.join(FILE));
+        Self { started: Instant::now(), has_caught_up: AtomicBool::new(false), revision, path }
+    }
+
+    /// Once the agent has caught up, the gate stays open, whatever happens to the quorum.
+    pub(super) async fn is_open(&self, role: &AgentRole) -> bool {
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return true;
+        }
+        match role {
+            AgentRole::Server(server) if server.consensus.leadership().is_known => {
+                let is_current = matches!(timeout(STEP_TIMEOUT, role.linearize()).await, Ok(Ok(())));
+                let own_id = server.consensus.raft_id();
+                let is_voter = server.consensus.status().peers.iter().any(|peer| peer.raft_id == own_id && peer.voter);
+                if !is_current || !is_voter {
+                    return false;
+                }
+            }
+            AgentRole::Client(client) if client.cache.copy_age() == Some(Duration::ZERO) => {}
+            _ => return self.started.elapsed() >= OUTAGE_AFTER && self.is_proven_revision().await,
+        }
+        if !self.has_caught_up.swap(true, Ordering::Relaxed) {
+            self.store_revision().await;
+        }
+        true
+    }
+
+    async fn is_proven_revision(&self) -> bool {
+        let Some(path) = self.path.clone() else { return false };
+        let stored = timeout(STEP_TIMEOUT, blocking::run(move || read_optional::<String>(&path))).await;
+        matches!(stored, Ok(Ok(Some(revision))) if revision == self.revision)
+    }
+
+    async fn store_revision(&self) {
+        let Some(path) = self.path.clone() else { return };
+        let revision = self.revision.clone();
+        let write = blocking::run(move || write_atomically(&path, revision.as_bytes()));
+        // A slow write goes on in the background.
+        if let Ok(Err(error) | Ok(Err(error))) = timeout(STEP_TIMEOUT, write).await {
+            tracing::warn!(
+                target: "agent", %error,
+                "Cannot store rollout_revision: after a restart without a leader this agent will not be ready"
+            );
+        }
+    }
+}
