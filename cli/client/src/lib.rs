@@ -18,6 +18,7 @@
 
 pub mod address;
 pub mod auto_join;
+mod cloud;
 pub mod connect;
 pub mod error;
 pub mod flags;

@@ -2,14 +2,46 @@
 //!
 //! Errors do not contain values, because they may be secrets.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
-use crate::settings::EnvLookup;
+use crate::{
+    cloud::cloud_api::{CloudApi, trusting_file},
+    settings::EnvLookup,
+};
+
+/// Type of the addresses at which agents listen.
+#[derive(Clone, Copy)]
+pub(super) enum AddressType {
+    Private,
+    Public,
+    PublicV6,
+}
+
+impl AddressType {
+    /// The type in the argument `name`; private addresses if it is missing.
+    pub(super) fn from_arg(args: &mut ProviderArgs, name: &str) -> Result<Self, String> {
+        match args.take(name).as_deref() {
+            None | Some("private_v4") => Ok(Self::Private),
+            Some("public_v4") => Ok(Self::Public),
+            Some("public_v6") => Ok(Self::PublicV6),
+            Some("private_v6") => Err(format!(
+                "{name} is \"private_v6\", but link-local addresses cannot be joined: use private_v4 or public_v6"
+            )),
+            Some(other) => Err(format!("{name} is {other:?}: expected private_v4, public_v4 or public_v6")),
+        }
+    }
+}
 
 /// The parameters that no provider has taken yet.
 pub(super) struct ProviderArgs(BTreeMap<String, String>);
 
 impl ProviderArgs {
+    /// The API of the parameters `url` and `ca_file`, or else the one at `default_url`.
+    pub(super) fn take_api(&mut self, default_url: &str) -> Result<CloudApi, String> {
+        let api = CloudApi::at(self.take("url").as_deref().unwrap_or(default_url))?;
+        Ok(api.with_tls(trusting_file(self.take("ca_file").map(PathBuf::from))))
+    }
+
     /// Whether an entry has the parameter `provider`.
     pub(super) fn names_provider(entry: &str) -> bool {
         entry.match_indices("provider").any(|(at, name)| {

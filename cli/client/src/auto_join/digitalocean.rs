@@ -55,7 +55,7 @@ struct Network {
 impl DigitalOcean {
     pub(super) fn new(args: &mut ProviderArgs) -> Result<Self, String> {
         Ok(Self {
-            api: CloudApi::new("https://api.digitalocean.com", args)?,
+            api: args.take_api("https://api.digitalocean.com")?,
             token: args.take_required("api_token")?,
             region: args.take("region").unwrap_or_default(),
             tag: args.take("tag_name").unwrap_or_default(),

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use usher_net::{AddressProvider, ProviderError};
 
 use super::{
-    args::ProviderArgs,
-    cloud_api::{AddressType, CloudApi, read_pages},
+    args::{AddressType, ProviderArgs},
+    cloud_api::{CloudApi, read_pages},
     lookup_error::LookupError,
 };
 use crate::{request_target::RequestTarget, settings::EnvLookup};
@@ -43,7 +43,7 @@ impl Linode {
         let address = AddressType::from_arg(args, "address_type")?;
         let token = args.take_or_variable("api_token", &["LINODE_TOKEN"], environment);
         Ok(Self {
-            api: CloudApi::new("https://api.linode.com", args)?,
+            api: args.take_api("https://api.linode.com")?,
             token: token.ok_or("api_token is missing, and LINODE_TOKEN is not set in the environment")?,
             region: args.take("region").unwrap_or_default(),
             tag: args.take("tag_name").unwrap_or_default(),

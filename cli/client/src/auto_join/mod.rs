@@ -7,14 +7,11 @@
 mod args;
 mod aws;
 mod azure;
-mod cloud_api;
 mod digitalocean;
 mod exec;
 mod gce;
 mod kubernetes;
 mod linode;
-mod local;
-mod lookup_error;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +20,10 @@ use std::sync::Arc;
 use usher_net::AddressProvider;
 
 use self::args::ProviderArgs;
-use crate::settings::{EnvLookup, process_environment};
+use crate::{
+    cloud::{cloud_api, local, lookup_error},
+    settings::{EnvLookup, process_environment},
+};
 
 /// Kind of an entry in `retry_join`.
 pub enum JoinEntry {

@@ -4,7 +4,8 @@ use roxmltree::Document;
 
 use super::{
     super::{
-        cloud_api::{AddressType, form, read_pages},
+        args::AddressType,
+        cloud_api::{form, read_pages},
         lookup_error::LookupError,
     },
     endpoint::{PROVIDER, ServiceEndpoint, child_text, parse_xml},

@@ -27,8 +27,8 @@ use self::{
     profile::ProfileFiles,
 };
 use super::{
-    args::ProviderArgs,
-    cloud_api::{AddressType, CloudApi},
+    args::{AddressType, ProviderArgs},
+    cloud_api::CloudApi,
     lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;

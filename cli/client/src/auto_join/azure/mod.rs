@@ -79,7 +79,7 @@ impl Azure {
         let subscription =
             args.take_or_variable("subscription_id", &["ARM_SUBSCRIPTION_ID", "AZURE_SUBSCRIPTION_ID"], environment);
         Ok(Self {
-            api: CloudApi::new("https://management.azure.com", args)?,
+            api: args.take_api("https://management.azure.com")?,
             subscription: subscription
                 .ok_or("subscription_id is missing, and so is ARM_SUBSCRIPTION_ID in the environment")?,
             selection,

@@ -78,7 +78,7 @@ impl GoogleCloud {
         let zones = zones.map(|pattern| Regex::new(&format!("^(?:{pattern})$")).map_err(|_| pattern)).transpose();
         let metadata = environment("GCE_METADATA_HOST").unwrap_or_else(|| "metadata.google.internal".to_owned());
         Ok(Self {
-            api: CloudApi::new("https://compute.googleapis.com", args)?,
+            api: args.take_api("https://compute.googleapis.com")?,
             metadata: CloudApi::metadata_server(&metadata)?,
             credentials_file: given.map(PathBuf::from).or_else(|| login::file_of_gcloud(environment)),
             project: args.take("project_name"),

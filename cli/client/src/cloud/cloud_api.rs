@@ -2,18 +2,18 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use serde::{Deserialize, de::DeserializeOwned};
 use usher_net::{
     dial::{
         TimeLimit,
         tls_client::{Alpn, ClientTlsOptions, TlsClient},
     },
-    http::{HttpClient, UrlRequest, parse_url},
+    http::{HttpClient, ResponseBody, UrlRequest, parse_url},
     tls::CertificateAuthorities,
 };
 
-use super::{args::ProviderArgs, lookup_error::LookupError};
+use super::lookup_error::LookupError;
 use crate::{
     address::{ApiAddress, ApiAddressError},
     request_target::RequestTarget,
@@ -25,59 +25,30 @@ const MAX_PAGES: usize = 50;
 const MAX_ANSWER: usize = 256 << 20;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The header of a request with [`form`] as its body.
-pub(super) const FORM_TYPE: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
-
-/// Type of the addresses at which agents listen.
-#[derive(Clone, Copy)]
-pub(super) enum AddressType {
-    Private,
-    Public,
-    PublicV6,
-}
-
-impl AddressType {
-    /// The type in the argument `name`; private addresses if it is missing.
-    pub(super) fn from_arg(args: &mut ProviderArgs, name: &str) -> Result<Self, String> {
-        match args.take(name).as_deref() {
-            None | Some("private_v4") => Ok(Self::Private),
-            Some("public_v4") => Ok(Self::Public),
-            Some("public_v6") => Ok(Self::PublicV6),
-            Some("private_v6") => Err(format!(
-                "{name} is \"private_v6\", but link-local addresses cannot be joined: use private_v4 or public_v6"
-            )),
-            Some(other) => Err(format!("{name} is {other:?}: expected private_v4, public_v4 or public_v6")),
-        }
-    }
-}
+pub(crate) const FORM_TYPE: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 
 /// Response of an OAuth 2.0 server (RFC 6749 section 5.1), and of metadata servers.
 #[derive(Deserialize)]
-pub(super) struct AccessToken {
-    pub(super) access_token: String,
+pub(crate) struct AccessToken {
+    pub(crate) access_token: String,
 }
 
 /// Address of an API, and the way to it.
-pub(super) struct CloudApi {
+pub(crate) struct CloudApi {
     address: ApiAddress,
     client: HttpClient,
     timeout: Duration,
 }
 
 impl CloudApi {
-    /// The API of the arguments `url` and `ca_file`, or else the one at `default_url`.
-    pub(super) fn new(default_url: &str, args: &mut ProviderArgs) -> Result<Self, String> {
-        let api = Self::at(args.take("url").as_deref().unwrap_or(default_url))?;
-        Ok(api.with_tls(trusting_file(args.take("ca_file").map(PathBuf::from))))
-    }
-
     /// An API whose certificate is issued by an authority of the system. Without a scheme the URL means HTTPS.
-    pub(super) fn at(url: &str) -> Result<Self, String> {
+    pub(crate) fn at(url: &str) -> Result<Self, String> {
         Self::parse(url, !url.contains("://"))
     }
 
     /// A server that answers for the host that asks, and so is never asked through a proxy. Such servers have no TLS:
     /// without a scheme the URL means HTTP.
-    pub(super) fn metadata_server(url: &str) -> Result<Self, String> {
+    pub(crate) fn metadata_server(url: &str) -> Result<Self, String> {
         let mut api = Self::parse(url, false)?;
         api.client.uses_proxies = false;
         Ok(api)
@@ -94,46 +65,60 @@ impl CloudApi {
         Ok(Self { address, client, timeout: DEFAULT_TIMEOUT })
     }
 
-    pub(super) fn with_tls(mut self, tls: TlsClient) -> Self {
+    pub(crate) fn with_tls(mut self, tls: TlsClient) -> Self {
         self.client.tls = tls;
         self
     }
 
-    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
     /// Value of the `Host` header, without the default port.
-    pub(super) fn host(&self) -> String {
+    pub(crate) fn host(&self) -> String {
         let host = self.address.host_header();
         let default_port = if matches!(self.address, ApiAddress::Tcp { tls: true, .. }) { ":443" } else { ":80" };
         host.strip_suffix(default_port).map_or(host.clone(), str::to_owned)
     }
 
     /// Path of the API's URL.
-    pub(super) fn prefix(&self) -> &str {
+    pub(crate) fn prefix(&self) -> &str {
         self.address.prefix()
     }
 
     /// Sends a GET request with a bearer token, unless that is empty, and parses the JSON response.
-    pub(super) async fn get<T: DeserializeOwned>(&self, token: &str, request: RequestTarget) -> Result<T, LookupError> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, token: &str, request: RequestTarget) -> Result<T, LookupError> {
         let bearer = format!("Bearer {token}");
         let authorization = (!token.is_empty()).then_some(("authorization", bearer.as_str()));
         parse(&self.get_text(&request.target(), authorization.as_slice()).await?)
     }
 
-    pub(super) async fn get_text(&self, target: &str, headers: &[(&str, &str)]) -> Result<String, LookupError> {
+    /// Like [`Self::get`], but returns as soon as the head of the response has arrived, whatever its status.
+    pub(crate) async fn open(
+        &self,
+        token: &str,
+        request: &RequestTarget,
+    ) -> Result<Response<ResponseBody>, LookupError> {
+        let bearer = format!("Bearer {token}");
+        let authorization = (!token.is_empty()).then_some(("authorization", bearer.as_str()));
+        let url = format!("{}{}", self.address, request.target());
+        let request = build_request(Method::GET, &url, authorization.as_slice(), "")?;
+        let response = self.client.send(&request, TimeLimit::after(self.timeout)).await;
+        response.map_err(|error| LookupError::Request(Box::new(error)))
+    }
+
+    pub(crate) async fn get_text(&self, target: &str, headers: &[(&str, &str)]) -> Result<String, LookupError> {
         self.send(Method::GET, target, headers, "").await
     }
 
     /// Requests a token from the OAuth 2.0 server at this URL, with the fields of a form.
-    pub(super) async fn request_token(&self, fields: &[(&str, &str)]) -> Result<String, LookupError> {
+    pub(crate) async fn request_token(&self, fields: &[(&str, &str)]) -> Result<String, LookupError> {
         let response = self.send(Method::POST, "", &[FORM_TYPE], &form(fields)).await?;
         parse(&response).map(|token: AccessToken| token.access_token)
     }
 
     /// Sends a request and returns the response as text. `target` is appended to the API's URL.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         target: &str,
@@ -141,17 +126,7 @@ impl CloudApi {
         body: &str,
     ) -> Result<String, LookupError> {
         let url = format!("{}{target}", self.address);
-        let mut fields = HeaderMap::new();
-        for (name, value) in headers {
-            let field = HeaderName::try_from(*name).ok().zip(HeaderValue::from_str(value).ok());
-            let (name, mut value) =
-                field.ok_or_else(|| LookupError::settings(format!("{url}: the header {name} is invalid")))?;
-            // Most are credentials, which no redirect may take to another host.
-            value.set_sensitive(true);
-            fields.insert(name, value);
-        }
-        let request = parse_url(&url).and_then(|url| UrlRequest::new(url, method, fields, body.to_owned().into()));
-        let request = request.map_err(|source| LookupError::Url { url: url.clone(), source })?;
+        let request = build_request(method, &url, headers, body)?;
         let response = self.client.fetch(&request, MAX_ANSWER, TimeLimit::after(self.timeout)).await;
         let (head, body) = response.map_err(|error| LookupError::Request(Box::new(error)))?.into_parts();
         let text =
@@ -160,25 +135,39 @@ impl CloudApi {
     }
 }
 
+fn build_request(method: Method, url: &str, headers: &[(&str, &str)], body: &str) -> Result<UrlRequest, LookupError> {
+    let mut fields = HeaderMap::new();
+    for (name, value) in headers {
+        let field = HeaderName::try_from(*name).ok().zip(HeaderValue::from_str(value).ok());
+        let (name, mut value) =
+            field.ok_or_else(|| LookupError::settings(format!("{url}: the header {name} is invalid")))?;
+        // Most are credentials, which no redirect may take to another host.
+        value.set_sensitive(true);
+        fields.insert(name, value);
+    }
+    let request = parse_url(url).and_then(|url| UrlRequest::new(url, method, fields, body.to_owned().into()));
+    request.map_err(|source| LookupError::Url { url: url.to_owned(), source })
+}
+
 /// Trusts the authorities in this file, or else those of the system.
-pub(super) fn trusting_file(file: Option<PathBuf>) -> TlsClient {
+pub(crate) fn trusting_file(file: Option<PathBuf>) -> TlsClient {
     let authorities = CertificateAuthorities { file, folder: None, settings: ["ca_file", ""] };
     TlsClient::new(ClientTlsOptions { authorities, ..ClientTlsOptions::default() }, Alpn::Http1)
 }
 
 /// Escapes fields for a form or a query. Empty ones are left out.
-pub(super) fn form(fields: &[(&str, &str)]) -> String {
+pub(crate) fn form(fields: &[(&str, &str)]) -> String {
     let query = fields.iter().fold(RequestTarget::new(""), |query, (name, value)| query.with_nonempty(name, value));
     query.target().trim_start_matches('?').to_owned()
 }
 
 /// Parses the JSON response of an API.
-pub(super) fn parse<T: DeserializeOwned>(response: &str) -> Result<T, LookupError> {
+pub(crate) fn parse<T: DeserializeOwned>(response: &str) -> Result<T, LookupError> {
     serde_json::from_str(response).map_err(LookupError::Json)
 }
 
 /// Reads a list. `page` returns the items at a position, and the position of the next page if there is one.
-pub(super) async fn read_pages<P, F>(
+pub(crate) async fn read_pages<P, F>(
     provider: &str,
     first: P,
     page: impl Fn(P) -> F,

@@ -1,8 +1,5 @@
 //! Auto-join by pods of Kubernetes: `provider=k8s namespace=default label_selector="app=usher,component=server"`.
 
-mod access;
-mod kubeconfig;
-
 use std::collections::BTreeMap;
 
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
@@ -10,9 +7,12 @@ use serde::Deserialize;
 use usher_net::{AddressProvider, ProviderError};
 use usher_syntax::values::go_bool;
 
-use self::access::ClusterAccess;
 use super::{args::ProviderArgs, lookup_error::LookupError};
-use crate::{request_target::RequestTarget, settings::EnvLookup};
+use crate::{
+    cloud::cluster_access::{AccessOptions, ClusterAccess},
+    request_target::RequestTarget,
+    settings::EnvLookup,
+};
 
 /// Annotation with the port to join, by its number or its name in the pod.
 const PORT: &str = "consul.hashicorp.com/auto-join-port";
@@ -88,8 +88,14 @@ impl Kubernetes {
         let host_network = args.take("host_network").unwrap_or_else(|| "false".to_owned());
         let host_network = go_bool(&host_network)
             .ok_or_else(|| format!("host_network is {host_network:?}: expected true or false"))?;
+        let access = AccessOptions {
+            url: args.take("url"),
+            token_file: args.take("token_file"),
+            ca_file: args.take("ca_file"),
+            kubeconfig: args.take("kubeconfig").map(Into::into),
+        };
         Ok(Self {
-            access: ClusterAccess::new(args, environment)?,
+            access: ClusterAccess::new(access, environment)?,
             namespace: args.take("namespace").unwrap_or_else(|| "default".to_owned()),
             labels: args.take("label_selector").unwrap_or_default(),
             fields: args.take("field_selector").unwrap_or_default(),

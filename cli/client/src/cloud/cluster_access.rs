@@ -7,20 +7,26 @@
 use std::{env, path::PathBuf};
 
 use super::{
-    super::{
-        args::ProviderArgs,
-        cloud_api::{CloudApi, trusting_file},
-        local::{home_folder, read_text},
-        lookup_error::LookupError,
-    },
+    cloud_api::{CloudApi, trusting_file},
     kubeconfig,
+    local::{home_folder, read_text},
+    lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;
 
 /// Directory with the credentials of a pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-pub(super) enum ClusterAccess {
+/// What the user has named. Everything else has a default.
+#[derive(Default)]
+pub(crate) struct AccessOptions {
+    pub(crate) url: Option<String>,
+    pub(crate) token_file: Option<String>,
+    pub(crate) ca_file: Option<String>,
+    pub(crate) kubeconfig: Option<PathBuf>,
+}
+
+pub(crate) enum ClusterAccess {
     Token {
         url: String,
         ca_file: PathBuf,
@@ -31,13 +37,11 @@ pub(super) enum ClusterAccess {
 }
 
 impl ClusterAccess {
-    pub(super) fn new(args: &mut ProviderArgs, environment: EnvLookup<'_>) -> Result<Self, String> {
-        let url = args.take("url");
-        let token_file = args.take("token_file");
-        let ca_file = args.take("ca_file");
-        let files = match (args.take("kubeconfig"), url.is_some() || token_file.is_some() || ca_file.is_some()) {
+    pub(crate) fn new(options: AccessOptions, environment: EnvLookup<'_>) -> Result<Self, String> {
+        let AccessOptions { url, token_file, ca_file, kubeconfig } = options;
+        let files = match (kubeconfig, url.is_some() || token_file.is_some() || ca_file.is_some()) {
             (Some(_), true) => return Err("kubeconfig cannot be combined with url, token_file or ca_file".to_owned()),
-            (Some(file), false) => vec![file.into()],
+            (Some(file), false) => vec![file],
             (None, true) => Vec::new(),
             (None, false) => default_files(environment),
         };
@@ -54,7 +58,7 @@ impl ClusterAccess {
     }
 
     /// The API and a bearer token, which is empty if the client has none.
-    pub(super) async fn log_in(&self) -> Result<(CloudApi, String), LookupError> {
+    pub(crate) async fn log_in(&self) -> Result<(CloudApi, String), LookupError> {
         match self {
             Self::Token { url, ca_file, token_file } => {
                 let api = CloudApi::at(url).map_err(LookupError::Settings)?;

@@ -6,7 +6,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::super::{
+use super::{
     cloud_api::{CloudApi, trusting_file},
     local::{output_of, read_text},
     lookup_error::LookupError,
@@ -18,7 +18,7 @@ const UNSUPPORTED: [(&str, &str); 4] = [
     ("auth-provider", "use exec, a token or a client certificate"),
     ("username", "use exec, a token or a client certificate"),
     ("as", "use the credentials of that user"),
-    ("proxy-url", "set HTTPS_PROXY in the agent's environment"),
+    ("proxy-url", "set HTTPS_PROXY in the environment"),
 ];
 
 /// A part of a file. Its paths are relative to the file's directory.

@@ -14,18 +14,18 @@ use crate::settings::EnvLookup;
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
 
 /// The directory of the user, in which the clouds' tools keep their files.
-pub(super) fn home_folder(environment: EnvLookup<'_>) -> Option<PathBuf> {
+pub(crate) fn home_folder(environment: EnvLookup<'_>) -> Option<PathBuf> {
     environment("HOME").or_else(|| environment("USERPROFILE")).map(PathBuf::from)
 }
 
 /// The text of a file, without white space around it. Tokens are replaced every hour or so, so each lookup reads them.
-pub(super) async fn read_text(file: impl AsRef<Path>) -> Result<String, LookupError> {
+pub(crate) async fn read_text(file: impl AsRef<Path>) -> Result<String, LookupError> {
     let text = tokio::fs::read_to_string(file.as_ref()).await;
     Ok(text.map_err(|source| LookupError::File { path: file.as_ref().to_owned(), source })?.trim().to_owned())
 }
 
 /// Runs a program and returns what it prints. The error has the first line of its standard error.
-pub(super) async fn output_of(mut command: Command) -> Result<String, LookupError> {
+pub(crate) async fn output_of(mut command: Command) -> Result<String, LookupError> {
     command.stdin(Stdio::null()).kill_on_drop(true);
     let ended = tokio::time::timeout(MAX_RUN_TIME, command.output()).await;
     let output = ended.map_err(|_| LookupError::CommandTimeout(MAX_RUN_TIME))?;

@@ -10,7 +10,7 @@ use usher_syntax::one_line;
 
 /// A failed lookup. No message contains a secret.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LookupError {
+pub(crate) enum LookupError {
     /// The entry, the environment or a file of credentials is incomplete, or asks for something that is not supported.
     #[error("{0}")]
     Settings(String),
@@ -48,16 +48,16 @@ pub(super) enum LookupError {
 }
 
 impl LookupError {
-    pub(super) fn settings(problem: impl Into<String>) -> Self {
+    pub(crate) fn settings(problem: impl Into<String>) -> Self {
         Self::Settings(problem.into())
     }
 
-    pub(super) fn in_step(self, step: impl Into<String>) -> Self {
+    pub(crate) fn in_step(self, step: impl Into<String>) -> Self {
         Self::Step { step: step.into(), source: Box::new(self) }
     }
 
     /// Whether no connection was made.
-    pub(super) fn is_unreachable(&self) -> bool {
+    pub(crate) fn is_unreachable(&self) -> bool {
         matches!(self, Self::Request(failed) if matches!(failed.source, HttpError::Open(_)))
     }
 }
