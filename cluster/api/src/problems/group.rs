@@ -145,6 +145,11 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::RestoredHosts => {
                 format!("{hosts} of a restored snapshot {} not joined", by_nodes("has", "have"))
             }
+            ProblemKind::Registrar => match severity {
+                ProblemSeverity::Critical => format!("No registrar keeps the instances of {nodes} current"),
+                ProblemSeverity::Warning => format!("The catalog refuses changes of the registrar of {nodes}"),
+                ProblemSeverity::Notice => format!("The registrar of {nodes} skips Services"),
+            },
             ProblemKind::RestartingHosts => format!("{hosts} {} restarting", by_nodes("is", "are")),
             ProblemKind::NoServer => "This agent has no answer from a server".to_owned(),
             ProblemKind::NoLeader => "The servers have no leader".to_owned(),
@@ -189,6 +194,10 @@ impl<'a> ProblemGroup<'a> {
         match kind {
             ProblemKind::AgentCondition => ("", Vec::new()),
             ProblemKind::RestoredHosts => ("Their instances leave DNS 30 s after the restore.", Vec::new()),
+            ProblemKind::Registrar => (
+                "See the log of usher registrar kubernetes. DNS returns the affected instances as they were last written.",
+                Vec::new(),
+            ),
             ProblemKind::RestartingHosts => ("Instances and sessions stay for restart_grace.", Vec::new()),
             ProblemKind::NoServer => (
                 "Check retry_join, and the firewall and TLS of the server port. DNS answers from this agent's cache.",

@@ -15,6 +15,7 @@ mod facts;
 mod group;
 mod hosts;
 mod instances;
+mod registrars;
 mod report;
 mod servers;
 mod services;

@@ -18,7 +18,7 @@ use super::{
     facts::ClusterFacts,
     group::ProblemGroups,
     hosts::{HostState, HostTable},
-    servers, services,
+    registrars, servers, services,
     wording::shortened,
 };
 
@@ -50,6 +50,7 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     for entry in &nodes {
         if facts.may_read_node(&entry.node.name) && hosts.state(&entry.node.name) != Some(HostState::Failed) {
             examine_node(entry, &mut groups);
+            registrars::examine(facts, entry, &mut groups);
         }
     }
     (report.problems, report.omitted) = groups.into_problems(facts, MAX_OF_KIND);

@@ -15,6 +15,7 @@ pub mod discoverability;
 pub mod limits;
 pub mod msgpack;
 pub mod permission;
+pub mod registrar;
 pub mod service;
 
 use std::{collections::BTreeMap, sync::Arc};

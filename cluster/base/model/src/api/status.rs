@@ -169,6 +169,8 @@ pub enum ProblemKind {
     CutOffHosts,
     /// Nodes from a snapshot are in DNS, although their agents have not joined.
     RestoredHosts,
+    /// The registrar of a Kubernetes cluster is gone, cannot read its cluster, or leaves something out.
+    Registrar,
     /// Servers are alive, but lag behind the leader.
     LaggingServers,
     /// The quorum is lost with the next server.
