@@ -1,13 +1,22 @@
 //! `usher registrar`: registers services of other systems.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    cell::RefCell,
+    convert::Infallible,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::Subcommand;
 use usher_client::{
     ApiClient, ClientError,
     address::ApiAddress,
     flags::HttpFlags,
-    registrar::{Registrar, RegistrarReport, container::Options},
+    registrar::{
+        self, RegistrarReport,
+        docker::ContainerOptions,
+        kubernetes::{KubernetesOptions, ServiceSelection},
+    },
     settings::{ClientSettings, EnvLookup, TlsSettings, process_environment},
     subprocess::listen_for_signals,
 };
@@ -23,10 +32,12 @@ const DOCKER: &str = "unix:///var/run/docker.sock";
 ///
 /// Examples:
 ///     usher registrar docker
+///     usher registrar kubernetes
 #[derive(Debug, Subcommand)]
 #[command(verbatim_doc_comment)]
 pub enum Command {
-    Docker(Args),
+    Docker(DockerArgs),
+    Kubernetes(KubernetesArgs),
 }
 
 /// Register this host's running containers as services
@@ -34,7 +45,8 @@ pub enum Command {
 /// Each published port is a service, named after its image. Environment variables and labels of the container configure
 /// it: SERVICE_NAME, SERVICE_TAGS, SERVICE_CHECK_HTTP=/health and others, or SERVICE_80_NAME for one of several ports.
 /// SERVICE_IGNORE=true omits the container. A health check of the container also applies to its services. Runs until it
-/// is interrupted, and leaves the services registered.
+/// is interrupted, and leaves the services registered. Those without a SERVICE_CHECK leave DNS 45 s after the engine or
+/// the registrar has stopped.
 ///
 /// Examples:
 ///     usher registrar docker
@@ -42,7 +54,7 @@ pub enum Command {
 ///     docker run -d -p 8080:80 -l SERVICE_NAME=shop nginx
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct DockerArgs {
     /// Address of the API of Docker or Podman: a socket (unix:///run/podman/podman.sock) or tcp://host:port. The
     /// default is DOCKER_HOST, or unix:///var/run/docker.sock. DOCKER_TLS_VERIFY and DOCKER_CERT_PATH apply.
     #[arg(long, value_name = "address")]
@@ -63,11 +75,54 @@ pub struct Args {
     http: HttpFlags,
 }
 
+/// Register the Services of a Kubernetes cluster
+///
+/// Registers each Service that has the annotation consul.hashicorp.com/service-sync: "true", and follows its endpoints.
+/// The annotations service-name, service-port, service-tags, service-meta-KEY and service-weight configure it, as in
+/// consul-k8s. Runs until it is interrupted, and leaves the instances registered. Several replicas can run at once.
+///
+/// Examples:
+///     usher registrar kubernetes -cluster=prod
+///     usher registrar kubernetes -kubeconfig=prod.yaml -all -allow-namespace=shop
+///     kubectl annotate service shop consul.hashicorp.com/service-sync=true
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct KubernetesArgs {
+    /// Name of the cluster, whose instances are on the node _k8s-NAME. Each cluster needs its own name.
+    #[arg(long, value_name = "name", default_value = "default", value_parser = parse_label)]
+    cluster: String,
+    /// Kubeconfig file. The default is KUBECONFIG, then ~/.kube/config, then the service account of this pod.
+    #[arg(long, value_name = "file")]
+    kubeconfig: Option<PathBuf>,
+    /// Register all Services, except those whose annotation service-sync is "false".
+    #[arg(long)]
+    all: bool,
+    /// Watch only this namespace. May be given several times.
+    #[arg(long, value_name = "name", action = clap::ArgAction::Append, value_parser = parse_label)]
+    allow_namespace: Vec<String>,
+    /// Register no Service of this namespace. May be given several times.
+    #[arg(long, value_name = "name", action = clap::ArgAction::Append, value_parser = parse_label)]
+    deny_namespace: Vec<String>,
+    /// Name services NAME-NAMESPACE, unless they have the annotation service-name.
+    #[arg(long)]
+    add_namespace_suffix: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Accepts a name by the rules of Kubernetes (RFC 1123). Names that differ only in case would share a node.
+fn parse_label(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_valid = (1..=63).contains(&text.len()) && text.bytes().all(is_allowed);
+    is_valid.then(|| text.to_owned()).ok_or("expected up to 63 lower-case letters, digits and dashes")
+}
+
 impl Command {
     /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Docker(args) => docker(&args, out),
+            Self::Kubernetes(args) => kubernetes(args, out),
         }
     }
 }
@@ -95,15 +150,18 @@ fn docker_settings(address: &str, environment: EnvLookup<'_>) -> Result<ClientSe
     Ok(ClientSettings { tls, ..settings })
 }
 
-fn docker(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
+fn docker(args: &DockerArgs, out: &mut Output) -> Result<ExitCode, CommandError> {
     let usher = agent_client(&args.http)?;
     let address = args.docker.clone().or_else(|| process_environment("DOCKER_HOST"));
     let address = address.unwrap_or_else(|| DOCKER.to_owned());
     let settings = docker_settings(&address, &process_environment).map_err(CommandError::Client)?;
-    let engine = settings.address.clone();
+    let socket = match &settings.address {
+        ApiAddress::Unix(path) => Some(path.clone()),
+        ApiAddress::Tcp { .. } => None,
+    };
     let docker = ApiClient::new(settings).map_err(CommandError::Client)?;
-    change_user(&engine, out)?;
-    let options = Options {
+    change_user(socket.as_deref(), out)?;
+    let options = ContainerOptions {
         owner: format!("docker {address}"),
         host: usher_platform::host::name(),
         address: args.ip.clone(),
@@ -111,34 +169,53 @@ fn docker(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
         explicit: args.explicit,
         tags: args.tag.clone(),
     };
-    block_on(register_until_signal(Registrar::new(&docker, &usher, &options), out))
+    run_until_signal(out, async |report| Ok(registrar::docker::run(&docker, &usher, &options, report).await))
 }
 
-/// Changes to the user that the environment asks for, if the engine stays reachable.
-fn change_user(engine: &ApiAddress, out: &mut Output) -> Result<(), CommandError> {
-    let user = ProcessUser::requested().map_err(|error| CommandError::Other(error.to_string()))?;
-    let socket = match engine {
-        ApiAddress::Unix(path) => Some(path.as_path()),
-        ApiAddress::Tcp { .. } => None,
+fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let usher = agent_client(&args.http)?;
+    change_user(None, out)?;
+    let selection = ServiceSelection {
+        all: args.all,
+        allowed_namespaces: args.allow_namespace,
+        denied_namespaces: args.deny_namespace,
+        adds_namespace: args.add_namespace_suffix,
     };
+    let options = KubernetesOptions { cluster: args.cluster, kubeconfig: args.kubeconfig, selection };
+    run_until_signal(out, async |report| {
+        registrar::kubernetes::run(&usher, &options, report)
+            .await
+            .map_err(|error| CommandError::Other(error.to_string()))
+    })
+}
+
+/// Changes to the user that the environment asks for, if the engine's socket stays reachable.
+fn change_user(socket: Option<&Path>, out: &mut Output) -> Result<(), CommandError> {
+    let user = ProcessUser::requested().map_err(|error| CommandError::Other(error.to_string()))?;
     if let Some(Err(error)) = user.map(|user| user.assume(NeededFiles { folder: None, socket })) {
         out.problem(error.to_string());
     }
     Ok(())
 }
 
-async fn register_until_signal(registrar: Registrar<'_>, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
-    let mut report = |report| match report {
+fn run_until_signal(
+    out: &mut Output,
+    run: impl AsyncFnOnce(&dyn Fn(RegistrarReport)) -> Result<Infallible, CommandError>,
+) -> Result<ExitCode, CommandError> {
+    let out = RefCell::new(out);
+    let report = |report| match report {
         // The registrar goes on without a reader.
-        RegistrarReport::Change(line) => drop(out.line(line)),
-        RegistrarReport::Problem(line) => out.problem(line),
+        RegistrarReport::Change(line) => drop(out.borrow_mut().line(line)),
+        RegistrarReport::Problem(line) => out.borrow_mut().problem(line),
     };
-    tokio::select! {
-        () = registrar.run(&mut report) => {}
-        _ = signals.next() => {}
-    }
-    Ok(ExitCode::SUCCESS)
+    block_on(async {
+        let mut signals =
+            listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+        tokio::select! {
+            Err(error) = run(&report) => Err(error),
+            _ = signals.next() => Ok(ExitCode::SUCCESS),
+        }
+    })
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod follow;
 mod input;
 mod kv_and_locks;
 mod registrar;
+mod registrar_kubernetes;
 mod status;
 mod surplus_words;
 mod watches;

@@ -12,16 +12,23 @@ use usher_model::{
     service::{SERVICE_FIELDS, ServiceField},
 };
 
+use crate::registrar::instance::{RegistrarInstance, split_tags};
+
 /// Metadata key that marks the services of a registrar.
-pub const OWNER_META_KEY: &str = "registrar";
+pub(super) const OWNER_META_KEY: &str = "registrar";
+
+/// TTL of the registrar's check, after which a container leaves DNS if the engine or the registrar has stopped.
+const HEARTBEAT_TTL: &str = "45s";
+/// Its TTL beside a check of the agent, which notices a stopped container by itself.
+const ENDLESS_TTL: &str = "8760h";
 
 /// Images of containers that only hold the network of a pod. The others in the pod have the services.
 const POD_IMAGES: [&str; 2] = ["pause", "podman-pause"];
 
 /// Options for all containers.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
-    /// The value of [`OWNER_META_KEY`].
+pub struct ContainerOptions {
+    /// The value of the metadata key `registrar`, which marks the services of this registrar.
     pub owner: String,
     /// The host's name, with which the IDs of services begin.
     pub host: String,
@@ -35,17 +42,20 @@ pub struct Options {
 }
 
 /// A service to register.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ContainerService {
-    pub id: String,
-    pub body: Value,
-    /// ID and status of the check that shows the result of the container's own health check.
-    pub health: Option<(String, &'static str)>,
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct ContainerService {
+    pub(super) id: String,
+    pub(super) body: Value,
+    /// ID and status of the check that the registrar reports: that the container runs, and passes its own health check.
+    pub(super) health: Option<(String, &'static str)>,
 }
 
-impl ContainerService {
-    /// The service's name.
-    pub fn name(&self) -> &str {
+impl RegistrarInstance for ContainerService {
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn name(&self) -> &str {
         self.body.get("Name").and_then(Value::as_str).unwrap_or_default()
     }
 }
@@ -59,21 +69,26 @@ struct ContainerPort {
     port: u16,
 }
 
+/// The beginning of the default IDs of a container's services.
+pub(super) fn id_prefix(container_name: &str, options: &ContainerOptions) -> String {
+    format!("{}:{container_name}:", options.host)
+}
+
 /// ID of the container whose network this one shares, as in a pod of Podman.
-pub fn network_owner(container: &Value) -> Option<&str> {
+pub(super) fn network_owner(container: &Value) -> Option<&str> {
     container.pointer("/HostConfig/NetworkMode")?.as_str()?.strip_prefix("container:")
 }
 
 /// ID of the image, if only that can tell which ports the container exposes. Podman describes a container without a network
 /// of its own as exposing none.
-pub fn image_with_ports(container: &Value) -> Option<&str> {
+pub(super) fn image_with_ports(container: &Value) -> Option<&str> {
     let mode = container.pointer("/HostConfig/NetworkMode")?.as_str()?;
     let has_own_network = mode != "host" && network_owner(container).is_none();
     container.get("Image")?.as_str().filter(|id| !id.is_empty() && !has_own_network && !exposes_ports(container))
 }
 
 /// Completes the description of a container with the ports that its image exposes.
-pub fn expose_ports_of(container: &mut Value, image: &Value) {
+pub(super) fn expose_ports_of(container: &mut Value, image: &Value) {
     if let (Some(Value::Object(config)), Some(ports)) =
         (container.get_mut("Config"), image.pointer("/Config/ExposedPorts"))
     {
@@ -87,7 +102,7 @@ fn exposes_ports(container: &Value) -> bool {
 
 /// Completes the description of a container that shares the network of another. The ports that it exposes itself are
 /// its own, and those that are published belong to the other one.
-pub fn share_network(container: &mut Value, owner: &Value) {
+pub(super) fn share_network(container: &mut Value, owner: &Value) {
     let exposed = container.pointer("/Config/ExposedPorts").and_then(Value::as_object).cloned().unwrap_or_default();
     let mut network = owner.get("NetworkSettings").cloned().unwrap_or_default();
     if let Some(Value::Object(ports)) = network.get_mut("Ports") {
@@ -100,7 +115,7 @@ pub fn share_network(container: &mut Value, owner: &Value) {
 }
 
 /// Explains why a container that exposes ports has no service. `None` if its services are left out on purpose.
-pub fn unreachable_reason(container: &Value, options: &Options) -> Option<&'static str> {
+pub(super) fn unreachable_reason(container: &Value, options: &ContainerOptions) -> Option<&'static str> {
     let mode = container.pointer("/HostConfig/NetworkMode").and_then(Value::as_str).unwrap_or_default();
     let is_unreachable =
         exposes_ports(container) && mode != "host" && !options.internal && ports(container, options).is_empty();
@@ -108,7 +123,7 @@ pub fn unreachable_reason(container: &Value, options: &Options) -> Option<&'stat
 }
 
 /// Services of a running container. One that is paused, or that Docker is about to start again after a crash, has none.
-pub fn services_of(container: &Value, options: &Options) -> Vec<ContainerService> {
+pub(super) fn services_of(container: &Value, options: &ContainerOptions) -> Vec<ContainerService> {
     let text = |path: &str| container.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let is_set = |path: &str| container.pointer(path).and_then(Value::as_bool) == Some(true);
     if is_set("/State/Paused") || is_set("/State/Restarting") {
@@ -131,7 +146,7 @@ fn service_for_port(
     container_name: &str,
     is_several: bool,
     health: Option<&'static str>,
-    options: &Options,
+    options: &ContainerOptions,
 ) -> Option<ContainerService> {
     let (mut settings, port_specific) = service_metadata(container, port.container_port);
     let mut take = |key: &str| settings.remove(key).filter(|value| !value.is_empty());
@@ -153,19 +168,19 @@ fn service_for_port(
     };
     let id = take("id").unwrap_or_else(|| {
         let udp = if port.is_udp { ":udp" } else { "" };
-        format!("{}:{container_name}:{}{udp}", options.host, port.container_port)
+        format!("{}{}{udp}", id_prefix(container_name, options), port.container_port)
     });
     let mut tags = split_tags(&take("tags").unwrap_or_default());
     tags.extend(options.tags.iter().cloned());
     tags.extend(port.is_udp.then(|| "udp".to_owned()));
 
     let mut checks: Vec<Value> = check_definition(port, &mut take).into_iter().collect();
-    let health = health.map(|status| (format!("health:{id}"), status));
+    let has_own_check = !checks.is_empty();
+    let health = health.or((!has_own_check).then_some("passing")).map(|status| (format!("health:{id}"), status));
     if let Some((check_id, status)) = &health {
-        // The registrar reports this check, and only when its status changes.
-        checks.push(
-            json!({"CheckID": check_id, "Name": "Health check of the container", "TTL": "8760h", "Status": status}),
-        );
+        let ttl = if has_own_check { ENDLESS_TTL } else { HEARTBEAT_TTL };
+        checks
+            .push(json!({"CheckID": check_id, "Name": "Health check of the container", "TTL": ttl, "Status": status}));
     }
     // The agent refuses a value of the wrong type, and says so.
     let option = |field: &ServiceField| {
@@ -183,23 +198,8 @@ fn service_for_port(
     Some(ContainerService { id, body, health })
 }
 
-/// Splits tags at commas. A comma that belongs to a tag is written `\,`.
-fn split_tags(listed: &str) -> Vec<String> {
-    let mut tags = vec![String::new()];
-    let mut characters = listed.chars().peekable();
-    while let Some(character) = characters.next() {
-        match (character, tags.last_mut()) {
-            ('\\', Some(tag)) if characters.next_if_eq(&',').is_some() => tag.push(','),
-            (',', _) => tags.push(String::new()),
-            (character, Some(tag)) => tag.push(character),
-            (_, None) => {}
-        }
-    }
-    tags.iter().map(|tag| tag.trim().to_owned()).filter(|tag| !tag.is_empty()).collect()
-}
-
 /// Ports that others can reach, each once.
-fn ports(container: &Value, options: &Options) -> BTreeSet<ContainerPort> {
+fn ports(container: &Value, options: &ContainerOptions) -> BTreeSet<ContainerPort> {
     let keys = |path: &str| container.pointer(path).and_then(Value::as_object).into_iter().flatten();
     let port = |name: &str, address: &str, port: Option<u16>| {
         let (container_port, protocol) = name.split_once('/').unwrap_or((name, "tcp"));
@@ -350,8 +350,8 @@ mod tests {
         })
     }
 
-    fn options() -> Options {
-        Options { owner: "docker".into(), host: "h1".into(), ..Options::default() }
+    fn options() -> ContainerOptions {
+        ContainerOptions { owner: "docker".into(), host: "h1".into(), ..ContainerOptions::default() }
     }
 
     fn summary(services: &[ContainerService]) -> Vec<(&str, &str, &str, u64)> {
@@ -401,7 +401,7 @@ mod tests {
         assert_eq!(web["Checks"], json!([{"HTTP": "http://127.0.0.1:8080/health", "Interval": "5s"}]));
         assert_eq!(web["Meta"], json!({"region": "eu", "zone": "a", "registrar": "docker"}));
         assert_eq!(services_of(&container(&["SERVICE_IGNORE=1"], port.clone()), &options()), []);
-        assert_eq!(services_of(&container(&[], port), &Options { explicit: true, ..options() }), []);
+        assert_eq!(services_of(&container(&[], port), &ContainerOptions { explicit: true, ..options() }), []);
     }
 
     #[test]
@@ -429,7 +429,7 @@ mod tests {
     fn other_networks() {
         let mut host = container(&[], json!({}));
         assert_eq!(services_of(&host, &options()), []);
-        let internal = Options { internal: true, ..options() };
+        let internal = ContainerOptions { internal: true, ..options() };
         assert_eq!(summary(&services_of(&host, &internal)), [("h1:shop_web_1:80", "nginx", "172.17.0.2", 80)]);
         host["HostConfig"]["NetworkMode"] = "host".into();
         assert_eq!(summary(&services_of(&host, &options())), [("h1:shop_web_1:80", "nginx", "", 80)]);
@@ -456,6 +456,8 @@ mod tests {
     #[test]
     fn health_is_taken_over() {
         let mut web = container(&[], json!({"80/tcp": [{"HostIp": "", "HostPort": "80"}]}));
+        let check = &services_of(&web, &options())[0].body["Checks"][0];
+        assert_eq!((&check["TTL"], &check["Status"]), (&json!("45s"), &json!("passing")));
         for (status, expected) in [("starting", "critical"), ("healthy", "passing"), ("unhealthy", "critical")] {
             web["State"]["Health"] = json!({"Status": status});
             let services = services_of(&web, &options());

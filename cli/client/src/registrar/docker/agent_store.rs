@@ -1,0 +1,120 @@
+//! The services of an agent that belong to this registrar.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    rc::Rc,
+    time::Duration,
+};
+
+use serde::Deserialize;
+use serde_json::json;
+use usher_model::{api::or_empty, registrar::RegistrarState};
+
+use super::container::{ContainerService, OWNER_META_KEY};
+use crate::{
+    ApiClient, ClientError,
+    registrar::{
+        instance::InstanceChange,
+        sync_loop::{HeartbeatResult, InstanceStore},
+    },
+};
+
+/// A service as the agent lists it.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AgentService {
+    #[serde(default, deserialize_with = "or_empty")]
+    meta: BTreeMap<String, String>,
+}
+
+pub(super) struct AgentStore<'a> {
+    agent: &'a ApiClient,
+    owner: &'a str,
+    /// The registrations of this process by their ID. The agent does not return the definitions of their checks.
+    sent: HashMap<String, Rc<ContainerService>>,
+}
+
+impl<'a> AgentStore<'a> {
+    pub(super) fn new(agent: &'a ApiClient, owner: &'a str) -> Self {
+        Self { agent, owner, sent: HashMap::new() }
+    }
+
+    async fn apply(&mut self, change: &InstanceChange<ContainerService>) -> Result<(), ClientError> {
+        let agent = self.agent;
+        match change {
+            InstanceChange::Register(service) => {
+                agent.put(agent.agent_request("/v1/agent/service/register"), Some(&service.body)).await?;
+                self.sent.insert(service.id.clone(), service.clone());
+                // A check that existed before keeps its status when the service is registered again.
+                self.report_health(service).await
+            }
+            InstanceChange::Remove(service) => {
+                self.sent.remove(&service.id);
+                match agent.put(agent.agent_request("/v1/agent/service/deregister").segment(&service.id), None).await {
+                    Err(ClientError::Status { code: 404, .. }) => Ok(()),
+                    other => other,
+                }
+            }
+        }
+    }
+
+    async fn report_health(&self, service: &ContainerService) -> Result<(), ClientError> {
+        let Some((check, status)) = &service.health else { return Ok(()) };
+        let result = json!({"Status": status, "Output": format!("The container is {status}")});
+        self.agent.put(self.agent.agent_request("/v1/agent/check/update").segment(check), Some(&result)).await
+    }
+}
+
+impl InstanceStore for AgentStore<'_> {
+    type Instance = ContainerService;
+    const BATCH_SIZE: usize = 1;
+    const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+
+    async fn read(&mut self) -> Result<Vec<ContainerService>, ClientError> {
+        let mut services: HashMap<String, AgentService> =
+            self.agent.get(self.agent.agent_request("/v1/agent/services")).await?;
+        services.retain(|_, service| service.meta.get(OWNER_META_KEY).is_some_and(|owner| owner == self.owner));
+        self.sent.retain(|id, _| services.contains_key(id));
+        let with_content = |id: String| match self.sent.get(&id) {
+            Some(sent) => ContainerService::clone(sent),
+            None => ContainerService { id, ..ContainerService::default() },
+        };
+        Ok(services.into_keys().map(with_content).collect())
+    }
+
+    async fn write(
+        &mut self,
+        changes: &[InstanceChange<ContainerService>],
+    ) -> Result<Vec<Option<String>>, ClientError> {
+        let mut refusals = Vec::new();
+        for change in changes {
+            refusals.push(match self.apply(change).await {
+                Ok(()) => None,
+                // As in Consul, some invalid definitions get status 500.
+                Err(ClientError::Status { text, .. }) => Some(text),
+                Err(error) => return Err(error),
+            });
+        }
+        Ok(refusals)
+    }
+
+    /// Renews the checks that expire when the engine or the registrar has stopped.
+    async fn heartbeat(&mut self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
+        if matches!(state, RegistrarState::Blind(_)) {
+            return Ok(HeartbeatResult::Renewed);
+        }
+        let mut result = HeartbeatResult::Renewed;
+        for service in self.sent.values().cloned().collect::<Vec<_>>() {
+            match self.report_health(&service).await {
+                Ok(()) => {}
+                // It is registered again, which restores the check or reports the refusal.
+                Err(ClientError::Status { .. }) => {
+                    self.sent.remove(&service.id);
+                    result = HeartbeatResult::Forgotten;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(result)
+    }
+}

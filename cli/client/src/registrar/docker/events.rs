@@ -1,0 +1,67 @@
+//! Docker's event stream, reduced to the containers that have changed.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::engine_error::EngineError;
+use crate::{ApiClient, ResponseStream, registrar::line_buffer::LineBuffer, request_target::RequestTarget};
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct DockerEvent {
+    #[serde(rename = "Type")]
+    kind: String,
+    action: String,
+    actor: EventActor,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct EventActor {
+    #[serde(rename = "ID")]
+    id: String,
+    #[serde(rename = "Attributes")]
+    attributes: EventAttributes,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct EventAttributes {
+    /// The container that joined or left a network.
+    container: String,
+}
+
+impl DockerEvent {
+    /// ID of the container that has changed. `None` if none has.
+    fn into_container(self) -> Option<String> {
+        let id = if self.kind == "network" { self.actor.attributes.container } else { self.actor.id };
+        // Health checks cause `exec_` events all the time.
+        (!id.is_empty() && !self.action.is_empty() && !self.action.starts_with("exec_")).then_some(id)
+    }
+}
+
+pub(super) struct DockerEvents {
+    stream: ResponseStream,
+    lines: LineBuffer,
+}
+
+impl DockerEvents {
+    pub(super) async fn subscribe(docker: &ApiClient) -> Result<Self, EngineError> {
+        let filters = json!({"type": ["container", "network"]}).to_string();
+        let stream = docker.stream(RequestTarget::new("/events").with("filters", &filters)).await?;
+        Ok(Self { stream, lines: LineBuffer::default() })
+    }
+
+    /// ID of the next container that has changed. Dropping the future loses no event.
+    pub(super) async fn next(&mut self) -> Result<String, EngineError> {
+        loop {
+            while let Some(line) = self.lines.next_line() {
+                let event: DockerEvent = serde_json::from_slice(&line).map_err(EngineError::InvalidEvent)?;
+                if let Some(container) = event.into_container() {
+                    return Ok(container);
+                }
+            }
+            self.lines.push(&self.stream.next().await?.ok_or(EngineError::Stopped)?)?;
+        }
+    }
+}

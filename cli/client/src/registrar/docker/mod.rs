@@ -1,0 +1,24 @@
+//! Registers the containers of Docker or Podman at the agent of their host, which runs their checks.
+
+mod agent_store;
+mod container;
+mod engine_error;
+mod events;
+mod source;
+
+use std::convert::Infallible;
+
+pub use self::container::ContainerOptions;
+use self::{agent_store::AgentStore, source::DockerSource};
+use super::sync_loop::{self, RegistrarReport};
+use crate::ApiClient;
+
+/// Keeps the services of containers registered until the future is dropped.
+pub async fn run(
+    docker: &ApiClient,
+    agent: &ApiClient,
+    options: &ContainerOptions,
+    report: &dyn Fn(RegistrarReport),
+) -> Infallible {
+    sync_loop::run(DockerSource::new(docker, options), AgentStore::new(agent, &options.owner), report).await
+}

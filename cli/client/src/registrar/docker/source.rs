@@ -1,0 +1,186 @@
+//! Follows the running containers of an engine.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep_until, timeout, timeout_at},
+};
+use usher_model::api::or_empty;
+
+use super::{
+    container::{self, ContainerOptions, ContainerService},
+    engine_error::EngineError,
+    events::DockerEvents,
+};
+use crate::{
+    ApiClient, ClientError,
+    registrar::{
+        instance::InstanceGroup,
+        sync_loop::{InstanceSource, SourceFeed},
+    },
+    request_target::RequestTarget,
+};
+
+/// Interval at which all containers are inspected, because not every change is an event.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// Time for which events are gathered before the containers are listed.
+const EVENT_DELAY: Duration = Duration::from_millis(100);
+/// Time limit for the list of containers and for the subscription to events.
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time limit for the inspection of one container. Docker holds it up while the container is locked.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_CONCURRENT_INSPECTIONS: usize = 16;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ContainerSummary {
+    id: String,
+    #[serde(default, deserialize_with = "or_empty")]
+    names: Vec<String>,
+}
+
+/// A running container.
+#[derive(Default)]
+struct KnownContainer {
+    name: String,
+    /// `None` until it has been inspected.
+    services: Option<Vec<ContainerService>>,
+    /// The last problem that was reported.
+    problem: Option<String>,
+}
+
+pub(super) struct DockerSource<'a> {
+    docker: &'a ApiClient,
+    options: &'a ContainerOptions,
+    /// By their IDs.
+    containers: BTreeMap<String, KnownContainer>,
+}
+
+impl InstanceSource for DockerSource<'_> {
+    type Instance = ContainerService;
+    type Error = EngineError;
+
+    async fn follow(&mut self, feed: &SourceFeed<'_, ContainerService>) -> Result<(), EngineError> {
+        let end = Instant::now() + RESYNC_INTERVAL;
+        // Events are subscribed to before containers are listed, so that no change is missed.
+        let mut events = timeout(LIST_TIMEOUT, DockerEvents::subscribe(self.docker)).await??;
+        let mut changed: HashSet<String> = self.containers.keys().cloned().collect();
+        loop {
+            self.sync(&changed, feed).await?;
+            changed.clear();
+            tokio::select! {
+                event = events.next() => changed.insert(event?),
+                () = sleep_until(end) => return Ok(()),
+            };
+            let gathered = Instant::now() + EVENT_DELAY;
+            while let Ok(event) = timeout_at(gathered, events.next()).await {
+                changed.insert(event?);
+            }
+        }
+    }
+}
+
+impl<'a> DockerSource<'a> {
+    pub(super) fn new(docker: &'a ApiClient, options: &'a ContainerOptions) -> Self {
+        Self { docker, options, containers: BTreeMap::new() }
+    }
+
+    /// Lists the running containers, and inspects the new and the changed ones.
+    async fn sync(
+        &mut self,
+        changed: &HashSet<String>,
+        feed: &SourceFeed<'_, ContainerService>,
+    ) -> Result<(), EngineError> {
+        let running: Vec<ContainerSummary> =
+            timeout(LIST_TIMEOUT, self.docker.get(RequestTarget::new("/containers/json"))).await??;
+        let ids: HashSet<&String> = running.iter().map(|summary| &summary.id).collect();
+        self.containers.retain(|id, _| ids.contains(id));
+
+        let docker = self.docker;
+        let permits = &Semaphore::new(MAX_CONCURRENT_INSPECTIONS);
+        let due = running.iter().filter(|it| changed.contains(&it.id) || !self.containers.contains_key(&it.id));
+        let inspections = due.map(|summary| async move {
+            let _permit = permits.acquire().await;
+            let inspected = timeout(INSPECT_TIMEOUT, inspect_with_network(docker, &summary.id)).await;
+            (summary, inspected.unwrap_or_else(|elapsed| Err(elapsed.into())))
+        });
+        let mut inspections: FuturesUnordered<_> = inspections.collect();
+        while let Some((summary, inspected)) = inspections.next().await {
+            match inspected {
+                Err(error @ EngineError::Unreachable { .. }) => return Err(error),
+                inspected => self.record(summary, inspected, feed),
+            }
+        }
+        feed.replace_all(self.containers.values().map(|known| InstanceGroup {
+            id_prefix: container::id_prefix(&known.name, self.options),
+            instances:
+                known.services.clone().ok_or_else(|| format!("{} is skipped until it can be inspected", known.name)),
+        }));
+        Ok(())
+    }
+
+    /// A container that cannot be inspected keeps the services that it had.
+    fn record(
+        &mut self,
+        summary: &ContainerSummary,
+        inspected: Result<Option<Value>, EngineError>,
+        feed: &SourceFeed<'_, ContainerService>,
+    ) {
+        let known = self.containers.entry(summary.id.clone()).or_default();
+        // Legacy links add names such as /web/db.
+        let own_name = summary.names.iter().map(|name| name.trim_start_matches('/')).find(|name| !name.contains('/'));
+        own_name.unwrap_or(&summary.id).clone_into(&mut known.name);
+        let problem = match inspected {
+            Ok(Some(described)) => {
+                known.services = Some(container::services_of(&described, self.options));
+                let name = described.get("Name").and_then(Value::as_str).unwrap_or(&known.name).trim_start_matches('/');
+                let reason = container::unreachable_reason(&described, self.options);
+                reason.map(|reason| format!("{name} is not registered: {reason}"))
+            }
+            Ok(None) => {
+                self.containers.remove(&summary.id);
+                return;
+            }
+            Err(error) => Some(format!("cannot inspect {}: {error}; retrying", known.name)),
+        };
+        if let Some(new) = problem.as_ref().filter(|_| problem != known.problem) {
+            feed.report_problem(new);
+        }
+        known.problem = problem;
+    }
+}
+
+/// The description of a container, with the ports and the network that it has from elsewhere. `None` if it has ended.
+async fn inspect_with_network(docker: &ApiClient, id: &str) -> Result<Option<Value>, EngineError> {
+    let Some(mut described) = inspect(docker, "/containers", id).await? else { return Ok(None) };
+    if let Some(image) = container::image_with_ports(&described) {
+        match inspect(docker, "/images", image).await {
+            Ok(Some(image)) => container::expose_ports_of(&mut described, &image),
+            // A proxy before the engine may allow only requests for containers.
+            Ok(None) | Err(ClientError::Status { code: 400..500, .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if let Some(owner) = container::network_owner(&described)
+        && let Some(owner) = inspect(docker, "/containers", owner).await?
+    {
+        container::share_network(&mut described, &owner);
+    }
+    Ok(Some(described))
+}
+
+/// Docker's description of one of its `/containers` or `/images`. `None` if it does not exist.
+async fn inspect(docker: &ApiClient, kind: &str, id: &str) -> Result<Option<Value>, ClientError> {
+    let request = RequestTarget::new(kind).segment(id);
+    match docker.get(RequestTarget::new(format!("{}/json", request.target()))).await {
+        Err(ClientError::Status { code: 404, .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}

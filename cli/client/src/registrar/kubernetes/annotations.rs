@@ -1,0 +1,113 @@
+//! Decides from flags and consul-k8s's annotations whether a Service is registered, and with which settings. Pure.
+
+use std::{collections::BTreeMap, num::IntErrorKind};
+
+use usher_model::{
+    discoverability::are_host_labels,
+    service::meta::{MetaOwner, validate_meta},
+};
+use usher_syntax::values::go_bool;
+
+use super::objects::KubeService;
+use crate::registrar::instance::split_tags;
+
+const PREFIX: &str = "consul.hashicorp.com/service-";
+
+/// The Services to register.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceSelection {
+    /// Whether Services without the annotation `service-sync` are registered.
+    pub all: bool,
+    /// Empty for all namespaces.
+    pub allowed_namespaces: Vec<String>,
+    /// These take precedence over the allowed ones.
+    pub denied_namespaces: Vec<String>,
+    /// Whether names end with a dash and the namespace.
+    pub adds_namespace: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AnnotationError {
+    #[error("{PREFIX}{key} is {value:?}: expected {expected}")]
+    Value { key: &'static str, value: String, expected: &'static str },
+    #[error("{PREFIX}meta-*: {0}")]
+    Meta(String),
+}
+
+/// The port that DNS returns by default.
+pub(super) enum PortChoice {
+    Number(u16),
+    Named(String),
+}
+
+/// What all instances of a Service have in common.
+pub(super) struct ServiceSettings {
+    pub(super) name: String,
+    pub(super) port: PortChoice,
+    pub(super) tags: Vec<String>,
+    pub(super) meta: BTreeMap<String, String>,
+    pub(super) weight: i64,
+}
+
+impl ServiceSettings {
+    /// `None` if the Service is not to be registered.
+    pub(super) fn of(service: &KubeService, selection: &ServiceSelection) -> Result<Option<Self>, AnnotationError> {
+        let namespace = &service.metadata.namespace;
+        let annotation = |key: &str| service.metadata.annotations.get(&format!("{PREFIX}{key}")).map(|it| it.trim());
+        let invalid = |key, value: &str, expected| AnnotationError::Value { key, value: value.to_owned(), expected };
+        if selection.denied_namespaces.contains(namespace) {
+            return Ok(None);
+        }
+        let is_selected = match annotation("sync") {
+            Some(text) => go_bool(text).ok_or_else(|| invalid("sync", text, "true or false"))?,
+            None => selection.all,
+        };
+        if !is_selected {
+            return Ok(None);
+        }
+        let name = match annotation("name") {
+            Some(name) if are_host_labels(name) => name.to_owned(),
+            Some(name) => return Err(invalid("name", name, "a DNS name of letters, digits and dashes")),
+            None if selection.adds_namespace => format!("{}-{namespace}", service.metadata.name),
+            None => service.metadata.name.clone(),
+        };
+        let port = annotation("port").unwrap_or_default();
+        let port = choose_port(service, port).ok_or_else(|| invalid("port", port, "a port's name, or 1 to 65535"))?;
+        let weight = match annotation("weight") {
+            Some(text) => text.parse::<u16>().map_err(|_| invalid("weight", text, "a number up to 65535"))?,
+            None => 1,
+        };
+        let mut tags = vec!["k8s".to_owned()];
+        tags.extend(split_tags(annotation("tags").unwrap_or_default()));
+        Ok(Some(Self { name, port, tags, meta: metadata_of(service)?, weight: weight.max(1).into() }))
+    }
+}
+
+/// An unknown name stands for the first port. `None` for a number that is no port.
+fn choose_port(service: &KubeService, text: &str) -> Option<PortChoice> {
+    match text.parse::<i64>() {
+        Ok(number) => u16::try_from(number).ok().filter(|port| *port > 0).map(PortChoice::Number),
+        Err(error) if matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow) => None,
+        Err(_) => {
+            let ports = &service.spec.ports;
+            let port = ports.iter().find(|port| port.name == text).or(ports.first());
+            Some(PortChoice::Named(port.map(|port| port.name.clone()).unwrap_or_default()))
+        }
+    }
+}
+
+fn metadata_of(service: &KubeService) -> Result<BTreeMap<String, String>, AnnotationError> {
+    let mut meta = BTreeMap::from([
+        ("external-source".to_owned(), "kubernetes".to_owned()),
+        ("external-k8s-ns".to_owned(), service.metadata.namespace.clone()),
+    ]);
+    meta.extend(service.spec.ports.iter().map(|port| (format!("port-{}", port.name), port.port.to_string())));
+    let annotated =
+        service.metadata.annotations.iter().filter_map(|(key, value)| {
+            Some((key.strip_prefix(PREFIX)?.strip_prefix("meta-")?.to_owned(), value.clone()))
+        });
+    let annotated: BTreeMap<String, String> = annotated.collect();
+    validate_meta(&annotated, MetaOwner::Instance).map_err(AnnotationError::Meta)?;
+    meta.extend(annotated);
+    Ok(meta)
+}

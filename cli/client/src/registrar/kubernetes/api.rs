@@ -1,0 +1,239 @@
+//! Lists and watches objects, by the rules in "Kubernetes API Concepts": pages, bookmarks, 410 Gone, and 429 with
+//! `Retry-After`.
+
+use std::{cell::RefCell, rc::Rc, time::Duration};
+
+use futures_util::{
+    StreamExt as _,
+    stream::{self, LocalBoxStream},
+};
+use http::{Response, StatusCode, header::RETRY_AFTER};
+use serde::{Deserialize, de::DeserializeOwned};
+use tokio::time::{Instant, error::Elapsed, sleep, sleep_until, timeout, timeout_at};
+use usher_model::api::or_empty;
+use usher_net::{error_text, http::ResponseBody};
+
+use crate::{
+    cloud::{cloud_api::CloudApi, cluster_access::ClusterAccess, lookup_error::LookupError},
+    registrar::line_buffer::{LineBuffer, LineTooLong},
+    request_target::RequestTarget,
+};
+
+/// Objects in a page. One slice can have 1,000 endpoints.
+const PAGE_SIZE: &str = "100";
+const MAX_BODY_BYTES: usize = 256 << 20;
+/// Time limit for the head of a response, and again for its body.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The server ends each watch after this time. One that outlasts it by the grace has a dead connection.
+const WATCH_TIME: Duration = Duration::from_secs(20);
+const WATCH_GRACE: Duration = Duration::from_secs(10);
+const MIN_WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Age at which credentials are read again, because tokens are rotated.
+const MAX_LOGIN_AGE: Duration = Duration::from_secs(60);
+/// Attempts of a request that is throttled.
+const MAX_ATTEMPTS: usize = 5;
+const MAX_RETRY_AFTER_SECONDS: u64 = 60;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KubernetesError {
+    #[error("Kubernetes: {0}")]
+    Request(#[from] LookupError),
+    #[error("Kubernetes: {message} (status {code})")]
+    Status { code: u16, message: String },
+    #[error("Kubernetes: the connection to the API server is lost: {}", error_text::chain(.0))]
+    Connection(#[from] hyper::Error),
+    #[error("Kubernetes: the API server did not respond in time")]
+    Timeout(#[from] Elapsed),
+    #[error("Kubernetes: unexpected response: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("Kubernetes: {0}")]
+    LongEvent(#[from] LineTooLong),
+}
+
+impl KubernetesError {
+    /// Whether a version or a page is too old for the server, so that only a new list helps.
+    pub(super) fn is_expired(&self) -> bool {
+        matches!(self, Self::Status { code: 410, .. })
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(bound = "T: Deserialize<'de>")]
+struct ListPage<T> {
+    metadata: VersionMeta,
+    #[serde(deserialize_with = "or_empty")]
+    items: Vec<T>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct VersionMeta {
+    resource_version: String,
+    #[serde(rename = "continue", deserialize_with = "or_empty")]
+    next_page: String,
+}
+
+#[derive(Deserialize)]
+struct WatchEvent<T> {
+    #[serde(rename = "type")]
+    kind: String,
+    object: T,
+}
+
+/// The version of any object, or the content of an error.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ObjectHeader {
+    metadata: VersionMeta,
+    code: u16,
+    message: String,
+}
+
+/// A changed object, and whether it was deleted.
+pub(super) type ChangeStream<'a, T> = LocalBoxStream<'a, Result<(T, bool), KubernetesError>>;
+
+struct ApiLogin {
+    api: CloudApi,
+    token: String,
+    at: Instant,
+}
+
+impl ApiLogin {
+    async fn new(access: &ClusterAccess) -> Result<Rc<Self>, LookupError> {
+        let (api, token) = access.log_in().await?;
+        Ok(Rc::new(Self { api: api.with_timeout(RESPONSE_TIMEOUT), token, at: Instant::now() }))
+    }
+}
+
+pub(super) struct KubernetesApi {
+    access: ClusterAccess,
+    login: RefCell<Rc<ApiLogin>>,
+}
+
+impl KubernetesApi {
+    /// Reads the credentials, without a request.
+    pub(super) async fn log_in(access: ClusterAccess) -> Result<Self, LookupError> {
+        Ok(Self { login: RefCell::new(ApiLogin::new(&access).await?), access })
+    }
+
+    /// Passes all objects of a collection to `take`, and returns their later changes. The stream does not end, but is
+    /// useless after an error.
+    pub(super) async fn list_and_watch<T: DeserializeOwned + 'static>(
+        &self,
+        collection: RequestTarget,
+        mut take: impl FnMut(T),
+    ) -> Result<ChangeStream<'_, T>, KubernetesError> {
+        let mut position = VersionMeta::default();
+        loop {
+            let request = collection.clone().with("limit", PAGE_SIZE).with_nonempty("continue", &position.next_page);
+            let page: ListPage<T> = serde_json::from_slice(&read_body(self.open(&request).await?).await?)?;
+            page.items.into_iter().for_each(&mut take);
+            position = page.metadata;
+            if position.next_page.is_empty() {
+                break;
+            }
+        }
+        let watch = CollectionWatch::open(self, collection, position.resource_version).await?;
+        Ok(stream::unfold(watch, |mut watch| async { Some((watch.next().await, watch)) }).boxed_local())
+    }
+
+    /// Returns the body of a successful response.
+    async fn open(&self, request: &RequestTarget) -> Result<ResponseBody, KubernetesError> {
+        let mut response = self.send(request, MAX_LOGIN_AGE).await?;
+        if response.status() == StatusCode::UNAUTHORIZED {
+            response = self.send(request, Duration::ZERO).await?;
+        }
+        for _ in 1..MAX_ATTEMPTS {
+            let Some(pause) = retry_after(&response) else { break };
+            sleep(pause).await;
+            response = self.send(request, MAX_LOGIN_AGE).await?;
+        }
+        let pause = retry_after(&response);
+        let (head, body) = response.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        let body = read_body(body).await?;
+        sleep(pause.unwrap_or_default()).await;
+        // A proxy may have answered in place of the server.
+        let status = serde_json::from_slice::<ObjectHeader>(&body);
+        let message =
+            status.map_or_else(|_| head.status.canonical_reason().unwrap_or("error").to_owned(), |it| it.message);
+        Err(KubernetesError::Status { code: head.status.as_u16(), message })
+    }
+
+    async fn send(
+        &self,
+        request: &RequestTarget,
+        max_login_age: Duration,
+    ) -> Result<Response<ResponseBody>, LookupError> {
+        let mut login = self.login.borrow().clone();
+        if login.at.elapsed() >= max_login_age {
+            login = ApiLogin::new(&self.access).await?;
+            self.login.replace(login.clone());
+        }
+        login.api.open(&login.token, request).await
+    }
+}
+
+/// The pause that a throttling server asks for.
+fn retry_after(response: &Response<ResponseBody>) -> Option<Duration> {
+    let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+    let pause = Duration::from_secs(seconds.unwrap_or(1).clamp(1, MAX_RETRY_AFTER_SECONDS));
+    (response.status() == StatusCode::TOO_MANY_REQUESTS).then_some(pause)
+}
+
+async fn read_body(mut body: ResponseBody) -> Result<Vec<u8>, KubernetesError> {
+    let mut bytes = Vec::new();
+    timeout(RESPONSE_TIMEOUT, body.read(&mut bytes, MAX_BODY_BYTES)).await??;
+    Ok(bytes)
+}
+
+/// A watch that resumes at its last version whenever the server ends it.
+struct CollectionWatch<'a> {
+    api: &'a KubernetesApi,
+    collection: RequestTarget,
+    version: String,
+    opened: Instant,
+    body: ResponseBody,
+    lines: LineBuffer,
+}
+
+impl<'a> CollectionWatch<'a> {
+    async fn open(api: &'a KubernetesApi, collection: RequestTarget, version: String) -> Result<Self, KubernetesError> {
+        let request = collection.clone().with("watch", "true").with("allowWatchBookmarks", "true");
+        let request =
+            request.with("resourceVersion", &version).with("timeoutSeconds", &WATCH_TIME.as_secs().to_string());
+        let body = api.open(&request).await?;
+        Ok(Self { api, collection, version, opened: Instant::now(), body, lines: LineBuffer::default() })
+    }
+
+    async fn next<T: DeserializeOwned>(&mut self) -> Result<(T, bool), KubernetesError> {
+        loop {
+            let line = self.next_line().await?;
+            let WatchEvent::<ObjectHeader> { kind, object: header } = serde_json::from_slice(&line)?;
+            if kind == "ERROR" {
+                return Err(KubernetesError::Status { code: header.code, message: header.message });
+            }
+            self.version = header.metadata.resource_version;
+            if kind != "BOOKMARK" {
+                return Ok((serde_json::from_slice::<WatchEvent<T>>(&line)?.object, kind == "DELETED"));
+            }
+        }
+    }
+
+    async fn next_line(&mut self) -> Result<bytes::Bytes, KubernetesError> {
+        loop {
+            if let Some(line) = self.lines.next_line() {
+                return Ok(line);
+            }
+            match timeout_at(self.opened + WATCH_TIME + WATCH_GRACE, self.body.next()).await?? {
+                Some(bytes) => self.lines.push(&bytes)?,
+                None => {
+                    sleep_until(self.opened + MIN_WATCH_INTERVAL).await;
+                    *self = Self::open(self.api, self.collection.clone(), self.version.clone()).await?;
+                }
+            }
+        }
+    }
+}

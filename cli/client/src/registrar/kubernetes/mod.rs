@@ -1,0 +1,55 @@
+//! Registers the Services of a Kubernetes cluster on a virtual node of the catalog.
+//!
+//! ```text
+//!   api: list, watch ─► cluster_state ─► annotations, service_instances ─► reconciler ─► catalog_store
+//! ```
+//!
+//! Replicas need no leader: they derive the same instances from the same objects, and equal writes change nothing.
+
+mod annotations;
+mod api;
+mod catalog_instance;
+mod catalog_store;
+mod cluster_state;
+mod objects;
+mod service_instances;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::{convert::Infallible, path::PathBuf};
+
+pub use self::annotations::ServiceSelection;
+use self::{api::KubernetesApi, catalog_store::CatalogStore, source::KubernetesSource};
+use super::sync_loop::{self, RegistrarReport};
+use crate::{
+    ApiClient,
+    cloud::cluster_access::{AccessOptions, ClusterAccess},
+    settings::process_environment,
+};
+
+pub struct KubernetesOptions {
+    /// The name of the cluster, which is part of the name of its node.
+    pub cluster: String,
+    /// Without it: `KUBECONFIG`, `~/.kube/config`, or the service account of this pod.
+    pub kubeconfig: Option<PathBuf>,
+    pub selection: ServiceSelection,
+}
+
+/// The registrar has no address or no credentials for the API server.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot log in to Kubernetes: {0}. Run the registrar in a pod, or set -kubeconfig or KUBECONFIG")]
+pub struct KubernetesAccessError(String);
+
+/// Keeps the Services of a cluster registered until the future is dropped.
+pub async fn run(
+    agent: &ApiClient,
+    options: &KubernetesOptions,
+    report: &dyn Fn(RegistrarReport),
+) -> Result<Infallible, KubernetesAccessError> {
+    let access = AccessOptions { kubeconfig: options.kubeconfig.clone(), ..AccessOptions::default() };
+    let access = ClusterAccess::new(access, &process_environment).map_err(KubernetesAccessError)?;
+    let api = KubernetesApi::log_in(access).await.map_err(|error| KubernetesAccessError(error.to_string()))?;
+    let source = KubernetesSource { api, selection: &options.selection };
+    Ok(sync_loop::run(source, CatalogStore::new(agent, &options.cluster), report).await)
+}

@@ -1,0 +1,156 @@
+//! The instances of one Kubernetes Service. Pure.
+
+use std::collections::{BTreeMap, HashMap};
+
+use usher_model::{Locality, NamedPort, Service, Weights};
+
+use super::{
+    annotations::{PortChoice, ServiceSettings},
+    catalog_instance::CatalogInstance,
+    objects::{EndpointConditions, EndpointSlice, KubePort, KubeService, ServiceType, SliceEndpoint},
+};
+
+/// Name of a default port that an annotation gives by number, and that the Service does not have.
+const ANNOTATED_PORT: &str = "service-port";
+
+/// The health of an endpoint, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum EndpointHealth {
+    Ready,
+    Draining,
+    NotReady,
+}
+
+impl EndpointHealth {
+    /// `terminating` goes first: with `publishNotReadyAddresses` a terminating pod stays ready.
+    fn of(conditions: &EndpointConditions) -> Self {
+        let is_ready = conditions.ready.unwrap_or(true);
+        match conditions.terminating {
+            Some(true) if conditions.serving.unwrap_or(is_ready) => Self::Draining,
+            None | Some(false) if is_ready => Self::Ready,
+            _ => Self::NotReady,
+        }
+    }
+}
+
+/// An address at which a Service is reached.
+struct ServiceTarget<'a> {
+    address: &'a str,
+    ports: &'a [KubePort],
+    /// Whether the address is a node's, with the node ports.
+    is_node: bool,
+    endpoint: Option<&'a SliceEndpoint>,
+}
+
+/// The beginning of the IDs of a Service's instances. Neither name can contain a dot or a colon.
+pub(super) fn id_prefix(namespace: &str, name: &str) -> String {
+    format!("{name}.{namespace}:")
+}
+
+/// Whether the instances of a Service have the addresses of nodes.
+pub(super) fn needs_nodes(service: &KubeService) -> bool {
+    service.spec.kind == ServiceType::NodePort && service.spec.external_ips.is_empty()
+}
+
+/// `nodes` has the addresses of nodes by their names.
+pub(super) fn instances_of(
+    service: &KubeService,
+    settings: &ServiceSettings,
+    slices: &[&EndpointSlice],
+    nodes: &HashMap<String, String>,
+) -> Vec<CatalogInstance> {
+    let prefix = id_prefix(&service.metadata.namespace, &service.metadata.name);
+    let mut targets = targets_of(service, slices, nodes);
+    // An endpoint can be in several slices for a moment, and a node can have several. The healthiest counts.
+    targets.sort_by_key(ServiceTarget::health);
+    let mut instances = BTreeMap::new();
+    for instance in targets.iter().map(|target| target.to_instance(&prefix, settings)) {
+        instances.entry(instance.service.id.clone()).or_insert(instance);
+    }
+    instances.into_values().collect()
+}
+
+fn targets_of<'a>(
+    service: &'a KubeService,
+    slices: &[&'a EndpointSlice],
+    nodes: &'a HashMap<String, String>,
+) -> Vec<ServiceTarget<'a>> {
+    let ports = service.spec.ports.as_slice();
+    let external = |address: &'a String| ServiceTarget { address, ports, is_node: false, endpoint: None };
+    let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().map(|endpoint| (&slice.ports, endpoint)));
+    match service.spec.kind {
+        _ if !service.spec.external_ips.is_empty() => service.spec.external_ips.iter().map(external).collect(),
+        ServiceType::ClusterIp => endpoints
+            .flat_map(|(ports, endpoint)| {
+                let target =
+                    |address: &'a String| ServiceTarget { address, ports, is_node: false, endpoint: Some(endpoint) };
+                endpoint.addresses.iter().map(target)
+            })
+            .collect(),
+        ServiceType::NodePort => endpoints
+            .filter_map(|(_, endpoint)| {
+                let address = nodes.get(endpoint.node_name.as_ref()?)?;
+                Some(ServiceTarget { address, ports, is_node: true, endpoint: Some(endpoint) })
+            })
+            .collect(),
+        ServiceType::LoadBalancer => {
+            let ingress = service.status.load_balancer.ingress.iter();
+            ingress.filter_map(|it| it.ip.as_ref().or(it.hostname.as_ref())).map(external).collect()
+        }
+        ServiceType::Other => Vec::new(),
+    }
+}
+
+impl ServiceTarget<'_> {
+    fn health(&self) -> EndpointHealth {
+        self.endpoint.map_or(EndpointHealth::Ready, |endpoint| EndpointHealth::of(&endpoint.conditions))
+    }
+
+    fn to_instance(&self, id_prefix: &str, settings: &ServiceSettings) -> CatalogInstance {
+        let (port, ports) = NamedPort::normalise(0, self.named_ports(&settings.port));
+        let mut meta = settings.meta.clone();
+        if let Some(endpoint) = self.endpoint {
+            // A node stands for all its pods.
+            let pod = endpoint.target_ref.as_ref().filter(|_| !self.is_node);
+            let pairs = [
+                ("external-k8s-ref-kind", pod.map(|pod| &pod.kind)),
+                ("external-k8s-ref-name", pod.map(|pod| &pod.name)),
+                ("external-k8s-node-name", endpoint.node_name.as_ref()),
+                ("external-k8s-topology-zone", endpoint.zone.as_ref()),
+            ];
+            meta.extend(pairs.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.clone()))));
+        }
+        let zone = self.endpoint.and_then(|endpoint| endpoint.zone.clone());
+        let service = Service {
+            id: format!("{id_prefix}{}:{port}", self.address),
+            name: settings.name.clone(),
+            address: self.address.to_owned(),
+            port,
+            ports,
+            tags: settings.tags.clone(),
+            meta,
+            weights: Weights { passing: settings.weight, ..Weights::default() },
+            draining: self.health() == EndpointHealth::Draining,
+            locality: zone.and_then(|zone| Locality { zone, ..Locality::default() }.non_empty()),
+            ..Service::default()
+        };
+        CatalogInstance { service, is_passing: Some(self.health() != EndpointHealth::NotReady) }
+    }
+
+    fn named_ports(&self, choice: &PortChoice) -> Vec<NamedPort> {
+        let named = self.ports.iter().zip(1..).map(|(port, position)| NamedPort {
+            name: if port.name.is_empty() { format!("port{position}") } else { port.name.clone() },
+            port: if self.is_node { port.node_port } else { port.port },
+            default: matches!(choice, PortChoice::Named(name) if *name == port.name),
+        });
+        let mut named: Vec<NamedPort> = named.collect();
+        if let PortChoice::Number(number) = *choice {
+            let port = i64::from(number);
+            match named.iter_mut().find(|named| named.port == port) {
+                Some(same) => same.default = true,
+                None => named.push(NamedPort { name: ANNOTATED_PORT.to_owned(), port, default: true }),
+            }
+        }
+        named
+    }
+}

@@ -1,0 +1,274 @@
+//! Runs a source and a store side by side around a reconciler, so that neither waits for the other.
+
+use std::{
+    cell::{Cell, RefCell},
+    convert::Infallible,
+    fmt::Display,
+    time::Duration,
+};
+
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, sleep_until, timeout_at},
+};
+use usher_model::registrar::RegistrarState;
+use usher_platform::backoff::Backoff;
+use usher_syntax::one_line;
+
+use super::{
+    instance::{InstanceChange, InstanceGroup, RegistrarInstance},
+    reconciler::Reconciler,
+};
+use crate::ClientError;
+
+/// Interval at which the store is read back.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(30);
+/// Pauses after errors of the source.
+const SOURCE_PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
+/// Pause after an error of the store, and the minimum time between two lists or two heartbeats.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// A line for the user.
+pub enum RegistrarReport {
+    Change(String),
+    Problem(String),
+}
+
+/// An engine that runs instances.
+pub(super) trait InstanceSource {
+    type Instance;
+    type Error: Display;
+
+    /// Passes a complete list to `feed`, and then changes. Returns `Ok` to start again with a new list. The future may be
+    /// dropped at any time.
+    async fn follow(&mut self, feed: &SourceFeed<'_, Self::Instance>) -> Result<(), Self::Error>;
+}
+
+/// The place where instances are registered.
+pub(super) trait InstanceStore {
+    type Instance;
+    /// Maximum number of changes in one call of [`Self::write`].
+    const BATCH_SIZE: usize;
+    const HEARTBEAT_INTERVAL: Duration;
+
+    /// The instances that belong to this registrar.
+    async fn read(&mut self) -> Result<Vec<Self::Instance>, ClientError>;
+
+    /// Returns for each change the reason why it was refused, or `None` if it was written.
+    async fn write(&mut self, changes: &[InstanceChange<Self::Instance>]) -> Result<Vec<Option<String>>, ClientError>;
+
+    /// Tells the store that the registrar is alive.
+    async fn heartbeat(&mut self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError>;
+}
+
+#[derive(PartialEq)]
+pub(super) enum HeartbeatResult {
+    Renewed,
+    /// The store lacks something that was to be renewed, so it may have lost more.
+    Forgotten,
+}
+
+/// The state that source and store share.
+pub(super) struct SourceFeed<'a, I> {
+    reconciler: RefCell<Reconciler<I>>,
+    /// Whether the source has yet to complete its current list.
+    is_listing: Cell<bool>,
+    changed: Notify,
+    list_requested: Notify,
+    report: &'a dyn Fn(RegistrarReport),
+}
+
+impl<I: RegistrarInstance> SourceFeed<'_, I> {
+    /// Takes a complete list.
+    pub(super) fn replace_all(&self, groups: impl IntoIterator<Item = InstanceGroup<I>>) {
+        let skipped = self.reconciler.borrow_mut().replace_all(groups);
+        skipped.iter().for_each(|reason| self.report_problem(reason));
+        self.is_listing.set(false);
+        self.changed.notify_one();
+    }
+
+    /// Takes a change of one group, whose IDs all have its prefix.
+    pub(super) fn replace_group(&self, group: InstanceGroup<I>) {
+        let skipped = self.reconciler.borrow_mut().replace_group(group);
+        skipped.iter().for_each(|reason| self.report_problem(reason));
+        self.changed.notify_one();
+    }
+
+    pub(super) fn report_problem(&self, problem: &str) {
+        (self.report)(RegistrarReport::Problem(one_line(problem)));
+    }
+}
+
+/// Keeps the store equal to the source until the future is dropped.
+pub(super) async fn run<I: RegistrarInstance>(
+    source: impl InstanceSource<Instance = I>,
+    store: impl InstanceStore<Instance = I>,
+    report: &dyn Fn(RegistrarReport),
+) -> Infallible {
+    let feed = SourceFeed {
+        reconciler: RefCell::new(Reconciler::new()),
+        is_listing: Cell::new(false),
+        changed: Notify::new(),
+        list_requested: Notify::new(),
+        report,
+    };
+    let now = Instant::now();
+    let writer = StoreWriter { store, feed: &feed, next_audit: now, last_heartbeat: None, last_problem: None };
+    tokio::select! {
+        never = follow_source(source, &feed) => never,
+        never = writer.run() => never,
+    }
+}
+
+async fn follow_source<I: RegistrarInstance>(
+    mut source: impl InstanceSource<Instance = I>,
+    feed: &SourceFeed<'_, I>,
+) -> Infallible {
+    let mut pauses = SOURCE_PAUSES;
+    // The first list follows the first read of the store, so that it has all that other replicas have written.
+    feed.list_requested.notified().await;
+    loop {
+        let started = Instant::now();
+        feed.is_listing.set(true);
+        let result = tokio::select! {
+            result = source.follow(feed) => result,
+            () = feed.list_requested.notified() => Ok(()),
+        };
+        if !feed.is_listing.replace(true) {
+            pauses.reset();
+        }
+        if let Err(error) = result {
+            let reason = one_line(&error.to_string());
+            if feed.reconciler.borrow_mut().lose_source(reason.clone()) {
+                feed.report_problem(&format!("{reason}; retrying"));
+                feed.changed.notify_one();
+            }
+            pauses.wait().await;
+        }
+        sleep_until(started + MIN_PAUSE).await;
+    }
+}
+
+struct StoreWriter<'a, S: InstanceStore> {
+    store: S,
+    feed: &'a SourceFeed<'a, S::Instance>,
+    next_audit: Instant,
+    last_heartbeat: Option<(Instant, RegistrarState)>,
+    /// The last error that was reported, until a heartbeat succeeds.
+    last_problem: Option<String>,
+}
+
+impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
+    async fn run(mut self) -> Infallible {
+        loop {
+            if let Err(error) = self.step().await {
+                self.report_once(&error);
+                self.request_first_list();
+                // A write may have been applied all the same, and a restarted agent waits for a heartbeat.
+                self.next_audit = Instant::now();
+                self.last_heartbeat = None;
+                sleep(MIN_PAUSE).await;
+            }
+        }
+    }
+
+    /// Does what is due, or waits until something is.
+    async fn step(&mut self) -> Result<(), ClientError> {
+        if self.next_audit <= Instant::now() {
+            self.audit().await?;
+        }
+        let round = self.feed.reconciler.borrow_mut().next_round(Instant::now());
+        for ids in round.chunks(S::BATCH_SIZE) {
+            self.write(ids).await?;
+            self.send_heartbeat_if_due().await?;
+        }
+        if round.is_empty() {
+            self.send_heartbeat_if_due().await?;
+            let next_retry = self.feed.reconciler.borrow().next_retry();
+            let next_heartbeat = self.next_heartbeat().map(|(at, _)| at);
+            let deadline = next_retry.into_iter().chain(next_heartbeat).fold(self.next_audit, Instant::min);
+            let _is_due = timeout_at(deadline, self.feed.changed.notified()).await;
+        }
+        Ok(())
+    }
+
+    async fn audit(&mut self) -> Result<(), ClientError> {
+        let instances = self.store.read().await?;
+        self.next_audit = Instant::now() + AUDIT_INTERVAL;
+        let has_drift = self.feed.reconciler.borrow_mut().set_registered(instances);
+        if has_drift {
+            self.request_list();
+        }
+        self.request_first_list();
+        Ok(())
+    }
+
+    fn request_first_list(&self) {
+        if self.feed.reconciler.borrow().state().is_none() {
+            self.request_list();
+        }
+    }
+
+    fn request_list(&self) {
+        if !self.feed.is_listing.replace(true) {
+            self.feed.list_requested.notify_one();
+        }
+    }
+
+    async fn write(&mut self, ids: &[String]) -> Result<(), ClientError> {
+        let changes: Vec<_> = ids.iter().filter_map(|id| self.feed.reconciler.borrow().change_of(id)).collect();
+        let refusals = self.store.write(&changes).await?;
+        let mut reconciler = self.feed.reconciler.borrow_mut();
+        for (change, refusal) in changes.into_iter().zip(refusals) {
+            let id = change.instance().id();
+            match refusal {
+                Some(reason) => {
+                    let reason = format!("the agent refused {id}: {}", one_line(&reason));
+                    if reconciler.refuse(change, reason.clone(), Instant::now()) {
+                        self.feed.report_problem(&format!("{reason}; retrying"));
+                    }
+                }
+                None => {
+                    (self.feed.report)(RegistrarReport::Change(match &change {
+                        InstanceChange::Register(instance) => format!("registered {} as {id}", instance.name()),
+                        InstanceChange::Remove(_) => format!("removed {id}"),
+                    }));
+                    reconciler.confirm(change);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Time and content of the next heartbeat. A new state is sent early.
+    fn next_heartbeat(&self) -> Option<(Instant, RegistrarState)> {
+        let state = self.feed.reconciler.borrow().state()?;
+        let at = match &self.last_heartbeat {
+            Some((sent_at, sent)) if *sent == state => *sent_at + S::HEARTBEAT_INTERVAL,
+            Some((sent_at, _)) => *sent_at + MIN_PAUSE,
+            None => Instant::now(),
+        };
+        Some((at, state))
+    }
+
+    async fn send_heartbeat_if_due(&mut self) -> Result<(), ClientError> {
+        let Some((_, state)) = self.next_heartbeat().filter(|(at, _)| *at <= Instant::now()) else { return Ok(()) };
+        match self.store.heartbeat(&state).await {
+            Ok(HeartbeatResult::Renewed) => self.last_problem = None,
+            Ok(HeartbeatResult::Forgotten) => return self.audit().await,
+            // A token without the permission for heartbeats can still register instances.
+            Err(error @ ClientError::Status { .. }) => self.report_once(&error),
+            Err(error) => return Err(error),
+        }
+        self.last_heartbeat = Some((Instant::now(), state));
+        Ok(())
+    }
+
+    fn report_once(&mut self, error: &ClientError) {
+        let problem = format!("{error}; retrying");
+        if self.last_problem.as_ref() != Some(&problem) {
+            self.feed.report_problem(&problem);
+            self.last_problem = Some(problem);
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! `usher registrar kubernetes` with an API server that pages, throttles, expires versions and rotates its token at the
+//! test's command. `packages::kubernetes` runs it on a real cluster.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, BufRead as _, BufReader, Write as _},
+    net::{TcpListener, TcpStream},
+    sync::{Arc, Condvar, Mutex},
+    thread,
+};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    binary::usher,
+    environment::clean_command,
+    poll::eventually,
+    process::ChildProcess,
+};
+
+#[derive(Default)]
+struct ApiState {
+    token: String,
+    /// Objects by their resource and name.
+    objects: BTreeMap<(&'static str, String), Value>,
+    /// Events with their resource. An event's position is its version.
+    events: Vec<(&'static str, Value)>,
+    /// The status of the next responses, and of all pages after the first one of a list.
+    next_statuses: Vec<u16>,
+    later_pages_status: Option<u16>,
+    /// Counts up to end all watches.
+    watch_generation: usize,
+    targets: Vec<String>,
+}
+
+struct ApiServer {
+    state: Mutex<ApiState>,
+    changed: Condvar,
+    directory: TempDir,
+}
+
+impl ApiServer {
+    fn start() -> Arc<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server =
+            Arc::new(Self { state: Mutex::default(), changed: Condvar::new(), directory: TempDir::new().unwrap() });
+        let kubeconfig = json!({
+            "current-context": "test", "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "clusters": [{"name": "test", "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())}}],
+            "users": [{"name": "test", "user": {"tokenFile": "token"}}],
+        });
+        fs::write(server.directory.path().join("kubeconfig"), kubeconfig.to_string()).unwrap();
+        server.set_token("first");
+        let serving = server.clone();
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let server = serving.clone();
+                // The client may disconnect at any time.
+                thread::spawn(move || server.answer(stream).ok());
+            }
+        });
+        server
+    }
+
+    fn change(&self, change: impl FnOnce(&mut ApiState)) {
+        change(&mut self.state.lock().unwrap());
+        self.changed.notify_all();
+    }
+
+    fn set_token(&self, token: &str) {
+        fs::write(self.directory.path().join("token"), token).unwrap();
+        self.change(|state| state.token = format!("Bearer {token}"));
+    }
+
+    fn send_event(&self, resource: &'static str, kind: &str, mut object: Value) {
+        self.change(|state| {
+            object["metadata"]["resourceVersion"] = (state.events.len() + 1).to_string().into();
+            if kind == "MODIFIED" {
+                state.objects.insert((resource, object["metadata"]["name"].to_string()), object.clone());
+            }
+            state.events.push((resource, json!({"type": kind, "object": object})));
+        });
+    }
+
+    fn set_service(&self, name: &str, weight: &str) {
+        let annotations =
+            json!({"consul.hashicorp.com/service-sync": "true", "consul.hashicorp.com/service-weight": weight});
+        let metadata = json!({"name": name, "namespace": "default", "annotations": annotations});
+        self.send_event("services", "MODIFIED", json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}}));
+    }
+
+    fn set_endpoints(&self, service: &str, addresses: &[&str]) {
+        let metadata =
+            json!({"name": service, "namespace": "default", "labels": {"kubernetes.io/service-name": service}});
+        let endpoints: Vec<Value> =
+            addresses.iter().map(|address| json!({"addresses": [address], "zone": "a"})).collect();
+        self.send_event(
+            "endpointslices",
+            "MODIFIED",
+            json!({"metadata": metadata, "endpoints": endpoints, "ports": [{"port": 80}]}),
+        );
+    }
+
+    fn wait_for_request(&self, part: &str) {
+        eventually(part, || {
+            let targets = self.state.lock().unwrap().targets.clone();
+            if targets.iter().any(|target| target.contains(part)) { Ok(()) } else { Err(targets) }
+        });
+    }
+
+    /// A page has one object.
+    fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
+        let head: Vec<String> =
+            BufReader::new(&stream).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+        let target = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+        let number = |name: &str| target.split(['?', '&']).find_map(|it| it.strip_prefix(name)?.parse::<usize>().ok());
+        let resource = if target.contains("/services?") { "services" } else { "endpointslices" };
+        let mut state = self.state.lock().unwrap();
+        state.targets.push(target.to_owned());
+        let unauthorized = (!head.iter().any(|line| line.ends_with(&state.token))).then_some(401);
+        let page = number("continue=");
+        if let Some(status) = unauthorized.or_else(|| state.next_statuses.pop()).or(page.and(state.later_pages_status))
+        {
+            return write!(stream, "HTTP/1.1 {status} No\r\nRetry-After: 1\r\n\r\n{}", json!({"message": "not today"}));
+        }
+        write!(stream, "HTTP/1.1 200 OK\r\n\r\n")?;
+        let Some(mut sent) = number("resourceVersion=") else {
+            let mut items = state.objects.iter().filter(|(key, _)| key.0 == resource).skip(page.unwrap_or(0));
+            let item = Vec::from_iter(items.next().map(|(_, object)| object));
+            let next = items.next().map(|_| (page.unwrap_or(0) + 1).to_string());
+            let metadata = json!({"resourceVersion": state.events.len().to_string(), "continue": next});
+            return write!(stream, "{}", json!({"metadata": metadata, "items": item}));
+        };
+        let generation = state.watch_generation;
+        loop {
+            for (_, event) in state.events[sent..].iter().filter(|event| event.0 == resource) {
+                writeln!(stream, "{event}")?;
+            }
+            sent = state.events.len();
+            if state.watch_generation != generation {
+                return Ok(());
+            }
+            state = self.changed.wait(state).unwrap();
+        }
+    }
+
+    fn registrar(&self, agent: &TestAgent, flags: &[&str]) -> ChildProcess {
+        let mut command = clean_command(usher());
+        command.args(["registrar", "kubernetes", &format!("-http-addr=127.0.0.1:{}", agent.ports.http)]).args(flags);
+        command.env("KUBECONFIG", self.directory.path().join("kubeconfig"));
+        let log = tempfile::NamedTempFile::new_in(self.directory.path()).unwrap().keep().unwrap().1;
+        ChildProcess::spawn(&mut command, &log).unwrap()
+    }
+}
+
+fn addresses(agent: &TestAgent, service: &str) -> Vec<String> {
+    let lines = agent.dns_answers(&format!("{service}.service.consul A"));
+    let mut found: Vec<String> = lines.iter().filter_map(|line| Some(line.rsplit(' ').next()?.to_owned())).collect();
+    found.sort();
+    found
+}
+
+fn wait_for_addresses(agent: &TestAgent, service: &str, expected: &[&str]) {
+    eventually(service, || Some(addresses(agent, service)).filter(|found| found != expected).map_or(Ok(()), Err));
+}
+
+/// Waits until the registrar's problem in `usher status` contains this string; for an empty one, until there is none.
+fn wait_for_problem(agent: &TestAgent, expected: &str) {
+    eventually(expected, || {
+        let report = agent.get("/v1/status/problems").json();
+        let problems = report["Problems"].as_array().unwrap().iter().filter(|it| it["Kind"] == "registrar");
+        let found: String = problems.map(|it| format!("{} {}", it["Severity"], it["Cause"]).replace('"', "")).collect();
+        if found.contains(expected) && found.is_empty() == expected.is_empty() { Ok(()) } else { Err(found) }
+    });
+}
+
+#[test]
+fn it_follows_the_api_through_bookmarks_expiry_throttling_and_a_new_token() {
+    let agent = AgentBuilder::dev().start();
+    let api = ApiServer::start();
+    api.set_service("shop", "1");
+    api.set_endpoints("shop", &["10.1.0.1"]);
+    api.change(|state| state.next_statuses = vec![429]);
+    let registrar = api.registrar(&agent, &[]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+
+    api.set_token("second");
+    api.send_event("services", "BOOKMARK", json!({}));
+    api.change(|state| state.watch_generation += 1);
+    api.wait_for_request("/services?watch=true&allowWatchBookmarks=true&resourceVersion=3");
+    api.set_endpoints("shop", &["10.1.0.2"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.2"]);
+
+    // A deletion that only a new list shows.
+    api.change(|state| state.objects.clear());
+    api.send_event("services", "ERROR", json!({"code": 410, "message": "too old resource version"}));
+    wait_for_addresses(&agent, "shop", &[]);
+    assert!(!registrar.output().contains("retrying"), "{}", registrar.output());
+}
+
+#[test]
+fn a_restart_an_incomplete_list_and_a_bad_annotation_remove_nothing() {
+    let agent = AgentBuilder::dev().start();
+    let api = ApiServer::start();
+    for (service, address) in [("cart", "10.1.0.1"), ("shop", "10.1.0.2"), ("zoo", "10.1.0.3")] {
+        api.set_service(service, "2");
+        api.set_endpoints(service, &[address]);
+    }
+    let first = api.registrar(&agent, &[]);
+    wait_for_addresses(&agent, "zoo", &["10.1.0.3"]);
+    wait_for_problem(&agent, "");
+    drop(first);
+    for session in agent.get("/v1/session/list").json().as_array().unwrap() {
+        agent.put_ok(&format!("/v1/session/destroy/{}", session["ID"].as_str().unwrap()), &Value::Null);
+    }
+    wait_for_problem(&agent, "critical no registrar is running");
+
+    api.set_service("shop", "heavy");
+    api.set_endpoints("zoo", &[]);
+    api.change(|state| state.later_pages_status = Some(500));
+    let second = api.registrar(&agent, &[]);
+    wait_for_problem(&agent, "critical Kubernetes: not today (status 500)");
+    assert_eq!(addresses(&agent, "zoo"), ["10.1.0.3"]);
+
+    api.change(|state| state.later_pages_status = None);
+    wait_for_problem(&agent, "notice Service default/shop is skipped: consul.hashicorp.com/service-weight");
+    wait_for_addresses(&agent, "zoo", &[]);
+    assert_eq!(addresses(&agent, "shop"), ["10.1.0.2"]);
+    assert!(!second.output().contains("registered"), "it wrote what had not changed: {}", second.output());
+}
+
+#[test]
+fn replicas_share_their_node_and_clusters_do_not() {
+    let agent = AgentBuilder::dev().start();
+    let [east, west] = [ApiServer::start(), ApiServer::start()];
+    for api in [&east, &west] {
+        api.set_service("shop", "1");
+    }
+    east.set_endpoints("shop", &["10.1.0.1"]);
+    west.set_endpoints("shop", &["10.2.0.1"]);
+    let _registrars = [(&east, "east"), (&east, "east"), (&west, "west")]
+        .map(|(api, name)| api.registrar(&agent, &["-cluster", name]));
+    wait_for_addresses(&agent, "shop", &["10.1.0.1", "10.2.0.1"]);
+    east.set_endpoints("shop", &["10.1.0.2"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.2", "10.2.0.1"]);
+    agent.put_ok("/v1/catalog/deregister", &json!({"Node": "_k8s-west"}));
+    wait_for_addresses(&agent, "shop", &["10.1.0.2", "10.2.0.1"]);
+}
+
+#[test]
+fn a_refused_service_blocks_no_other_and_is_retried() {
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root", "default": "root"}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    let rules = include_str!("../../../packages/kubernetes-secure/registrar.hcl");
+    let denying = format!("{rules}\nservice \"cart\" {{ policy = \"read\" }}");
+    let policy = agent.put("/v1/acl/policy", &json!({"Name": "registrar", "Rules": denying})).json();
+    let token = agent.put("/v1/acl/token", &json!({"Policies": [{"Name": "registrar"}]})).json();
+    let api = ApiServer::start();
+    for service in ["cart", "shop"] {
+        api.set_service(service, "1");
+        api.set_endpoints(service, &["10.1.0.1"]);
+    }
+    let _registrar = api.registrar(&agent, &["-token", token["SecretID"].as_str().unwrap()]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+    wait_for_problem(&agent, "warning the agent refused cart.default:10.1.0.1:80: Permission denied");
+    agent.put_ok(
+        &format!("/v1/acl/policy/{}", policy["ID"].as_str().unwrap()),
+        &json!({"Name": "registrar", "Rules": rules}),
+    );
+    wait_for_addresses(&agent, "cart", &["10.1.0.1"]);
+    wait_for_problem(&agent, "");
+}
