@@ -1,6 +1,7 @@
 //! `usher secure`: manages a cluster that is protected by access control and encryption.
 
 mod check;
+mod keygen;
 mod revoke;
 mod rotate;
 mod ticket;
@@ -21,6 +22,7 @@ use crate::output::Output;
 #[command(verbatim_doc_comment)]
 pub enum Command {
     Check(check::Args),
+    Keygen(keygen::Args),
     Revoke(revoke::Args),
     Rotate(rotate::Args),
     Ticket(ticket::Args),
@@ -31,6 +33,7 @@ impl Command {
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Check(args) => block_on(check::run(&args, &agent_client(&args.http)?, out)),
+            Self::Keygen(_) => keygen::run(out),
             Self::Revoke(args) => block_on(revoke::run(&args, &agent_client(&args.http)?, out)),
             Self::Rotate(args) => block_on(rotate::run(&args, &agent_client(&args.http)?, out)),
             Self::Ticket(args) => block_on(ticket::run(&args, &agent_client(&args.http)?, out)),
