@@ -29,7 +29,7 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup toolchain install 1.95 --profile minimal --target aarch64-unknown-linux-gnu
           apt-get update
-          apt-get install --yes --no-install-recommends buildah gcc-aarch64-linux-gnu jq libc6-dev-arm64-cross
+          apt-get install --yes --no-install-recommends buildah busybox-static gcc-aarch64-linux-gnu jq libc6-dev-arm64-cross
       - name: The licenses are those of this version
         run: packages/list-licenses | diff packages/licenses/crates.txt -
       - run: packages/release release

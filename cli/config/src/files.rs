@@ -1,6 +1,7 @@
 //! Reads configuration files and directories. Each file is read once, because it may be a pipe.
 
 use std::{
+    collections::HashSet,
     fs::{self, File},
     io::{self, Read as _},
     path::{Path, PathBuf},
@@ -84,6 +85,12 @@ impl ConfigFiles {
         let format = format_of(flags)?;
         let mut files = Self::default();
         flags.config_files.iter().try_for_each(|path| files.read(path, format))?;
+        // The image's entrypoint names /consul/config, and users often name it or its files again. The last mention
+        // counts.
+        let mut seen = HashSet::new();
+        files.all.reverse();
+        files.all.retain(|file| seen.insert(PathBuf::from(&file.name)));
+        files.all.reverse();
         Ok(files)
     }
 

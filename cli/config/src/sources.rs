@@ -70,6 +70,7 @@ pub struct SourceContent {
 pub fn merge(flags: &AgentFlags, files: &ConfigFiles) -> Result<MergedConfig, ConfigError> {
     let mut merged = MergedConfig { warnings: files.warnings.clone(), ..MergedConfig::default() };
     merged.merge_source("the defaults", &defaults(AGENT_TABLE, SettingKey::default_value))?;
+    merged.parse_variables(&flags.variables.defaults)?;
     if flags.dev {
         merged.merge_source("the defaults of -dev", &defaults(AGENT_TABLE, |key| key.dev.to_owned()))?;
         merged.parse_variables(&flags.variables.dev)?;

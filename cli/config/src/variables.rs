@@ -12,6 +12,8 @@ pub(crate) struct VariableSettings {
 /// The settings that the agent's environment has.
 #[derive(Clone, Debug, Default)]
 pub struct AgentVariables {
+    /// Replaces defaults, so that all other sources override it.
+    pub(crate) defaults: Option<VariableSettings>,
     /// Replaces a default of `-dev`.
     pub(crate) dev: Option<VariableSettings>,
     /// These override files, and flags override them.
@@ -34,6 +36,7 @@ impl AgentVariables {
             either("CLIENT_INTERFACE", &|name| json!({"client_addr": address_of(name)}).to_string()),
         ];
         Self {
+            defaults: read("USHER_DEFAULT_CONFIG".to_owned(), &|json| json),
             dev: read("USHER_DEV_CLIENT_ADDR".to_owned(), &|address| json!({"client_addr": address}).to_string()),
             settings: settings.into_iter().flatten().collect(),
         }
