@@ -19,9 +19,11 @@ spec:
           args:
             - agent
             - -node=$(NODE_NAME)
-            - -advertise=$(POD_IP)
+            - -bind=$(POD_IP)
             - -data-dir=/usher/data
-            - -client=0.0.0.0
+            # Both IPv4 and IPv6.
+            - "-client=::"
+            - -hcl=rollout_revision = "$(POD_REVISION)"
             - -retry-join=provider=k8s namespace=usher label_selector="app=usher,component=server"
             - -retry-interval=5s
             # A restart of the agent keeps the services of its node. A node that is gone is forgotten after a while.
@@ -30,6 +32,7 @@ spec:
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            - { name: POD_REVISION, valueFrom: { fieldRef: { fieldPath: "metadata.labels['controller-revision-hash']" } } }
           ports:
             - { name: gossip-tcp, containerPort: 8301 }
             - { name: gossip-udp, containerPort: 8301, protocol: UDP }
@@ -41,9 +44,10 @@ spec:
           livenessProbe:
             httpGet: { path: /v1/agent/version, port: http }
             timeoutSeconds: 5
+          # An update stops at an agent that reaches no server.
           readinessProbe:
-            httpGet: { path: /v1/status/ready, port: http }
-            periodSeconds: 5
+            httpGet: { path: "/v1/status/ready?rollout", port: http }
+            periodSeconds: 2
             timeoutSeconds: 5
           resources:
             requests: { cpu: 20m, memory: 64Mi }
@@ -51,7 +55,7 @@ spec:
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
-            # The node's folder is created for root. With these the agent takes it over and changes to its own user.
+            # The node's directory is created for root. With these the agent takes it over and changes to its own user.
             capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE, SETGID, SETUID] }
           volumeMounts:
             - { name: data, mountPath: /usher/data }

@@ -1,7 +1,9 @@
-# Three servers, and an agent on every node. Set your image below, then: kubectl apply --kustomize packages/kubernetes
+# Three servers, an agent on every node, and the registrar. Set your image below, then:
+#
+#   kubectl apply --kustomize packages/kubernetes
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [namespace.yaml, servers.yaml, agents.yaml]
+resources: [namespace.yaml, servers.yaml, agents.yaml, registrar.yaml]
 images:
   - name: usher
     newName: registry.example.com/usher

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: usher
   labels:
-    # The agents use a port and a folder of their nodes. The servers alone also run with "restricted".
+    # The agents use a port and a directory of their nodes. The servers alone also run with "restricted".
     pod-security.kubernetes.io/enforce: privileged

@@ -7,8 +7,8 @@ spec:
   replicas: 3
   # No server is ready before the three have elected a leader, so they start together.
   podManagementPolicy: Parallel
-  # An update leaves a restarted server time to catch up before it stops the next one.
-  minReadySeconds: 15
+  # Time for the service to route to a replaced server before an update stops the next one.
+  minReadySeconds: 5
   selector:
     matchLabels: { app: usher, component: server }
   template:
@@ -41,9 +41,11 @@ spec:
             - -server
             - -bootstrap-expect=3
             - -node=$(POD_NAME)
-            - -advertise=$(POD_IP)
+            - -bind=$(POD_IP)
             - -data-dir=/usher/data
-            - -client=0.0.0.0
+            # Both IPv4 and IPv6.
+            - "-client=::"
+            - -hcl=rollout_revision = "$(POD_REVISION)"
             # By DNS, because provider=k8s finds only pods that are ready.
             - -retry-join=usher-server.usher.svc
             - -retry-interval=5s
@@ -51,6 +53,7 @@ spec:
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            - { name: POD_REVISION, valueFrom: { fieldRef: { fieldPath: "metadata.labels['controller-revision-hash']" } } }
           ports:
             - { name: rpc, containerPort: 8300 }
             - { name: gossip-tcp, containerPort: 8301 }
@@ -62,15 +65,18 @@ spec:
             httpGet: { path: /v1/agent/version, port: http }
             periodSeconds: 2
             failureThreshold: 150
-          # A restart does not mend a lost quorum, so this asks only whether the process responds.
+          # A restart does not restore a lost quorum, so this asks only whether the process responds.
           livenessProbe:
             httpGet: { path: /v1/agent/version, port: http }
             timeoutSeconds: 5
-          # A server stays ready without a quorum, because DNS goes on answering.
+          # A new server is ready once it is a voter and has caught up. It stays ready without a quorum, because DNS still works.
           readinessProbe:
-            httpGet: { path: /v1/status/ready, port: http }
-            periodSeconds: 5
+            httpGet: { path: "/v1/status/ready?rollout", port: http }
+            periodSeconds: 2
             timeoutSeconds: 5
+          # Queries arrive until all nodes have taken this server out of the service.
+          lifecycle:
+            preStop: { sleep: { seconds: 5 } }
           resources:
             requests: { cpu: 100m, memory: 128Mi }
             limits: { memory: 1Gi }
@@ -102,11 +108,12 @@ spec:
     - { name: gossip-tcp, port: 8301 }
     - { name: gossip-udp, port: 8301, protocol: UDP }
 ---
-# DNS for CoreDNS, and the API with the web page, at the servers that are ready.
+# DNS for CoreDNS, and the API with the UI, at the servers that are ready.
 apiVersion: v1
 kind: Service
 metadata: { name: usher, namespace: usher }
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector: { app: usher, component: server }
   ports:
     - { name: dns-tcp, port: 53, targetPort: dns-tcp }
