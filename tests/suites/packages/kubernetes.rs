@@ -1,163 +1,112 @@
-//! The manifests in `packages/kubernetes`, applied to a real API server. No kubelet runs their pods, so the test starts the
-//! agents as processes: with the arguments of the pods, their probes, their service account and CoreDNS's configuration.
+//! The manifests and the registrar on a real Kubernetes cluster, by the commands of the manual.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use super::sandbox::{EngineSandbox, documented};
 
-use serde_json::{Value, json};
-use tempfile::TempDir;
-use usher_tests::{
-    agent::{AgentBuilder, TestAgent},
-    command::{RunOptions, run},
-    dns,
-    environment::clean_command,
-    poll::eventually,
-    ports::free_port,
-    process::ChildProcess,
-    programs::find_program,
-    workspace,
-};
+const PAGE: &str = "kubernetes.md";
+const KUBECTL: &str = "kubectl --namespace=usher";
+const ADMIN: &str =
+    "kubectl --namespace=usher exec usher-server-0 -- env USHER_HTTP_TOKEN_FILE=/usher/data/secure/token usher";
 
-use super::scripts::{output_of, patient};
+const SHOP: &str = r#"kubectl apply --filename=- <<END
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: shop }
+spec:
+  replicas: 2
+  selector: { matchLabels: { app: shop } }
+  template:
+    metadata: { labels: { app: shop } }
+    spec:
+      terminationGracePeriodSeconds: 3
+      containers:
+        - name: shop
+          image: busybox
+          command: [httpd, -f]
+          readinessProbe: { tcpSocket: { port: 80 }, periodSeconds: 1, timeoutSeconds: 30 }
+---
+apiVersion: v1
+kind: Service
+metadata: { name: shop }
+spec: { selector: { app: shop }, ports: [{ name: http, port: 8080, targetPort: 80 }] }
+END"#;
 
-const ADMIN_TOKEN: &str = "token-of-the-test";
+/// Asks CoreDNS as a resolver does, with retries, until the file `stop` appears. Writes `ok` or the failed response.
+const LOOKUPS: &str = r#"cd "$WORK"
+until [[ -e stop ]]; do
+  for name in shop.service.consul on-node.service.consul; do
+    response=$(dig "@$CLUSTER_DNS" $name SRV +tries=4 +time=4 +noall +comments +answer) || :
+    if [[ $response == *'ANSWER SECTION'* ]]; then echo ok; else echo "$(date +%T) $name: $response"; fi
+  done
+  sleep 0.2
+done >lookups &"#;
 
-struct KubeApiServer {
-    url: String,
-    ca_file: String,
-    folder: PathBuf,
-    process: ChildProcess,
-    _etcd: ChildProcess,
-}
-
-impl KubeApiServer {
-    fn start(folder: &Path) -> Self {
-        let spawn = |program: &str, flags: String| {
-            let mut command = clean_command(find_program(program));
-            command.current_dir(folder).args(flags.split_whitespace());
-            ChildProcess::spawn(&mut command, &folder.join(format!("{program}.log"))).unwrap()
-        };
-        let [clients, peers] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        let etcd = spawn(
-            "etcd",
-            format!(
-                "--listen-client-urls={clients} --advertise-client-urls={clients} --listen-peer-urls={peers}
-                 --initial-advertise-peer-urls={peers} --initial-cluster=default={peers}"
-            ),
-        );
-        fs::write(folder.join("tokens"), format!("{ADMIN_TOKEN},admin,admin,system:masters\n")).unwrap();
-        output_of(clean_command(find_program("openssl")).current_dir(folder).args(["genrsa", "-out", "accounts.key"]));
-        let port = free_port();
-        let process = spawn(
-            "kube-apiserver",
-            format!(
-                "--etcd-servers={clients} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={port}
-                 --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/16 --cert-dir=.
-                 --token-auth-file=tokens --authorization-mode=RBAC --service-account-issuer=test
-                 --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key"
-            ),
-        );
-        let (url, ca_file) = (format!("https://127.0.0.1:{port}"), folder.join("apiserver.crt").display().to_string());
-        let server = Self { url, ca_file, folder: folder.to_owned(), process, _etcd: etcd };
-        eventually("the API server is ready", || {
-            server.try_kubectl("get --raw=/readyz", "").map_err(|error| error + &server.process.output())
-        });
-        server
-    }
-
-    /// Runs `kubectl` in the directory of the manifests. A warning of the server counts as an error.
-    fn try_kubectl(&self, words: &str, input: &str) -> Result<String, String> {
-        let mut command = clean_command(find_program("kubectl"));
-        command.current_dir(workspace().join("packages/kubernetes")).env("HOME", &self.folder);
-        command.args(["--server", &self.url, "--certificate-authority", &self.ca_file, "--token", ADMIN_TOKEN]);
-        command.arg("--warnings-as-errors").args(words.split(' '));
-        let ended = run(&mut command, &RunOptions { stdin: input.into(), ..patient() }).unwrap();
-        if ended.code == 0 { Ok(ended.out()) } else { Err(ended.err()) }
-    }
-
-    fn kubectl(&self, words: &str, input: &str) -> String {
-        self.try_kubectl(words, input).unwrap_or_else(|error| panic!("kubectl {words}: {error}"))
-    }
-
-    fn get(&self, object: &str) -> Value {
-        serde_json::from_str(&self.kubectl(&format!("get --output=json {object}"), "")).unwrap()
-    }
-
-    /// Creates a pod from a template, as its controller would.
-    fn create_pod(&self, name: &str, template: &Value) {
-        let mut pod =
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": template["metadata"], "spec": template["spec"]});
-        pod["metadata"]["name"] = name.into();
-        self.kubectl("--namespace=usher create --filename=-", &pod.to_string());
-    }
-}
-
-/// An agent with the arguments of a pod, but on loopback. `join` has the new text of a join target, if it is kept.
-fn agent_of(template: &Value, data: &Path, join: impl Fn(&str) -> Option<String>) -> AgentBuilder {
-    fs::create_dir(data).unwrap();
-    let arguments = template["spec"]["containers"][0]["args"].as_array().unwrap().iter().skip(1);
-    let flags = arguments.filter_map(|argument| {
-        let flag = argument.as_str().unwrap().replace("$(POD_IP)", "127.0.0.1").replace("0.0.0.0", "127.0.0.1");
-        let flag = flag.replace("$(POD_NAME)", "usher-server-0").replace("$(NODE_NAME)", "worker");
-        let flag = flag.replace("/usher/data", &data.display().to_string());
-        if flag.starts_with("-retry-join=") { join(&flag) } else { Some(flag) }
-    });
-    flags.fold(AgentBuilder::from_folder(data), |agent, flag| agent.flag(&flag))
-}
-
-fn wait_for_probes(template: &Value, agent: &TestAgent) {
-    for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
-        let path = template["spec"]["containers"][0][probe]["httpGet"]["path"].as_str().unwrap();
-        eventually(probe, || match agent.http().get(path) {
-            Ok(response) if response.status == 200 => Ok(()),
-            other => Err(other.map(|response| response.text())),
-        });
-    }
-}
-
+/// One test, because a cluster takes long to start. `USHER_TEST_IP_FAMILY=--ipv6` runs it without IPv4.
 #[test]
-#[ignore = "needs kube-apiserver, etcd, kubectl, coredns and openssl"]
-fn an_api_server_accepts_the_manifests_and_their_agents_find_the_servers() {
-    let folder = TempDir::new().unwrap();
-    let api = KubeApiServer::start(folder.path());
-    api.kubectl("apply --validate=strict --kustomize=.", "");
-    let mut servers = api.get("--namespace=usher statefulset/usher-server")["spec"]["template"].take();
-    let agents = api.get("--namespace=usher daemonset/usher-agent")["spec"]["template"].take();
+#[ignore = "needs root, Kubernetes in USHER_ENGINES, buildah, strip, nftables, openssl, curl, jq and dig"]
+fn a_secured_cluster_serves_dns_through_rolling_updates() {
+    let family = std::env::var("USHER_TEST_IP_FAMILY").unwrap_or_else(|_| "--dual-stack".to_owned());
+    let cluster = EngineSandbox::start("kubernetes", &[&family]);
+    cluster.run(r#"packages/image "$WORK/usher" "docker-archive:$WORK/image.tar:registry.example.com/usher"; load-image "$WORK/image.tar""#);
+    cluster.run(SHOP);
+    cluster.run(&documented(PAGE, "Deploy a secured cluster"));
+    forward_from_coredns(&cluster);
+    register_services(&cluster);
 
-    let server = agent_of(&servers, &folder.path().join("server"), |_| None).flag("-bootstrap-expect=1").start();
-    wait_for_probes(&servers, &server);
+    cluster.run(LOOKUPS);
+    for object in ["statefulset/usher-server", "daemonset/usher-agent"] {
+        cluster.run(&format!("{KUBECTL} rollout restart {object}"));
+    }
+    cluster.run("kubectl rollout restart deployment/shop; kubectl rollout status deployment/shop");
+    for object in ["statefulset/usher-server", "daemonset/usher-agent"] {
+        cluster.run(&format!("{KUBECTL} rollout status {object}"));
+    }
+    wait_for_pods_in_dns(&cluster);
+    assert_eq!(cluster.run(r#"cd "$WORK"; touch stop; sort --unique lookups"#), "ok");
 
-    // The work of the controllers and of the kubelet.
-    api.kubectl("--namespace=usher create serviceaccount default", "");
-    api.create_pod("usher-agent-0", &agents);
-    api.kubectl("label --overwrite namespace usher pod-security.kubernetes.io/warn=restricted", "");
-    let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-usher-server-0"}});
-    servers["spec"]["volumes"].as_array_mut().unwrap().push(claim);
-    servers["metadata"]["annotations"] =
-        json!({"consul.hashicorp.com/auto-join-port": server.ports.serf_lan.to_string()});
-    api.create_pod("usher-server-0", &servers);
-    let running = json!({"status": {"phase": "Running", "podIP": "127.0.0.1"}});
-    api.kubectl(&format!("--namespace=usher patch pod usher-server-0 --subresource=status --patch={running}"), "");
-    let account = agents["spec"]["serviceAccountName"].as_str().unwrap();
-    let token_file = folder.path().join("token");
-    fs::write(&token_file, api.kubectl(&format!("--namespace=usher create token {account}"), "")).unwrap();
+    a_server_that_cannot_join_is_not_ready(&cluster);
+}
 
-    let access = format!("url={} ca_file={} token_file={}", api.url, api.ca_file, token_file.display());
-    let agent = agent_of(&agents, &folder.path().join("agent"), |flag| Some(format!("{flag} {access}"))).start();
-    wait_for_probes(&agents, &agent);
+fn forward_from_coredns(cluster: &EngineSandbox) {
+    cluster.run(&documented(PAGE, "Resolve `.consul` in pods"));
+    cluster.run(
+        r#"kubectl --namespace=kube-system get configmap coredns-custom --output=json | jq -r '.data[]' >>"$COREFILE""#,
+    );
+    cluster.wait_for("dig @$CLUSTER_DNS consul.service.consul SRV +short | wc -l", "3");
+}
 
-    api.kubectl("apply --server-side --validate=strict --filename=coredns.yaml", "");
-    let block = api.get("--namespace=kube-system configmap/coredns-custom")["data"]["usher.server"].take();
-    let port = free_port();
-    let block = block.as_str().unwrap().replace(":53 {", &format!(":{port} {{\nbind 127.0.0.1"));
-    let block = block.replace("USHER_SERVICE_IP", &format!("127.0.0.1:{}", server.ports.dns));
-    fs::write(folder.path().join("Corefile"), block).unwrap();
-    let mut coredns = clean_command(find_program("coredns"));
-    let coredns = ChildProcess::spawn(coredns.current_dir(folder.path()), &folder.path().join("coredns.log")).unwrap();
-    eventually("CoreDNS forwards", || match dns::ask(port, "worker.node.consul A") {
-        Ok(reply) if dns::lines(&reply.answers) == ["worker.node.consul. 0 A 127.0.0.1"] => Ok(()),
-        other => Err(format!("{other:?}: {}", coredns.output())),
-    });
+/// Registers the Service `shop` by the registrar, and `on-node` at the agent of the node.
+fn register_services(cluster: &EngineSandbox) {
+    cluster.run(&documented(PAGE, "Register Services"));
+    wait_for_pods_in_dns(cluster);
+    let register = r#"host=$NODE_IP; [[ $host != *:* ]] || host=[$host]; usher services register -http-addr=$host:8500 -name=on-node -port=1"#;
+    let refusal = cluster.try_run(register).unwrap_err();
+    assert!(refusal.contains("403"), "{refusal}");
+    cluster.run(&format!("{register} -token=$({KUBECTL} exec usher-server-0 -- cat /usher/data/secure/token)"));
+    cluster.wait_for("dig @$CLUSTER_DNS on-node.service.consul SRV +short | wc -l", "1");
+    cluster.wait_for(&format!("{ADMIN} status -format=json | jq -c .Problems"), "[]");
+}
+
+fn wait_for_pods_in_dns(cluster: &EngineSandbox) {
+    cluster.wait_for(
+        "pods=$(kubectl get pods --output=json | jq -r '.items[].status.podIP' | sort)
+         found=$(dig @$CLUSTER_DNS shop.service.consul A shop.service.consul AAAA +short | sort)
+         diff <(echo \"$pods\") <(echo \"$found\") && wc -l <<<$found",
+        "2",
+    );
+}
+
+/// Kubernetes stops an update at a pod that is not ready.
+fn a_server_that_cannot_join_is_not_ready(cluster: &EngineSandbox) {
+    let patch = r#"[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "-datacenter=other"}]"#;
+    cluster.run(&format!("{KUBECTL} patch statefulset/usher-server --type=json --patch='{patch}'"));
+    let probe = |query: &str| {
+        format!(
+            "{KUBECTL} exec usher-server-2 -- curl -so /dev/null -w '%{{http_code}}' localhost:8500/v1/status/ready{query}"
+        )
+    };
+    cluster.wait_for(&probe("?rollout"), "503");
+    cluster.wait_for(&probe(""), "200");
+    assert_eq!(cluster.run(&probe("?rollout")), "503");
+    cluster.run(&format!("{KUBECTL} rollout undo statefulset/usher-server"));
+    cluster.wait_for(&probe("?rollout"), "200");
 }

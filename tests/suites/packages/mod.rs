@@ -1,10 +1,11 @@
 //! The files of a release, installed and run, and the files for Compose and Kubernetes.
 
-mod compose;
 mod debian_package;
 mod debian_settings;
-mod engine;
-mod image;
+mod docker;
 mod kubernetes;
+mod podman_compose;
+mod podman_service;
 mod release_files;
+mod sandbox;
 mod scripts;

@@ -38,7 +38,7 @@ archive/usher version
 fn an_image_of_a_static_program_holds_all_it_needs() {
     let folder = TempDir::new().unwrap();
     let podman = Podman::new(folder.path());
-    package("image", &[&stripped(&static_build(), folder.path())], &[buildah(&podman)]);
+    package("image", &[Path::new("--bare"), &stripped(&static_build(), folder.path())], &[buildah(&podman)]);
     podman.start("agent", &["usher", "agent", "-server", "-bootstrap-expect=1", "-data-dir=/usher/data"]);
     eventually("it says that it is healthy", || {
         let asked = podman.ask(&["healthcheck", "run", "agent"]);
@@ -62,7 +62,7 @@ fn an_image_of_a_static_program_holds_all_it_needs() {
 fn an_image_finds_names_without_the_sources_of_its_host() {
     let folder = TempDir::new().unwrap();
     let podman = Podman::new(folder.path());
-    package("image", &[&stripped(&static_build(), folder.path())], &[buildah(&podman)]);
+    package("image", &[Path::new("--bare"), &stripped(&static_build(), folder.path())], &[buildah(&podman)]);
     let sources = folder.path().join("nsswitch.conf");
     fs::write(&sources, "hosts: another-source\n").unwrap();
     let volume = format!("--volume={}:/etc/nsswitch.conf", sources.display());
@@ -74,7 +74,7 @@ fn an_image_finds_names_without_the_sources_of_its_host() {
 }
 
 #[test]
-#[ignore = "needs root, podman, buildah, runc, dpkg-deb, strip, jq, lintian, and a statically linked build in USHER_STATIC"]
+#[ignore = "needs root, podman, buildah, runc, dpkg-deb, strip, busybox, jq, lintian, and a static build in USHER_STATIC"]
 fn a_release_has_all_files_with_their_checksums_and_licenses() {
     let folder = TempDir::new().unwrap();
     let podman = Podman::new(folder.path());
@@ -94,8 +94,9 @@ fn a_release_has_all_files_with_their_checksums_and_licenses() {
     let architecture = output_of(clean_command("dpkg").arg("--print-architecture"));
     let architecture = architecture.trim();
     let image = format!("usher_{version}_image_{architecture}.tar");
+    let bare = format!("usher_{version}_bare-image_{architecture}.tar");
     let (deb, list) = (format!("usher_{version}_{architecture}.deb"), format!("usher_{version}.cdx.json"));
-    for file in [&format!("usher_{version}_linux_{architecture}.tar.gz"), &deb, &list, &image] {
+    for file in [&format!("usher_{version}_linux_{architecture}.tar.gz"), &deb, &list, &image, &bare] {
         assert!(out.contains(&format!("{file}: OK")), "{file}: {out}");
     }
     podman.run(&["load", "--input", &files.join(image).display().to_string()]);

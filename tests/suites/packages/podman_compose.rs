@@ -1,4 +1,4 @@
-//! The files in `packages/compose`, run unchanged by Docker Compose with Podman as the engine.
+//! The one-host Compose file with the bare image, run by Docker Compose with Podman as the engine.
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command, thread};
 
@@ -6,14 +6,13 @@ use tempfile::TempDir;
 use usher_tests::{environment::clean_command, poll::eventually, programs::find_program, workspace};
 
 use super::{
-    engine::{ContainerEngine, OWN_USER},
+    podman_service::{ContainerEngine, OWN_USER},
     scripts::output_of,
 };
 
-/// Runs Compose on one of the files.
-fn compose(engine: &ContainerEngine<'_>, project: &str, words: &[&str]) -> Command {
+fn compose(engine: &ContainerEngine<'_>, words: &[&str]) -> Command {
     let mut command = clean_command(find_program("docker-compose"));
-    command.current_dir(workspace().join("packages/compose").join(project)).args(words);
+    command.current_dir(workspace().join("packages/compose/one-host")).args(words);
     command.env("DOCKER_HOST", format!("unix://{}", engine.socket)).env("ENGINE_SOCKET", &engine.socket);
     command.env("SAMPLE_IMAGE", "localhost/busybox").env("USHER_IMAGE", "localhost/usher");
     command
@@ -37,22 +36,15 @@ fn import_busybox(engine: &ContainerEngine<'_>, folder: &Path) {
     engine.podman(&["import", &folder.join("busybox.tar").display().to_string(), "localhost/busybox"]);
 }
 
-/// One test, so that both files share an image.
 #[test]
 #[ignore = "needs root, podman, buildah, runc, strip, docker-compose, busybox and dig"]
-fn the_compose_files_run() {
+fn containers_of_one_host_find_each_other() {
     let folder = TempDir::new().unwrap();
-    let engine = ContainerEngine::start(folder.path());
-    import_busybox(&engine, folder.path());
-    containers_of_one_host_find_each_other(&engine);
-    engine.podman(&["rm", "--all", "--force", "--time=0"]);
-    three_servers_are_healthy_together_and_outlast_one(&engine);
-}
-
-fn containers_of_one_host_find_each_other(engine: &ContainerEngine<'_>) {
+    let engine = &ContainerEngine::start(folder.path());
+    import_busybox(engine, folder.path());
     thread::scope(|scope| {
         // It waits for the agent's health.
-        let up = scope.spawn(|| output_of(&mut compose(engine, "one-host", &["up", "--detach"])));
+        let up = scope.spawn(|| output_of(&mut compose(engine, &["up", "--detach"])));
         eventually("the services are started", || {
             let health = engine.check_health("usher-one-host-usher-1");
             if up.is_finished() { Ok(()) } else { Err(health) }
@@ -75,21 +67,6 @@ fn containers_of_one_host_find_each_other(engine: &ContainerEngine<'_>) {
         if answer.lines().count() == expected { Ok(()) } else { Err(answer) }
     };
     eventually("the host gets the answer, too", || addresses_of_web(1));
-    output_of(&mut compose(engine, "one-host", &["stop", "web"]));
+    output_of(&mut compose(engine, &["stop", "web"]));
     eventually("a stopped container is gone", || addresses_of_web(0));
-}
-
-fn three_servers_are_healthy_together_and_outlast_one(engine: &ContainerEngine<'_>) {
-    let server = |number: u8| format!("usher-three-servers-server{number}-1");
-    let write = |value: &str| engine.try_podman(&["exec", &server(3), "usher", "kv", "put", "key", value]);
-    output_of(&mut compose(engine, "three-servers", &["up", "--detach", "server1"]));
-    eventually("it responds", || engine.try_podman(&["exec", &server(1), "usher", "members"]));
-    assert!(engine.check_health(&server(1)).is_err(), "one server of three is not ready");
-    output_of(&mut compose(engine, "three-servers", &["up", "--detach", "server2", "server3"]));
-    for number in 1..=3 {
-        eventually("it is healthy", || engine.check_health(&server(number)));
-    }
-    eventually("three servers write", || write("3"));
-    output_of(&mut compose(engine, "three-servers", &["stop", "server1"]));
-    eventually("two servers write", || write("2"));
 }

@@ -1,5 +1,5 @@
-//! Podman as a service with Docker's API, and with the image of the program under test. It has a network namespace of its
-//! own, so that the subnets and published ports of its containers do not touch this host's.
+//! Podman as a service with Docker's API, and with the bare image of the program under test. It has a network namespace
+//! of its own, so that the subnets and published ports of its containers do not touch this host's.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -38,7 +38,7 @@ pub(super) struct ContainerEngine<'a> {
 impl<'a> ContainerEngine<'a> {
     pub(super) fn start(folder: &'a Path) -> Self {
         let store = Podman::new(folder);
-        package("image", &[&stripped(usher(), folder)], &[buildah(&store)]);
+        package("image", &[Path::new("--bare"), &stripped(usher(), folder)], &[buildah(&store)]);
         fs::write(folder.join("containers.conf"), SETTINGS).unwrap();
         let socket = folder.join("engine.sock").display().to_string();
         let podman = store.command("podman");
