@@ -32,7 +32,7 @@ spec:
             - { name: USHER_HTTP_ADDR, value: "usher:8500" }
           resources:
             requests: { cpu: 10m, memory: 32Mi }
-            limits: { memory: 512Mi }
+            limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -170,6 +170,21 @@ impl ApiClient {
         self.parse_json(&request, &bytes)
     }
 
+    /// Like [`Self::get`], but parses on another thread, so that a large response does not hold up the caller's other
+    /// work.
+    pub async fn get_large<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: RequestTarget,
+    ) -> Result<T, ClientError> {
+        let bytes = self.fetch_body(Method::GET, &request, OutgoingBody::Nothing).await?;
+        if bytes.is_empty() {
+            return self.parse_json(&request, &bytes);
+        }
+        let parsed = usher_platform::blocking::run(move || serde_json::from_slice(&bytes)).await;
+        let parsed = parsed.unwrap_or_else(|error| Err(serde_json::Error::io(error)));
+        parsed.map_err(|source| ClientError::Json { url: self.url(&request), source })
+    }
+
     /// Blocking query: waits up to `wait` for a change after `known`, plus the sixteenth that agents add. Returns the
     /// version of the response.
     pub async fn get_blocking<T: DeserializeOwned>(

@@ -45,6 +45,8 @@ pub(super) struct Reconciler<I> {
     skipped: BTreeMap<String, String>,
     /// `None` until the store has been read.
     registered: Option<InstanceMap<I>>,
+    /// IDs that were written since the store was last asked for its content, which may lack these writes.
+    written: BTreeSet<String>,
     /// IDs that may need a write.
     pending: BTreeSet<String>,
     refused: BTreeMap<String, RefusedChange<I>>,
@@ -57,6 +59,7 @@ impl<I: RegistrarInstance> Reconciler<I> {
             desired: BTreeMap::new(),
             skipped: BTreeMap::new(),
             registered: None,
+            written: BTreeSet::new(),
             pending: BTreeSet::new(),
             refused: BTreeMap::new(),
         }
@@ -101,9 +104,21 @@ impl<I: RegistrarInstance> Reconciler<I> {
         std::mem::replace(&mut self.source, SourceState::Lost(reason)) != self.source
     }
 
+    /// To be called before the store is read. Writes may go on during the read.
+    pub(super) fn begin_read(&mut self) {
+        self.written.clear();
+    }
+
     /// Takes the content of the store. Returns whether it has unexpected differences, which the next list repairs.
     pub(super) fn set_registered(&mut self, instances: Vec<I>) -> bool {
-        self.registered = Some(index_sharing(instances, Some(&self.desired)).collect());
+        let mut read: InstanceMap<I> = index_sharing(instances, Some(&self.desired)).collect();
+        for id in std::mem::take(&mut self.written) {
+            match self.registered.as_mut().and_then(|known| known.remove(&id)) {
+                Some(instance) => read.insert(id, instance),
+                None => read.remove(&id),
+            };
+        }
+        self.registered = Some(read);
         let mut ids = self.registered.iter().flat_map(BTreeMap::keys).chain(self.desired.keys());
         ids.any(|id| !self.pending.contains(id) && self.change_of(id).is_some())
     }
@@ -144,6 +159,7 @@ impl<I: RegistrarInstance> Reconciler<I> {
 
     pub(super) fn confirm(&mut self, change: InstanceChange<I>) {
         let Some(registered) = &mut self.registered else { return };
+        self.written.insert(change.instance().id().to_owned());
         match change {
             InstanceChange::Register(instance) => registered.insert(instance.id().to_owned(), instance),
             InstanceChange::Remove(instance) => registered.remove(instance.id()),
@@ -249,7 +265,7 @@ mod tests {
         assert_eq!(write(&mut reconciler, now), ["+a:1=new", "+a:3", "-a:0"]);
         reconciler.replace_group(group("a:", &["a:2", "a:3"]));
         assert_eq!(write(&mut reconciler, now), ["-a:1=new"]);
-        assert!(!reconciler.set_registered(vec!["a:2", "a:3", "ab:1"]));
+        assert!(!reconciler.set_registered(vec!["a:0", "a:1=old", "a:2", "ab:1"]), "read before these writes");
         assert!(write(&mut reconciler, now).is_empty());
     }
 
@@ -265,6 +281,7 @@ mod tests {
 
         reconciler.replace_all([group("a:", &["a:1"])]);
         assert!(write(&mut reconciler, now).is_empty());
+        reconciler.begin_read();
         assert!(reconciler.set_registered(vec!["a:2", "b:1"]));
         assert!(write(&mut reconciler, now).is_empty(), "another replica may know more");
         reconciler.replace_all([group("a:", &["a:1", "a:2"])]);

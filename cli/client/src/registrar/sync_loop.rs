@@ -1,7 +1,9 @@
-//! Runs a source and a store side by side around a reconciler, so that neither waits for the other.
+//! Runs three loops around a reconciler, none of which waits for another: one follows the source, one writes to the
+//! store, and one reads the store back.
 
 use std::{
     cell::{Cell, RefCell},
+    collections::HashSet,
     convert::Infallible,
     fmt::Display,
     time::Duration,
@@ -9,7 +11,7 @@ use std::{
 
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use usher_model::registrar::RegistrarState;
 use usher_platform::backoff::Backoff;
@@ -25,7 +27,7 @@ use crate::ClientError;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(30);
 /// Pauses after errors of the source.
 const SOURCE_PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
-/// Pause after an error of the store, and the minimum time between two lists or two heartbeats.
+/// Pause after an error of the store, and the minimum time between two lists, reads or heartbeats.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// A line for the user.
@@ -52,13 +54,13 @@ pub(super) trait InstanceStore {
     const HEARTBEAT_INTERVAL: Duration;
 
     /// The instances that belong to this registrar.
-    async fn read(&mut self) -> Result<Vec<Self::Instance>, ClientError>;
+    async fn read(&self) -> Result<Vec<Self::Instance>, ClientError>;
 
     /// Returns for each change the reason why it was refused, or `None` if it was written.
-    async fn write(&mut self, changes: &[InstanceChange<Self::Instance>]) -> Result<Vec<Option<String>>, ClientError>;
+    async fn write(&self, changes: &[InstanceChange<Self::Instance>]) -> Result<Vec<Option<String>>, ClientError>;
 
     /// Tells the store that the registrar is alive.
-    async fn heartbeat(&mut self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError>;
+    async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError>;
 }
 
 #[derive(PartialEq)]
@@ -68,13 +70,16 @@ pub(super) enum HeartbeatResult {
     Forgotten,
 }
 
-/// The state that source and store share.
+/// The state that the loops share.
 pub(super) struct SourceFeed<'a, I> {
     reconciler: RefCell<Reconciler<I>>,
     /// Whether the source has yet to complete its current list.
     is_listing: Cell<bool>,
     changed: Notify,
     list_requested: Notify,
+    read_requested: Notify,
+    /// The errors of the store that were reported since the last successful heartbeat.
+    store_problems: RefCell<HashSet<String>>,
     report: &'a dyn Fn(RegistrarReport),
 }
 
@@ -97,6 +102,13 @@ impl<I: RegistrarInstance> SourceFeed<'_, I> {
     pub(super) fn report_problem(&self, problem: &str) {
         (self.report)(RegistrarReport::Problem(one_line(problem)));
     }
+
+    fn report_store_error(&self, error: &ClientError) {
+        let problem = format!("{error}; retrying");
+        if self.store_problems.borrow_mut().insert(problem.clone()) {
+            self.report_problem(&problem);
+        }
+    }
 }
 
 /// Keeps the store equal to the source until the future is dropped.
@@ -110,12 +122,14 @@ pub(super) async fn run<I: RegistrarInstance>(
         is_listing: Cell::new(false),
         changed: Notify::new(),
         list_requested: Notify::new(),
+        read_requested: Notify::new(),
+        store_problems: RefCell::default(),
         report,
     };
-    let now = Instant::now();
-    let writer = StoreWriter { store, feed: &feed, next_audit: now, last_heartbeat: None, last_problem: None };
+    let writer = StoreWriter { store: &store, feed: &feed, last_heartbeat: None };
     tokio::select! {
         never = follow_source(source, &feed) => never,
+        never = audit_store(&store, &feed) => never,
         never = writer.run() => never,
     }
 }
@@ -149,23 +163,41 @@ async fn follow_source<I: RegistrarInstance>(
     }
 }
 
+/// Reads the store periodically and on request, and has the source listed if it differs from what was written.
+async fn audit_store<I: RegistrarInstance>(
+    store: &impl InstanceStore<Instance = I>,
+    feed: &SourceFeed<'_, I>,
+) -> Infallible {
+    loop {
+        feed.reconciler.borrow_mut().begin_read();
+        let read = store.read().await.inspect_err(|error| feed.report_store_error(error));
+        let is_read = read.is_ok();
+        let has_drift = read.is_ok_and(|instances| feed.reconciler.borrow_mut().set_registered(instances));
+        let needs_list = has_drift || feed.reconciler.borrow().state().is_none();
+        if needs_list && !feed.is_listing.replace(true) {
+            feed.list_requested.notify_one();
+        }
+        sleep(MIN_PAUSE).await;
+        if is_read {
+            let _is_due = timeout(AUDIT_INTERVAL, feed.read_requested.notified()).await;
+        }
+    }
+}
+
 struct StoreWriter<'a, S: InstanceStore> {
-    store: S,
+    store: &'a S,
     feed: &'a SourceFeed<'a, S::Instance>,
-    next_audit: Instant,
-    last_heartbeat: Option<(Instant, RegistrarState)>,
-    /// The last error that was reported, until a heartbeat succeeds.
-    last_problem: Option<String>,
+    /// Its time and its state, without which it is repeated early.
+    last_heartbeat: Option<(Instant, Option<RegistrarState>)>,
 }
 
 impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
     async fn run(mut self) -> Infallible {
         loop {
             if let Err(error) = self.step().await {
-                self.report_once(&error);
-                self.request_first_list();
+                self.feed.report_store_error(&error);
                 // A write may have been applied all the same, and a restarted agent waits for a heartbeat.
-                self.next_audit = Instant::now();
+                self.feed.read_requested.notify_one();
                 self.last_heartbeat = None;
                 sleep(MIN_PAUSE).await;
             }
@@ -174,9 +206,6 @@ impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
 
     /// Does what is due, or waits until something is.
     async fn step(&mut self) -> Result<(), ClientError> {
-        if self.next_audit <= Instant::now() {
-            self.audit().await?;
-        }
         let round = self.feed.reconciler.borrow_mut().next_round(Instant::now());
         for ids in round.chunks(S::BATCH_SIZE) {
             self.write(ids).await?;
@@ -185,34 +214,12 @@ impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
         if round.is_empty() {
             self.send_heartbeat_if_due().await?;
             let next_retry = self.feed.reconciler.borrow().next_retry();
-            let next_heartbeat = self.next_heartbeat().map(|(at, _)| at);
-            let deadline = next_retry.into_iter().chain(next_heartbeat).fold(self.next_audit, Instant::min);
-            let _is_due = timeout_at(deadline, self.feed.changed.notified()).await;
+            match next_retry.into_iter().chain(self.next_heartbeat().map(|(at, _)| at)).min() {
+                Some(deadline) => _ = timeout_at(deadline, self.feed.changed.notified()).await,
+                None => self.feed.changed.notified().await,
+            }
         }
         Ok(())
-    }
-
-    async fn audit(&mut self) -> Result<(), ClientError> {
-        let instances = self.store.read().await?;
-        self.next_audit = Instant::now() + AUDIT_INTERVAL;
-        let has_drift = self.feed.reconciler.borrow_mut().set_registered(instances);
-        if has_drift {
-            self.request_list();
-        }
-        self.request_first_list();
-        Ok(())
-    }
-
-    fn request_first_list(&self) {
-        if self.feed.reconciler.borrow().state().is_none() {
-            self.request_list();
-        }
-    }
-
-    fn request_list(&self) {
-        if !self.feed.is_listing.replace(true) {
-            self.feed.list_requested.notify_one();
-        }
     }
 
     async fn write(&mut self, ids: &[String]) -> Result<(), ClientError> {
@@ -244,7 +251,7 @@ impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
     fn next_heartbeat(&self) -> Option<(Instant, RegistrarState)> {
         let state = self.feed.reconciler.borrow().state()?;
         let at = match &self.last_heartbeat {
-            Some((sent_at, sent)) if *sent == state => *sent_at + S::HEARTBEAT_INTERVAL,
+            Some((sent_at, Some(sent))) if *sent == state => *sent_at + S::HEARTBEAT_INTERVAL,
             Some((sent_at, _)) => *sent_at + MIN_PAUSE,
             None => Instant::now(),
         };
@@ -253,22 +260,23 @@ impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
 
     async fn send_heartbeat_if_due(&mut self) -> Result<(), ClientError> {
         let Some((_, state)) = self.next_heartbeat().filter(|(at, _)| *at <= Instant::now()) else { return Ok(()) };
-        match self.store.heartbeat(&state).await {
-            Ok(HeartbeatResult::Renewed) => self.last_problem = None,
-            Ok(HeartbeatResult::Forgotten) => return self.audit().await,
+        let sent = match self.store.heartbeat(&state).await {
+            Ok(HeartbeatResult::Renewed) => {
+                self.feed.store_problems.take();
+                Some(state)
+            }
+            Ok(HeartbeatResult::Forgotten) => {
+                self.feed.read_requested.notify_one();
+                None
+            }
             // A token without the permission for heartbeats can still register instances.
-            Err(error @ ClientError::Status { .. }) => self.report_once(&error),
+            Err(error @ ClientError::Status { .. }) => {
+                self.feed.report_store_error(&error);
+                Some(state)
+            }
             Err(error) => return Err(error),
-        }
-        self.last_heartbeat = Some((Instant::now(), state));
+        };
+        self.last_heartbeat = Some((Instant::now(), sent));
         Ok(())
-    }
-
-    fn report_once(&mut self, error: &ClientError) {
-        let problem = format!("{error}; retrying");
-        if self.last_problem.as_ref() != Some(&problem) {
-            self.feed.report_problem(&problem);
-            self.last_problem = Some(problem);
-        }
     }
 }

@@ -1,7 +1,8 @@
 //! The services of an agent that belong to this registrar.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    cell::RefCell,
+    collections::{BTreeMap, HashMap, HashSet},
     rc::Rc,
     time::Duration,
 };
@@ -31,25 +32,25 @@ pub(super) struct AgentStore<'a> {
     agent: &'a ApiClient,
     owner: &'a str,
     /// The registrations of this process by their ID. The agent does not return the definitions of their checks.
-    sent: HashMap<String, Rc<ContainerService>>,
+    sent: RefCell<HashMap<String, Rc<ContainerService>>>,
 }
 
 impl<'a> AgentStore<'a> {
     pub(super) fn new(agent: &'a ApiClient, owner: &'a str) -> Self {
-        Self { agent, owner, sent: HashMap::new() }
+        Self { agent, owner, sent: RefCell::default() }
     }
 
-    async fn apply(&mut self, change: &InstanceChange<ContainerService>) -> Result<(), ClientError> {
+    async fn apply(&self, change: &InstanceChange<ContainerService>) -> Result<(), ClientError> {
         let agent = self.agent;
         match change {
             InstanceChange::Register(service) => {
                 agent.put(agent.agent_request("/v1/agent/service/register"), Some(&service.body)).await?;
-                self.sent.insert(service.id.clone(), service.clone());
+                self.sent.borrow_mut().insert(service.id.clone(), service.clone());
                 // A check that existed before keeps its status when the service is registered again.
                 self.report_health(service).await
             }
             InstanceChange::Remove(service) => {
-                self.sent.remove(&service.id);
+                self.sent.borrow_mut().remove(&service.id);
                 match agent.put(agent.agent_request("/v1/agent/service/deregister").segment(&service.id), None).await {
                     Err(ClientError::Status { code: 404, .. }) => Ok(()),
                     other => other,
@@ -70,22 +71,21 @@ impl InstanceStore for AgentStore<'_> {
     const BATCH_SIZE: usize = 1;
     const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-    async fn read(&mut self) -> Result<Vec<ContainerService>, ClientError> {
+    async fn read(&self) -> Result<Vec<ContainerService>, ClientError> {
+        let sent_before: HashSet<String> = self.sent.borrow().keys().cloned().collect();
         let mut services: HashMap<String, AgentService> =
             self.agent.get(self.agent.agent_request("/v1/agent/services")).await?;
         services.retain(|_, service| service.meta.get(OWNER_META_KEY).is_some_and(|owner| owner == self.owner));
-        self.sent.retain(|id, _| services.contains_key(id));
-        let with_content = |id: String| match self.sent.get(&id) {
+        let mut sent = self.sent.borrow_mut();
+        sent.retain(|id, _| services.contains_key(id) || !sent_before.contains(id));
+        let with_content = |id: String| match sent.get(&id) {
             Some(sent) => ContainerService::clone(sent),
             None => ContainerService { id, ..ContainerService::default() },
         };
         Ok(services.into_keys().map(with_content).collect())
     }
 
-    async fn write(
-        &mut self,
-        changes: &[InstanceChange<ContainerService>],
-    ) -> Result<Vec<Option<String>>, ClientError> {
+    async fn write(&self, changes: &[InstanceChange<ContainerService>]) -> Result<Vec<Option<String>>, ClientError> {
         let mut refusals = Vec::new();
         for change in changes {
             refusals.push(match self.apply(change).await {
@@ -99,17 +99,18 @@ impl InstanceStore for AgentStore<'_> {
     }
 
     /// Renews the checks that expire when the engine or the registrar has stopped.
-    async fn heartbeat(&mut self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
+    async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
         if matches!(state, RegistrarState::Blind(_)) {
             return Ok(HeartbeatResult::Renewed);
         }
         let mut result = HeartbeatResult::Renewed;
-        for service in self.sent.values().cloned().collect::<Vec<_>>() {
+        let services: Vec<_> = self.sent.borrow().values().cloned().collect();
+        for service in services {
             match self.report_health(&service).await {
                 Ok(()) => {}
                 // It is registered again, which restores the check or reports the refusal.
                 Err(ClientError::Status { .. }) => {
-                    self.sent.remove(&service.id);
+                    self.sent.borrow_mut().remove(&service.id);
                     result = HeartbeatResult::Forgotten;
                 }
                 Err(error) => return Err(error),

@@ -1,6 +1,6 @@
 //! The virtual node of a cluster in the catalog. All instances on it belong to that cluster's registrars.
 
-use std::{collections::HashMap, time::Duration};
+use std::{cell::RefCell, collections::HashMap, time::Duration};
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -71,12 +71,12 @@ pub(super) struct CatalogStore<'a> {
     agent: &'a ApiClient,
     node: String,
     /// The ID of this replica's session, and the state in its name.
-    session: Option<(String, RegistrarState)>,
+    session: RefCell<Option<(String, RegistrarState)>>,
 }
 
 impl<'a> CatalogStore<'a> {
     pub(super) fn new(agent: &'a ApiClient, cluster: &str) -> Self {
-        Self { agent, node: format!("{CLUSTER_NODE_PREFIX}{cluster}"), session: None }
+        Self { agent, node: format!("{CLUSTER_NODE_PREFIX}{cluster}"), session: RefCell::default() }
     }
 
     fn operations(&self, change: &InstanceChange<CatalogInstance>) -> Vec<Value> {
@@ -134,9 +134,9 @@ impl InstanceStore for CatalogStore<'_> {
     const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 
     /// Creates the node if it is missing.
-    async fn read(&mut self) -> Result<Vec<CatalogInstance>, ClientError> {
+    async fn read(&self) -> Result<Vec<CatalogInstance>, ClientError> {
         let request = self.agent.leader_request("/v1/internal/ui/node").segment(&self.node).allow_missing();
-        let Some(NodeContent { services, checks }) = self.agent.get(request).await? else {
+        let Some(NodeContent { services, checks }) = self.agent.get_large(request).await? else {
             let meta = json!({"external-node": "true", "external-source": "kubernetes"});
             let node = json!({"Node": self.node, "Address": NODE_ADDRESS, "NodeMeta": meta});
             self.agent.put(self.agent.leader_request("/v1/catalog/register"), Some(&node)).await?;
@@ -149,7 +149,7 @@ impl InstanceStore for CatalogStore<'_> {
         Ok(services.into_iter().map(with_status).collect())
     }
 
-    async fn write(&mut self, changes: &[InstanceChange<CatalogInstance>]) -> Result<Vec<Option<String>>, ClientError> {
+    async fn write(&self, changes: &[InstanceChange<CatalogInstance>]) -> Result<Vec<Option<String>>, ClientError> {
         let mut refusals = HashMap::new();
         let mut batches = vec![changes.iter().collect::<Vec<_>>()];
         while let Some(mut batch) = batches.pop() {
@@ -178,13 +178,14 @@ impl InstanceStore for CatalogStore<'_> {
     }
 
     /// Renews the session, or replaces it if the state has changed.
-    async fn heartbeat(&mut self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
+    async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
         let agent = self.agent;
-        if let Some((id, published)) = &self.session {
+        let current = self.session.borrow().clone();
+        if let Some((id, published)) = &current {
             match agent.put(agent.leader_request("/v1/session/renew").segment(id), None).await {
                 Ok(()) if published == state => return Ok(HeartbeatResult::Renewed),
                 Err(ClientError::Status { code: 404, .. }) => {
-                    self.session = None;
+                    self.session.take();
                     return Ok(HeartbeatResult::Forgotten);
                 }
                 other => other?,
@@ -192,7 +193,7 @@ impl InstanceStore for CatalogStore<'_> {
         }
         let session = json!({"Node": self.node, "Name": state.to_session_name(), "TTL": SESSION_TTL, "NodeChecks": []});
         let CreatedSession { id } = agent.put_and_read(agent.leader_request("/v1/session/create"), &session).await?;
-        if let Some((replaced, _)) = self.session.replace((id, state.clone())) {
+        if let Some((replaced, _)) = self.session.replace(Some((id, state.clone()))) {
             agent.put(agent.leader_request("/v1/session/destroy").segment(&replaced), None).await?;
         }
         Ok(HeartbeatResult::Renewed)
