@@ -99,7 +99,9 @@ run_agent() {
   fi
   if has_content "$config_dir"; then echo "==> Reading the configuration in $config_dir" >&2; fi
   choose_user
-  exec usher agent "-config-dir=$config_dir" "$@"
+  # A volume at /consul hides the directory.
+  if [ -e "$config_dir" ] || [ -n "${CONSUL_CONFIG_DIR:-}" ]; then set -- "-config-dir=$config_dir" "$@"; fi
+  exec usher agent "$@"
 }
 
 volume=$(find_volume)
