@@ -12,6 +12,7 @@ use usher_config::{AgentFlags, Config};
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     net::interfaces,
+    ticks::sleep_to_tick,
 };
 
 use super::{AgentError, print_error, signals};
@@ -71,7 +72,11 @@ pub(crate) fn watch(
         let mut was_lost = false;
         let mut seen = Vec::new();
         loop {
-            sleep(if was_lost { POLL_INTERVAL } else { VERIFY_INTERVAL }).await;
+            if was_lost {
+                sleep(POLL_INTERVAL).await
+            } else {
+                sleep_to_tick(VERIFY_INTERVAL).await
+            }
             let lost = watched.iter().find(|address| !is_assigned(**address));
             conditions.set(
                 ConditionKind::AddressLost,

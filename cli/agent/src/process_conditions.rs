@@ -6,6 +6,7 @@ use usher_dns::serve::DnsHandle;
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     supervisor,
+    ticks::sleep_to_tick,
 };
 use usher_telemetry::audit::AuditGaps;
 
@@ -14,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(4);
 /// Runs until it is dropped.
 pub(crate) async fn observe(conditions: ConditionRegistry, dns: Option<DnsHandle>, audit_gaps: Arc<AuditGaps>) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        sleep_to_tick(INTERVAL).await;
         for location in supervisor::panic_locations() {
             conditions.raise(ConditionKind::TaskEnded, &location, format!("panic at {location}"));
         }

@@ -19,6 +19,7 @@ use usher_gossip::membership::Member;
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     datadir::DataDir,
+    ticks::sleep_to_tick,
 };
 use usher_raft::Consensus;
 
@@ -45,7 +46,7 @@ pub fn published_conditions(member: &Member) -> impl Iterator<Item = ConditionKi
 pub(super) async fn run(agent: Arc<Inner>) {
     let testing_tokens = async {
         while agent.node.acl_resolver.settings().enabled {
-            sleep(INTERVAL).await;
+            sleep_to_tick(INTERVAL).await;
             test_tokens(&agent).await;
         }
     };
@@ -73,7 +74,7 @@ async fn observe_and_publish(agent: &Inner) {
             tagged = active;
             next_tag = Instant::now() + TAG_INTERVAL;
         }
-        sleep(INTERVAL).await;
+        sleep_to_tick(INTERVAL).await;
     }
 }
 

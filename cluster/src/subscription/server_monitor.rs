@@ -8,6 +8,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 use usher_catalog::proposal::ClusterError;
+use usher_platform::ticks::sleep_to_tick;
 
 use super::{SubscriptionContext, upstream_servers::UpstreamServers};
 use crate::rpc::message::LeaderPresence;
@@ -36,7 +37,7 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
     loop {
         let usual = if monitor.is_leaderless { LEADERLESS_PROBE_INTERVAL } else { PROBE_INTERVAL };
         let usual = usual.mul_f64(0.75 + rand::random::<f64>() / 2.0);
-        tokio::time::sleep(usual.max(monitor.context.servers.outage_pause(failing_since))).await;
+        sleep_to_tick(usual.max(monitor.context.servers.outage_pause(failing_since))).await;
         let Some(server) = monitor.context.servers.selector.pick() else {
             failing_since = None;
             continue;

@@ -10,6 +10,7 @@ use std::{
 use tokio::task::JoinSet;
 use usher_catalog::{CatalogState, SubscriptionKey, SubscriptionPin};
 use usher_dns_core::answer_config::AnswerConfig;
+use usher_platform::ticks::sleep_to_tick;
 
 use super::server_state::DnsServerState;
 
@@ -27,7 +28,7 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
     let mut subscribed: HashMap<FailoverService, SubscriptionPin> = HashMap::new();
     loop {
         let is_federated = state.datacenters().is_some_and(|known| !known.names_by_distance().is_empty());
-        tokio::time::sleep(if is_federated { LOOK } else { IDLE_LOOK }).await;
+        sleep_to_tick(if is_federated { LOOK } else { IDLE_LOOK }).await;
         let Some(datacenters) = state.datacenters().filter(|datacenters| datacenters.may_exist()) else { continue };
         let others = datacenters.names_by_distance();
         let services = {

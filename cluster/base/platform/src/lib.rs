@@ -32,4 +32,5 @@ pub mod supervisor;
 pub mod system;
 pub mod tasks;
 pub mod thread_group;
+pub mod ticks;
 pub mod user;

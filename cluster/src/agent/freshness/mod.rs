@@ -23,6 +23,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 use usher_local::LocalState;
+use usher_platform::ticks::sleep_to_tick;
 use usher_raft::Leadership;
 
 use self::{client_contact::ClientContact, server_contact::ServerContact};
@@ -117,7 +118,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             let pause = if has_outage || looked < started + 2 * INTERVAL { DOUBT_INTERVAL } else { INTERVAL };
             let next_index = agent.node.catalog.load().applied_index() + 1;
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = sleep_to_tick(pause) => {}
                 Ok(()) = members.changed() => {}
                 Ok(()) = dead_nodes.changed() => {}
                 _ = agent.local.wait_for_change(&local), if has_outage => {}

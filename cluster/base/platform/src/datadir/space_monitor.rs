@@ -73,7 +73,7 @@ async fn monitor(data_dir: PathBuf, is_low: Arc<AtomicBool>) {
             }
             is_low.store(is_little, Ordering::Relaxed);
         }
-        tokio::time::sleep(INTERVAL).await;
+        crate::ticks::sleep_to_tick(INTERVAL).await;
     }
 }
 
