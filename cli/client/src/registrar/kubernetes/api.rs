@@ -11,7 +11,7 @@ use http::{Response, StatusCode, header::RETRY_AFTER};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, error::Elapsed, sleep, sleep_until, timeout, timeout_at};
 use usher_model::api::or_empty;
-use usher_net::{error_text, http::ResponseBody};
+use usher_net::http::ResponseBody;
 
 use crate::{
     cloud::{cloud_api::CloudApi, cluster_access::ClusterAccess, lookup_error::LookupError},
@@ -40,7 +40,7 @@ pub(super) enum KubernetesError {
     Request(#[from] LookupError),
     #[error("Kubernetes: {message} (status {code})")]
     Status { code: u16, message: String },
-    #[error("Kubernetes: the connection to the API server is lost: {}", error_text::chain(.0))]
+    #[error("Kubernetes: the connection to the API server is lost: {0}")]
     Connection(#[from] hyper::Error),
     #[error("Kubernetes: the API server did not respond in time")]
     Timeout(#[from] Elapsed),

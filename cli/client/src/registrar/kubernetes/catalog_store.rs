@@ -137,8 +137,8 @@ impl InstanceStore for CatalogStore<'_> {
     async fn read(&self) -> Result<Vec<CatalogInstance>, ClientError> {
         let request = self.agent.leader_request("/v1/internal/ui/node").segment(&self.node).allow_missing();
         let Some(NodeContent { services, checks }) = self.agent.get_large(request).await? else {
-            let meta = json!({"external-node": "true", "external-source": "kubernetes"});
-            let node = json!({"Node": self.node, "Address": NODE_ADDRESS, "NodeMeta": meta});
+            // Without metadata, which SRV answers would repeat for each instance.
+            let node = json!({"Node": self.node, "Address": NODE_ADDRESS});
             self.agent.put(self.agent.leader_request("/v1/catalog/register"), Some(&node)).await?;
             return Ok(Vec::new());
         };
