@@ -1,21 +1,28 @@
 //! The signal that ends the threads of UDP.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 #[cfg(target_os = "linux")]
-use std::{
-    io::{self, PipeReader, PipeWriter, Write as _},
-    sync::OnceLock,
-};
+use std::io::{self, PipeReader, PipeWriter, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
 /// Busy batch threads read a flag, which takes no lock, idle ones poll a pipe, and hickory-server awaits a token.
-#[derive(Default)]
 pub(in crate::serve) struct WorkerStop {
     flag: AtomicBool,
     token: CancellationToken,
     #[cfg(target_os = "linux")]
-    pipe: OnceLock<io::Result<(PipeReader, PipeWriter)>>,
+    pipe: io::Result<(PipeReader, PipeWriter)>,
+}
+
+impl Default for WorkerStop {
+    fn default() -> Self {
+        Self {
+            flag: AtomicBool::new(false),
+            token: CancellationToken::new(),
+            #[cfg(target_os = "linux")]
+            pipe: io::pipe(),
+        }
+    }
 }
 
 impl WorkerStop {
@@ -23,7 +30,7 @@ impl WorkerStop {
         self.flag.store(true, Ordering::Relaxed);
         self.token.cancel();
         #[cfg(target_os = "linux")]
-        if let Ok((_, writer)) = self.pipe.get_or_init(io::pipe)
+        if let Ok((_, writer)) = &self.pipe
             && let Err(error) = (&*writer).write_all(&[0])
         {
             tracing::error!(%error, "cannot wake the idle UDP threads");
@@ -42,6 +49,6 @@ impl WorkerStop {
     /// A pipe that is readable once the signal is set; `None` if the host refuses one.
     #[cfg(target_os = "linux")]
     pub(super) fn pipe(&self) -> Option<&PipeReader> {
-        self.pipe.get_or_init(io::pipe).as_ref().ok().map(|(reader, _)| reader)
+        self.pipe.as_ref().ok().map(|(reader, _)| reader)
     }
 }
