@@ -16,6 +16,8 @@ mod cli;
 #[cfg(target_os = "linux")]
 mod cluster;
 mod conformance;
+#[cfg(target_os = "linux")]
+mod containers;
 mod dns;
 mod docs;
 #[cfg(unix)]

@@ -1,5 +1,5 @@
 //! `usher registrar kubernetes` with an API server that pages, throttles, expires versions and rotates its token at the
-//! test's command. `packages::kubernetes` runs it on a real cluster.
+//! test's command. `containers::kubernetes` runs it on a real cluster.
 
 use std::{
     collections::BTreeMap,

@@ -28,7 +28,7 @@ pub(super) fn buildah(podman: &Podman<'_>) -> (&'static str, OsString) {
 }
 
 /// A copy of a program without its symbols, which make it large.
-pub(super) fn stripped(program: &Path, folder: &Path) -> PathBuf {
+pub(crate) fn stripped(program: &Path, folder: &Path) -> PathBuf {
     let copy = folder.join("usher");
     let status = clean_command(find_program("strip")).arg("-o").arg(&copy).arg(program).status().unwrap();
     assert!(status.success(), "{status}");
@@ -49,7 +49,7 @@ pub(super) fn patient() -> RunOptions {
 }
 
 /// Runs a command and returns its output. Panics if it fails.
-pub(super) fn output_of(command: &mut Command) -> String {
+pub(crate) fn output_of(command: &mut Command) -> String {
     let ended = run(command, &patient()).unwrap();
     assert_eq!(ended.code, 0, "{}{}", ended.out(), ended.err());
     ended.out()

@@ -21,7 +21,7 @@ use usher_tests::{
     workspace,
 };
 
-use super::scripts::{output_of, stripped};
+use crate::packages::scripts::{output_of, stripped};
 
 /// Runs in the checkout, with the test's directory as `$1`.
 const JOB_LOOP: &str = r#"

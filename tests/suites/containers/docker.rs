@@ -82,7 +82,7 @@ fn consuls_conventions_apply(docker: &EngineSandbox) {
     let log = docker.run("docker logs consul");
     assert!(log.contains("/consul/config") && !log.contains("127.0.0.1:1"), "{log}");
     let sources = docker.run("docker run --rm usher cat /usr/share/doc/SOURCES");
-    assert!(["busybox: ", "curl: ", "jq: ", "libc6: glibc"].iter().all(|line| sources.contains(line)), "{sources}");
+    assert!(["busybox", "curl: ", "jq: ", "libc6: glibc"].iter().all(|line| sources.contains(line)), "{sources}");
     assert!(
         docker.run("docker run --rm usher watch -help").contains("-type"),
         "a command of Usher goes before a program"

@@ -1,0 +1,5 @@
+//! The image, the Compose files, the manifests and the registrar on real Docker and Kubernetes.
+
+mod docker;
+mod kubernetes;
+mod sandbox;
