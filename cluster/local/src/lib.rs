@@ -313,6 +313,12 @@ impl LocalRegistry {
         self.sync.unsent_reason()
     }
 
+    /// The services that this agent has written to the catalog after log index `index`, or whose checks it has. Other
+    /// agents may know these versions although this agent's copy of the catalog does not.
+    pub fn services_written_after(&self, index: u64) -> Vec<Arc<Service>> {
+        self.sync.services_written_after(index)
+    }
+
     /// This agent's node with `state`, as the catalog would store it, without the entries that the leader manages.
     pub fn node_entry(&self, state: &LocalState) -> NodeEntry {
         NodeEntry::new(

@@ -171,6 +171,18 @@ async fn a_registration_is_in_the_catalog_when_it_returns() {
 }
 
 #[tokio::test]
+async fn the_accepted_version_of_a_service_outlasts_a_change_that_cannot_be_sent() {
+    let host = Host::start(None, &Arc::default()).await;
+    let ports_after = |index| Vec::from_iter(host.local.services_written_after(index).iter().map(|it| it.port));
+    host.register(service("a", 1)).await;
+    assert_eq!((ports_after(0), ports_after(host.writes())), (vec![1], vec![]));
+    host.consensus.set_leaderless(true);
+    host.register(service("a", 2)).await;
+    assert_eq!(ports_after(0), [1]);
+    host.stop().await;
+}
+
+#[tokio::test]
 async fn without_a_leader_a_registration_is_kept_and_follows_later() {
     let host = Host::start(None, &Arc::default()).await;
     host.consensus.leaderless.store(true, Ordering::SeqCst);

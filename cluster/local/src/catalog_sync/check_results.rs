@@ -116,6 +116,9 @@ impl CatalogSync {
             }
             let applied = self.proposer.try_propose_with_token(token, command).await?;
             self.writes.record_write(&targets, applied.index);
+            if changing.is_ok() {
+                targets.iter().for_each(|target| self.record_service(target));
+            }
             match applied.outcome {
                 Ok(_) => ids.iter().for_each(|id| tracing::debug!(target: "agent", "Synced check: check={id}")),
                 // The catalog has lost the service, or does not have it yet: it is registered completely.

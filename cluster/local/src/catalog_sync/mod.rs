@@ -33,7 +33,7 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
     transaction,
 };
-use usher_model::msgpack::encoded_length;
+use usher_model::{Service, msgpack::encoded_length};
 use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use self::{
@@ -294,7 +294,10 @@ impl CatalogSync {
         if applied.outcome.is_err() {
             return Ok(reports.into_iter().map(|report| report.target).collect());
         }
-        reports.iter().for_each(|report| report.finish(&self.declared_tags));
+        for report in &reports {
+            report.finish(&self.declared_tags);
+            self.record_service(&report.target);
+        }
         Ok(Vec::new())
     }
 
@@ -532,9 +535,24 @@ impl CatalogSync {
         }
         if refusal.is_none() {
             report.finish(&self.declared_tags);
+            self.record_service(target);
             self.former_tokens.forget(target);
         }
         Ok(refusal)
+    }
+
+    /// Records that the catalog has accepted the current version of `target`. The caller holds its change lock.
+    fn record_service(&self, target: &SyncTarget) {
+        if let SyncTarget::Service(key) = target
+            && let Some(service) = self.registrations.load().service(key)
+        {
+            self.writes.record_service(target, service.clone());
+        }
+    }
+
+    /// See [`LocalRegistry::services_written_after`](crate::LocalRegistry::services_written_after).
+    pub(crate) fn services_written_after(&self, index: u64) -> Vec<Arc<Service>> {
+        self.writes.services_after(index)
     }
 
     /// Proposes a removal with `token`, and falls back to other tokens: the service's token may be deleted, and the

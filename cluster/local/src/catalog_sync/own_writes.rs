@@ -4,9 +4,10 @@
 //! Each target is tracked separately: a push of one target does not wait until a copy of the catalog, which may be
 //! large, has the writes of another.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
+use usher_model::Service;
 
 use crate::registrations::SyncTarget;
 
@@ -22,7 +23,14 @@ struct WriteIndexes {
     /// The last write, whether or not the copy has it.
     highest: u64,
     of_all: Option<u64>,
-    of_each: HashMap<SyncTarget, u64>,
+    of_each: HashMap<SyncTarget, TargetWrite>,
+}
+
+#[derive(Debug, Default)]
+struct TargetWrite {
+    index: u64,
+    /// The version that the catalog has accepted last, if the target is a service.
+    service: Option<Arc<Service>>,
 }
 
 impl OwnWrites {
@@ -32,7 +40,7 @@ impl OwnWrites {
         writes.highest = writes.highest.max(index);
         for target in targets {
             let last = writes.of_each.entry(target.clone()).or_default();
-            *last = index.max(*last);
+            last.index = index.max(last.index);
         }
         if writes.of_each.len() > MAX_TARGETS {
             writes.of_all = writes.last();
@@ -40,10 +48,23 @@ impl OwnWrites {
         }
     }
 
+    /// Records the version of a service that the last write of `target` has left in the catalog.
+    pub(super) fn record_service(&self, target: &SyncTarget, service: Arc<Service>) {
+        if let Some(write) = self.0.lock().of_each.get_mut(target) {
+            write.service = Some(service);
+        }
+    }
+
+    /// The services that were written after log index `index`, in the version that the catalog has accepted.
+    pub(super) fn services_after(&self, index: u64) -> Vec<Arc<Service>> {
+        let writes = self.0.lock();
+        writes.of_each.values().filter(|write| write.index > index).filter_map(|write| write.service.clone()).collect()
+    }
+
     /// Index of the last write of these targets that the copy may not have yet.
     pub(super) fn last_of<'a>(&self, targets: impl IntoIterator<Item = &'a SyncTarget>) -> Option<u64> {
         let writes = self.0.lock();
-        targets.into_iter().filter_map(|target| writes.of_each.get(target).copied()).max().max(writes.of_all)
+        targets.into_iter().filter_map(|target| Some(writes.of_each.get(target)?.index)).max().max(writes.of_all)
     }
 
     /// Index of the last write of all targets that the copy may not have yet.
@@ -59,14 +80,14 @@ impl OwnWrites {
     /// Records that the copy of the catalog has everything up to `index`.
     pub(super) fn mark_visible(&self, index: u64) {
         let mut writes = self.0.lock();
-        writes.of_each.retain(|_, last| *last > index);
+        writes.of_each.retain(|_, last| last.index > index);
         writes.of_all = writes.of_all.filter(|last| *last > index);
     }
 }
 
 impl WriteIndexes {
     fn last(&self) -> Option<u64> {
-        self.of_each.values().copied().max().max(self.of_all)
+        self.of_each.values().map(|write| write.index).max().max(self.of_all)
     }
 }
 

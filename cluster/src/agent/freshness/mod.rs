@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
-    Catalog, NodeEntry,
+    Catalog, NodeEntry, SubscriptionKey,
     knowledge::{CatalogDoubt, HostKnowledge, network_of},
     unreported::UnreportedChanges,
 };
@@ -187,8 +187,13 @@ impl FreshnessTracker<'_> {
         if has_lasted && contact.age.is_some() {
             let own = self.own_node(local);
             let state = self.agent.node.catalog.state();
-            let copied = state.node_entry(&own.node.name.to_ascii_lowercase());
-            changes = unreported::find_changes(&own, copied.map(AsRef::as_ref));
+            let name = own.node.name.to_ascii_lowercase();
+            let copied = state.node_entry(&name).map(AsRef::as_ref);
+            let index = match self.agent.role {
+                AgentRole::Server(_) => state.applied_index(),
+                AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(&name)).unwrap_or(0),
+            };
+            changes = unreported::find_changes(&own, copied, &self.agent.local.services_written_after(index));
         }
         self.agent.lan.set_tag(tags::UNREPORTED, changes.unusable.into_tag());
         self.agent.lan.set_tag(tags::RETAGGED, changes.retagged.into_tag());

@@ -12,7 +12,8 @@ use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service, UNREPORTED_PREFI
 const MAX_LISTED: usize = 64;
 
 /// The instances that others may return wrongly. `copied` is the catalog's entry of the `own` node, as far as it is known.
-pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>) -> UnreportedChanges {
+/// `written` are the services that the catalog has accepted since.
+pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written: &[Arc<Service>]) -> UnreportedChanges {
     let is_critical =
         |check: &Arc<Check>| check.status == HealthStatus::Critical && !check.id.starts_with(UNREPORTED_PREFIX);
     if own.checks_of("").any(is_critical) {
@@ -21,7 +22,9 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>) -> Unrep
     let failed = own.services.iter().filter(|service| own.checks_of(&service.id).any(is_critical));
     let mut unusable: BTreeSet<&str> = failed.map(|service| service.id.as_str()).collect();
     let mut retagged = BTreeSet::new();
-    for known in copied.iter().flat_map(|entry| &entry.services).filter(|known| known.id != CONSUL_SERVICE) {
+    for known in
+        copied.iter().flat_map(|entry| &entry.services).chain(written).filter(|known| known.id != CONSUL_SERVICE)
+    {
         match own.service(&known.id).filter(|service| has_endpoint_of(service, known)) {
             None => _ = unusable.insert(&known.id),
             Some(service) if service.tags != known.tags && !service.enable_tag_override => {
@@ -30,7 +33,8 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>) -> Unrep
             Some(_) => {}
         }
     }
-    let is_news = |id: &&str| !copied.is_some_and(|entry| entry.checks_of(id).any(is_critical));
+    let written: BTreeSet<&str> = written.iter().map(|service| service.id.as_str()).collect();
+    let is_news = |id: &&str| written.contains(id) || !copied.is_some_and(|entry| entry.checks_of(id).any(is_critical));
     let unusable: Vec<&str> = unusable.into_iter().filter(is_news).take(MAX_LISTED).collect();
     UnreportedChanges {
         retagged: InstanceSet::of(retagged.into_iter().filter(is_news).take(MAX_LISTED - unusable.len())),
@@ -58,9 +62,18 @@ mod tests {
     fn moved_removed_and_retagged_instances_are_listed() {
         let copied = node(&[("gone", 1, "a"), ("moved", 1, "a"), ("retagged", 1, "a"), ("same", 1, "a")]);
         let own = node(&[("moved", 2, "a"), ("new", 1, "a"), ("retagged", 1, "b"), ("same", 1, "a")]);
-        let changes = find_changes(&own, Some(&copied));
+        let changes = find_changes(&own, Some(&copied), &[]);
         assert_eq!(changes.unusable, InstanceSet::of(["gone", "moved"].into_iter()));
         assert_eq!(changes.retagged, InstanceSet::of(["retagged"].into_iter()));
-        assert_eq!(find_changes(&own, None), UnreportedChanges::default());
+        assert_eq!(find_changes(&own, None, &[]), UnreportedChanges::default());
+    }
+
+    #[test]
+    fn writes_count_before_the_copy_has_them() {
+        let written = node(&[("gone", 1, "a"), ("retagged", 1, "a"), ("same", 1, "a")]);
+        let written: Vec<_> = written.services.iter().cloned().collect();
+        let changes = find_changes(&node(&[("retagged", 1, "b"), ("same", 1, "a")]), Some(&node(&[])), &written);
+        assert_eq!(changes.unusable, InstanceSet::of(["gone"].into_iter()));
+        assert_eq!(changes.retagged, InstanceSet::of(["retagged"].into_iter()));
     }
 }

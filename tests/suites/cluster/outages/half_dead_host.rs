@@ -13,8 +13,6 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
     let database = "database.service.consul A";
     register_checked(client, "database");
-    // An agent lists only deregistrations of instances that its cache has. Registering again waits for the cache.
-    register_checked(client, "database");
     wait_for_reply(server, database, (NoError, 1), "");
     cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
     client.wait_for_output("This agent reaches no server, although gossip does");
