@@ -34,9 +34,6 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 const ABSENT_AFTER: Duration = Duration::from_secs(30);
 /// The same before it is removed. With access control its name stays taken for as long as that of a failed member.
 const REMOVED_AFTER: Duration = Duration::from_secs(60);
-/// Time that an agent has to register its new address before its node counts as failed. With access control only the
-/// agent can do that, and a pod gets a new address at each restart.
-const MOVE_GRACE: Duration = Duration::from_secs(5);
 /// Commands in flight at once.
 const MAX_WRITES: usize = 32;
 
@@ -200,7 +197,9 @@ async fn reconcile(
         );
         let now = Instant::now();
         moved.observe(plan.moved.iter().map(String::as_str), now);
-        let is_moving = |name: &String| plan.moved.contains(name) && moved.elapsed(name, now) < MOVE_GRACE;
+        // With access control only the agent can register its new address, and a pod gets one at each restart.
+        let grace = context.node.options.restart_grace;
+        let is_moving = |name: &String| plan.moved.contains(name) && moved.elapsed(name, now) < grace;
         commands.extend(plan.commands.into_iter().filter(|(name, _)| review.may_change(name) && !is_moving(name)));
         if plan.awaits_registration {
             outcome = ReconcileOutcome::Pending;
