@@ -100,13 +100,18 @@ fn an_instance_is_taken_out_by_the_agent_that_registered_it() {
     cluster.add("c2", HostRole::Client, json!({}));
     cluster.wait_until_formed();
     cluster["c2"].register("web", 80);
-    cluster["s1"].wait_for_service("web", &["c2"]);
+    // The page names a client agent only if it caches the service.
+    cluster["c2"].wait_for_answer("web.service.consul A", &[&cluster.address("c2").to_string()]);
+    eventually("c2 to subscribe", || {
+        let agents = cluster["s1"].try_json("/v1/internal/ui/answering?service=web&node=c2&id=web")?;
+        if agents["With"] == json!(["c2", "s1"]) { Ok(()) } else { Err(agents.to_string()) }
+    });
     browser.open(&format!("http://{}/ui/dc1/services/web", cluster["c1"].http()));
     browser.click("//summary[contains(., 'web')]");
     browser.press("Remove");
     browser.answer_dialog("Remove");
     browser.wait_for_text("There is no service web.");
-    browser.wait_for_text("web is out of DNS on s1.");
+    browser.wait_for_text("web is out of DNS on c2, s1.");
     eventually("its agent to forget it", || match cluster["c2"].json("/v1/agent/services") {
         none if none == json!({}) => Ok(()),
         some => Err(some),
