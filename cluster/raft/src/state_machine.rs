@@ -5,13 +5,13 @@
 //! snapshot and the log. The effect of a command is the catalog's matter.
 
 use std::{
-    io,
+    io, iter,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Instant,
 };
 
-use futures_util::{Stream, StreamExt, TryStreamExt, stream::TryReadyChunksError};
+use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::{
     EntryPayload, RaftSnapshotBuilder, Snapshot,
     alias::{EntryOf, SnapshotOf},
@@ -153,9 +153,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let mut batches = entries.try_ready_chunks(MAX_BATCH);
-        while let Some(batch) = batches.next().await {
-            let batch = batch.map_err(|TryReadyChunksError(_, error)| error)?;
+        let mut entries = entries.fuse();
+        while let Some(first) = entries.next().await {
+            // `ready_chunks` would allocate for `MAX_BATCH` entries each time, which makes the heap grow and shrink.
+            let ready = iter::from_fn(|| entries.next().now_or_never().flatten());
+            let batch: Vec<_> = iter::once(first).chain(ready).take(MAX_BATCH).collect::<io::Result<_>>()?;
             if batch.len() <= MAX_QUICK_ITEMS && batch.iter().all(|(entry, _)| self.is_quick(entry)) {
                 self.apply_batch(batch)?;
             } else {
