@@ -28,6 +28,8 @@ spec:
             - -retry-interval=5s
             # A restart of the agent keeps the services of its node. A node that is gone is forgotten after a while.
             - -hcl=leave_on_terminate = false
+            # The new pod pulls its image only after the old one has stopped.
+            - -hcl=restart_grace = "2m"
             - -hcl=advertise_reconnect_timeout = "15m"
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }

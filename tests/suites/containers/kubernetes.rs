@@ -7,6 +7,8 @@ const KUBECTL: &str = "kubectl --namespace=usher";
 const ADMIN: &str =
     "kubectl --namespace=usher exec usher-server-0 -- env USHER_HTTP_TOKEN_FILE=/usher/data/secure/token usher";
 
+const LOGS: &str = "logs --selector=app=usher --prefix --tail=60";
+
 const SHOP: &str = r#"kubectl apply --filename=- <<END
 apiVersion: apps/v1
 kind: Deployment
@@ -61,7 +63,8 @@ fn a_secured_cluster_serves_dns_through_rolling_updates() {
         cluster.run(&format!("{KUBECTL} rollout status {object}"));
     }
     wait_for_pods_in_dns(&cluster);
-    assert_eq!(cluster.run(r#"cd "$WORK"; touch stop; sort --unique lookups"#), "ok");
+    let failed = cluster.run(r#"cd "$WORK"; touch stop; grep -q ^ok lookups; grep -v ^ok lookups || :"#);
+    assert!(failed.is_empty(), "{failed}\n{}", cluster.run(&format!("{KUBECTL} {LOGS}")));
 
     a_server_that_cannot_join_is_not_ready(&cluster);
 }
