@@ -106,6 +106,8 @@ impl StateMachine {
                 answers.push((responder, ProposalResponse(outcome)));
             }
         }
+        // Freed after the responses, which need not wait for that.
+        let _replaced = self.catalog.state();
         self.publish(changes);
         for (responder, answer) in answers {
             responder.send(answer);
