@@ -12,7 +12,7 @@
 //! times slightly later. So a registration for another agent's node waits for the leader's transaction. If none
 //! follows, both agents are alive, and the catalog refuses the one that gossip does not show.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use usher_catalog::{
     Catalog, CatalogState, NodeEntry, Topic,
@@ -52,12 +52,12 @@ pub(super) fn remove_node(entry: &NodeEntry) -> TxnOp {
 /// change the node at the same time.
 pub(crate) async fn await_name_takeover(
     catalog: &Catalog,
-    command: &mut Command,
+    command: &mut Arc<Command>,
     leads: impl FnOnce() -> bool,
     may_take_over: impl FnOnce(&Registration) -> bool,
-) -> Option<Command> {
+) -> Option<Arc<Command>> {
     let name = contested_node(command, &catalog.load()).filter(|_| leads())?;
-    if let Command::Register(registration) = &*command
+    if let Command::Register(registration) = &**command
         && !registration.skip_node_update
         && may_take_over(registration)
         && let Some(former) = catalog.load().node_entry(&name)
@@ -65,7 +65,7 @@ pub(crate) async fn await_name_takeover(
         let mut registration = registration.clone();
         registration.checks.push(alive_check(&registration.node));
         let takeover = vec![remove_node(former), TxnOp::Register(Box::new(registration))];
-        return Some(std::mem::replace(command, Command::Transaction(takeover)));
+        return Some(std::mem::replace(command, Arc::new(Command::Transaction(takeover))));
     }
     let mut node = catalog.watch(Topic::Node(name.into()));
     let takeover = async {
@@ -74,7 +74,7 @@ pub(crate) async fn await_name_takeover(
         }
     };
     if tokio::time::timeout(TAKEOVER_DEADLINE, takeover).await.is_err()
-        && let Command::Register(registration) = command
+        && let Command::Register(registration) = Arc::make_mut(command)
     {
         // Check results alone skip the node, and would be stored as those of the agent that has it. With the node
         // included the catalog refuses the command.
@@ -164,7 +164,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_registration_waits_for_the_takeover() {
         let catalog = catalog();
-        let mut command = Command::Register(Registration { skip_node_update: true, ..registration("new", Vec::new()) });
+        let mut command =
+            Arc::new(Command::Register(Registration { skip_node_update: true, ..registration("new", Vec::new()) }));
         await_name_takeover(&catalog, &mut command, || false, |_| true).await;
         let before = command.clone();
         let leader = catalog.clone();
@@ -180,18 +181,19 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn results_of_a_host_that_lost_its_name_are_not_taken_for_the_others() {
         let catalog = catalog();
-        let mut command = Command::Register(Registration { skip_node_update: true, ..registration("new", Vec::new()) });
+        let mut command =
+            Arc::new(Command::Register(Registration { skip_node_update: true, ..registration("new", Vec::new()) }));
         await_name_takeover(&catalog, &mut command, || true, |_| false).await;
         let mut state = CatalogState::clone(&catalog.state());
-        state.apply(2, command, &mut ChangeSet::default()).unwrap_err();
+        state.apply(2, Arc::unwrap_or_clone(command), &mut ChangeSet::default()).unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]
     async fn with_access_control_the_registration_of_the_node_is_the_takeover() {
         let catalog = catalog();
-        let mut command = Command::Register(registration("new", Vec::new()));
+        let mut command = Arc::new(Command::Register(registration("new", Vec::new())));
         await_name_takeover(&catalog, &mut command, || true, |registration| registration.node_id == "new").await;
-        publish(&catalog, 2, command);
+        publish(&catalog, 2, Arc::unwrap_or_clone(command));
         let state = catalog.state();
         let entry = state.node_entry("web").unwrap();
         assert_eq!(entry.node.id, "new");

@@ -148,7 +148,10 @@ impl LeaderForwarder {
     pub(crate) async fn propose_input(&self, command: Command, hold: Duration) -> Result<AppliedCommand, ClusterError> {
         match &self.role {
             AgentRole::Server(server) => server.propose_input(&self.caller, command, hold).await,
-            AgentRole::Client(client) => client.propose(&self.caller, self.client.as_deref(), command, hold).await,
+            // Boxed, because it would enlarge the future of each write on a server.
+            AgentRole::Client(client) => {
+                Box::pin(client.propose(&self.caller, self.client.as_deref(), command, hold)).await
+            }
         }
     }
 }

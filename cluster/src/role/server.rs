@@ -61,6 +61,7 @@ impl ServerRole {
             Ok(authorizer) => authorizer,
             Err(refusal) => return Ok(refused(refusal)),
         };
+        let command = Arc::new(command);
         loop {
             match self.propose_once(caller, &command, attempts.time_left()).await {
                 Ok(applied) => return Ok(readable(applied, authorizer.as_ref())),
@@ -89,7 +90,7 @@ impl ServerRole {
         command: Command,
     ) -> Result<AppliedCommand, ClusterError> {
         match self.authorize(caller, &command).await? {
-            Ok(authorizer) => Ok(readable(self.commit(command).await?, authorizer.as_ref())),
+            Ok(authorizer) => Ok(readable(self.commit(Arc::new(command)).await?, authorizer.as_ref())),
             Err(refusal) => Ok(refused(refusal)),
         }
     }
@@ -129,7 +130,7 @@ impl ServerRole {
     async fn propose_once(
         &self,
         caller: &CommandCaller,
-        command: &Command,
+        command: &Arc<Command>,
         time_left: Duration,
     ) -> Result<AppliedCommand, ClusterError> {
         let leader = match self.commit(command.clone()).await {
@@ -138,27 +139,19 @@ impl ServerRole {
         };
         let token = caller.secret(&self.node.catalog);
         let request = RpcRequest::Propose {
-            command: Box::new(command.clone()),
+            command: Box::new(Command::clone(command)),
             hold_ms: 0,
             forwarded: true,
             token,
             client: None,
         };
-        propose_at(self, leader, &request, time_left).await
+        Box::pin(propose_at(self, leader, &request, time_left)).await
     }
 
     /// Commits a command if this server leads.
-    async fn commit(&self, mut command: Command) -> Result<AppliedCommand, ClusterError> {
-        if let Command::Restore(RestoreStep::Finish { keeps_members, .. }) = &mut command {
-            *keeps_members = all_know(RestoreStep::KEEPS_MEMBERS_SINCE, &self.node.servers.all());
-            #[cfg(feature = "simulation")]
-            if usher_platform::simulation::Bug::RestoreReplacesMembers.is_reintroduced() {
-                *keeps_members = false;
-            }
-        }
-        if let Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) = &mut command {
-            query.template.has_go_rules =
-                !query.template.regexp.is_empty() && all_know(QueryTemplate::GO_RULES_SINCE, &self.node.servers.all());
+    async fn commit(&self, mut command: Arc<Command>) -> Result<AppliedCommand, ClusterError> {
+        if matches!(*command, Command::Restore(RestoreStep::Finish { .. }) | Command::Query(_)) {
+            self.enable_known_features(Arc::make_mut(&mut command));
         }
         if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
             return Ok(refused(refusal));
@@ -182,6 +175,25 @@ impl ServerRole {
             }
         }
         Ok(refused(CommandRefusal::Conflict("too many concurrent changes of this node".to_owned())))
+    }
+
+    /// Turns on those features of a command that all servers know.
+    fn enable_known_features(&self, command: &mut Command) {
+        let servers = self.node.servers.all();
+        match command {
+            Command::Restore(RestoreStep::Finish { keeps_members, .. }) => {
+                *keeps_members = all_know(RestoreStep::KEEPS_MEMBERS_SINCE, &servers);
+                #[cfg(feature = "simulation")]
+                if usher_platform::simulation::Bug::RestoreReplacesMembers.is_reintroduced() {
+                    *keeps_members = false;
+                }
+            }
+            Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) => {
+                query.template.has_go_rules =
+                    !query.template.regexp.is_empty() && all_know(QueryTemplate::GO_RULES_SINCE, &servers);
+            }
+            _ => {}
+        }
     }
 
     /// Waits until a read of the local catalog is linearizable.
