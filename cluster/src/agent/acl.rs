@@ -185,21 +185,22 @@ impl Inner {
     async fn resolve_token(&self, token: &str, entry_point: EntryPoint) -> Authorizer {
         let acl_resolver = &self.node.acl_resolver;
         let catalog = &self.node.catalog;
+        let resolve = || acl_resolver.resolve_token(&catalog.load(), token, entry_point);
+        let mut resolved = resolve();
         // Twice: the subscription may expire before its state is read.
         for _ in 0..2 {
-            let Err(NeedsSubscription(key)) = acl_resolver.resolve_token(&catalog.load(), token, entry_point) else {
-                break;
-            };
+            let Err(NeedsSubscription(key)) = resolved else { break };
             let is_subscribed = match self.role.subscription_source() {
                 Some(source) => source.subscribe(key).await.is_ok(),
                 // A server whose catalog is not ready yet.
                 None => tokio::time::timeout(self.node.options.rpc_hold, catalog.wait_for_index(0)).await.is_ok(),
             };
+            resolved = resolve();
             if !is_subscribed {
                 break;
             }
         }
-        match acl_resolver.resolve_token(&catalog.load(), token, entry_point) {
+        match resolved {
             Ok(authorizer)
                 if acl_resolver.settings().down_policy == DownPolicy::Extend || self.is_fresh(&authorizer) =>
             {
