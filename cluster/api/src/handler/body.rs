@@ -243,14 +243,16 @@ impl BodyFields {
 
     /// Takes a nested object; `None` if absent.
     pub(crate) fn object(&mut self, name: &str) -> Result<Option<Self>, BodyError> {
-        self.take(name).map(|value| Self::of(value, &format!("{}.{name}", self.path))).transpose()
+        self.take(name).map(|value| Self::of(value, &[&self.path, ".", name].concat())).transpose()
     }
 
     /// Takes a value of a type of the tables of keys; `null` if absent. Durations become nanoseconds.
     pub(crate) fn typed(&mut self, name: &str, value_type: ValueType) -> Result<Value, BodyError> {
         let Some(value) = self.take(name) else { return Ok(Value::Null) };
-        if matches!((value_type, &value), (ValueType::String, Value::String(_)) | (ValueType::Bool, Value::Bool(_))) {
-            return Ok(value);
+        match (value_type, &value) {
+            (ValueType::String, Value::String(_)) | (ValueType::Bool, Value::Bool(_)) => return Ok(value),
+            (ValueType::Int, Value::Number(number)) if number.is_i64() => return Ok(value),
+            _ => {}
         }
         let mut only = Self { path: self.path.clone(), remaining: vec![(name.to_owned(), value)] };
         let object = |value, table: &KeyTable| {

@@ -166,8 +166,11 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
 }
 
 pub(crate) fn decode_service(mut fields: BodyFields) -> Result<Service, BodyError> {
-    let values = SERVICE_FIELDS.iter().map(|field| fields.typed(field.api_name, field.key.value_type));
-    let mut values = values.collect::<Result<Vec<_>, _>>()?.into_iter();
+    let mut values = Vec::with_capacity(SERVICE_FIELDS.len());
+    for field in SERVICE_FIELDS {
+        values.push(fields.typed(field.api_name, field.key.value_type)?);
+    }
+    let mut values = values.into_iter();
     let definition = ServiceDefinition::from_fields(|_| values.next().unwrap_or_default());
     let service = Service { modify_index: fields.unsigned("ModifyIndex")?, ..(&definition).into() };
     if service.priority.is_none() && definition.priority.is_some() {
