@@ -225,7 +225,8 @@ fn who_still_answers_an_instance_is_known() {
     cluster.wait_until_formed();
     cluster["c1"].register("web", 80);
     let address = cluster.address("c1").to_string();
-    cluster["c2"].wait_for_answer("web.service.consul A", &[&address]);
+    // A client agent is listed only if it caches the service.
+    cluster.wait_for_answer_everywhere("web.service.consul A", &[&address]);
     let standing = |expected: &Value| {
         eventually("who answers the instance", || {
             let uri = "/v1/internal/ui/answering?service=web&node=c1&id=web";
@@ -235,9 +236,9 @@ fn who_still_answers_an_instance_is_known() {
             }
         });
     };
-    standing(&json!({"With": ["c2", "s1"], "Without": [], "Silent": []}));
+    standing(&json!({"With": ["c1", "c2", "s1"], "Without": [], "Silent": []}));
     let order = json!({"Node": "c1", "ServiceID": "web", "Do": "maintain"});
     cluster["c2"].put("/v1/internal/ui/order", &order);
-    standing(&json!({"With": [], "Without": ["c2", "s1"], "Silent": []}));
+    standing(&json!({"With": [], "Without": ["c1", "c2", "s1"], "Silent": []}));
     cluster["c2"].wait_for_answer("web.service.consul A", &[]);
 }
