@@ -69,7 +69,8 @@ impl Proposer for FakeConsensus {
     }
 
     fn refresh_own_node(&self, _: u64) -> BoxFuture<'_, Result<(), ClusterError>> {
-        Box::pin(std::future::ready(Ok(())))
+        let is_leaderless = self.leaderless.load(Ordering::SeqCst);
+        Box::pin(std::future::ready(if is_leaderless { Err(ClusterError::NoLeader) } else { Ok(()) }))
     }
 }
 
