@@ -9,8 +9,8 @@
 //!                  └──────► snapshot (state at one entry; the log before it is purged)
 //! ```
 //!
-//! - `types`: the types openraft is instantiated with. `codec`: records on disk. `openraft_config`, `heartbeat_gate`:
-//!   timing. `proposal_queue`: batches of writes.
+//! - `types`: the types openraft is instantiated with. `codec`: records on disk. `openraft_config`, `heartbeat_gate`,
+//!   `election_pace`: timing. `proposal_queue`: batches of writes.
 //! - `directory`, `commit_mark`, `segment`, `disk_space`, `entry_locations`, `wal`: the log on disk.
 //! - `log_store`, `wal_writer`, `shared_log`, `log_cache`: the log as openraft sees it.
 //! - `state_machine`, `snapshot`, `snapshot_format`, `compaction`: the catalog's side.
@@ -30,6 +30,7 @@ mod compaction;
 mod configuration_change;
 mod directory;
 mod disk_space;
+mod election_pace;
 mod entry_locations;
 mod failure;
 #[cfg(feature = "fuzzing")]

@@ -23,7 +23,10 @@ use openraft::{
     EntryPayload, LogState, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 use super::{
     codec,
@@ -31,7 +34,7 @@ use super::{
     failure::FailureReport,
     log_cache::LogCache,
     shared_log::SharedLog,
-    types::{LogEntry, LogId, TypeConfig, Vote},
+    types::{LogEntry, LogId, TypeConfig, Vote, term_of},
     wal::{RecoveredLog, Wal},
     wal_writer::{self, WalJob},
     wire,
@@ -191,7 +194,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let record = codec::encode_vote(vote)?;
+        let began = Instant::now();
         self.write(|done| WalJob::Vote(record, done)).await?;
+        self.shared.election_pace.record_vote(vote.leader_id.term, began.elapsed());
         self.cache().lock().vote = Some(*vote);
         Ok(())
     }
@@ -199,6 +204,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// Kept in memory and written with the next entries, or soon if none follow.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.cache().lock().committed = committed;
+        self.shared.election_pace.record_commit(committed.as_ref().map_or(0, term_of));
         self.save_committed_soon();
         Ok(())
     }

@@ -18,15 +18,14 @@ use futures_util::{Stream, StreamExt, future::BoxFuture, stream, stream::BoxStre
 use openraft::{
     RaftNetworkFactory, RaftNetworkV2,
     alias::{SnapshotOf, VoteOf},
-    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{Backoff, RPCOption, RPCTypes},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{Backoff, RPCOption},
     raft::{
         AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
         VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
-use tokio::time::timeout;
 use usher_net::transport::{
     AgentTransport,
     frame::RpcFrame,
@@ -38,6 +37,7 @@ use usher_platform::backoff;
 
 use super::{
     codec::CodecError,
+    election_pace::ElectionPace,
     server_lookup::ServerLookup,
     snapshot::SnapshotData,
     snapshot_transfer,
@@ -85,14 +85,20 @@ pub(super) struct RaftNetwork {
     urgent: LinkPool,
     addresses: ServerLookup,
     out_of_reach: UnreachableServers,
+    election_pace: ElectionPace,
 }
 
 impl RaftNetwork {
     /// Creates the network of the server with Raft id `own`.
-    pub(super) fn new(own: u64, transport: AgentTransport, addresses: ServerLookup) -> Self {
+    pub(super) fn new(
+        own: u64,
+        transport: AgentTransport,
+        addresses: ServerLookup,
+        election_pace: ElectionPace,
+    ) -> Self {
         let bulk = LinkPool::default();
         let urgent = LinkPool::default();
-        Self { own, transport, bulk, urgent, addresses, out_of_reach: UnreachableServers::default() }
+        Self { own, transport, bulk, urgent, addresses, out_of_reach: UnreachableServers::default(), election_pace }
     }
 
     fn peer(&self, target: u64, server: &RaftNode, bulk: &LinkPool) -> PeerClient {
@@ -105,6 +111,7 @@ impl RaftNetwork {
             bulk: bulk.clone(),
             urgent: self.urgent.clone(),
             out_of_reach: self.out_of_reach.clone(),
+            election_pace: self.election_pace.clone(),
         }
     }
 }
@@ -133,6 +140,7 @@ pub(super) struct PeerClient {
     /// Connections for heartbeats and votes.
     urgent: LinkPool,
     out_of_reach: UnreachableServers,
+    election_pace: ElectionPace,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -149,20 +157,16 @@ impl PeerClient {
         Ok(pool.link(&self.transport, self.address()?, handshake, LINK_CONFIG))
     }
 
-    /// Sends one request and waits for its response as long as openraft allows.
-    async fn call(
-        &self,
-        kind: u8,
-        body: Result<Bytes, CodecError>,
-        option: RPCOption,
-        action: RPCTypes,
-    ) -> RpcResult<Bytes> {
+    /// Sends one request, and waits for its response while the connection shows signs of life: the peer may be syncing.
+    async fn call(&self, kind: u8, body: Result<Bytes, CodecError>) -> RpcResult<Bytes> {
         let body = body.map_err(|error| NetworkError::new(&error))?;
         let mut pending = self.link(&self.urgent)?.request(kind, body);
-        match timeout(option.soft_ttl(), pending.answer()).await {
-            Ok(answer) => self.read(answer).map(|frame| frame.body),
-            Err(_) => Err(Timeout { action, id: self.own, target: self.target, timeout: option.soft_ttl() }.into()),
+        #[cfg(feature = "simulation")]
+        if usher_platform::simulation::Bug::SlowVotesAreLost.is_reintroduced() {
+            let answer = tokio::time::timeout(Duration::from_millis(150), pending.answer()).await;
+            return self.read(answer.map_err(|error| NetworkError::new(&error))?).map(|frame| frame.body);
         }
+        self.read(pending.answer().await).map(|frame| frame.body)
     }
 
     fn read(&self, answer: Result<RpcFrame, LinkError>) -> RpcResult<RpcFrame> {
@@ -201,8 +205,8 @@ fn append_result(span: AppendSpan, body: &[u8]) -> AppendOutcome {
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> AppendOutcome {
-        let answer = self.call(wire::APPEND, wire::encode_append(&request), option, RPCTypes::AppendEntries).await?;
+    async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, _option: RPCOption) -> AppendOutcome {
+        let answer = self.call(wire::APPEND, wire::encode_append(&request)).await?;
         append_result(AppendSpan::of(&request), &answer)
     }
 
@@ -227,9 +231,9 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let answer = self.call(wire::VOTE, wire::encode_vote(&request), option, RPCTypes::Vote).await?;
+        let answer = self.call(wire::VOTE, wire::encode_vote(&request)).await?;
         wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
     }
 
@@ -237,9 +241,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let answer = self.call(wire::PRE_VOTE, wire::encode_vote(&request), option, RPCTypes::Vote).await?;
+        if self.election_pace.is_pausing() {
+            return Err(NetworkError::from_string("the last election may still be in progress").into());
+        }
+        let answer = self.call(wire::PRE_VOTE, wire::encode_vote(&request)).await?;
         wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
     }
 
@@ -266,10 +273,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let body = wire::encode_transfer(&request);
-        let answer = self.call(wire::TRANSFER, body, option, RPCTypes::TransferLeader).await?;
+        let answer = self.call(wire::TRANSFER, body).await?;
         wire::decode_transfer_answer(&answer).map_err(|error| damaged(&error))
     }
 

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::{
     disk_space::DiskSpace,
+    election_pace::ElectionPace,
     entry_locations::EntryRecord,
     log_cache::LogCache,
     types::{LogEntry, LogId},
@@ -25,18 +26,23 @@ pub(super) struct SharedLog {
     pub(super) cache: LogCache,
     pub(super) growth: LogGrowth,
     pub(super) disk: LogDisk,
+    pub(super) election_pace: ElectionPace,
 }
 
 impl SharedLog {
     /// A log on a disk with that space. It is oversized when it grows by more than `size_limit` bytes.
     pub(super) fn on_disk(recovered: RecoveredLog, space: DiskSpace, size_limit: u64) -> Self {
-        Self { cache: LogCache::new(recovered, true), growth: LogGrowth::new(size_limit), disk: LogDisk::new(space) }
+        Self::new(LogCache::new(recovered, true), space, size_limit)
     }
 
     /// A log that is in memory whole.
     pub(super) fn in_memory(recovered: RecoveredLog, size_limit: u64) -> Self {
-        let disk = LogDisk::new(DiskSpace::of(PathBuf::new()));
-        Self { cache: LogCache::new(recovered, false), growth: LogGrowth::new(size_limit), disk }
+        Self::new(LogCache::new(recovered, false), DiskSpace::of(PathBuf::new()), size_limit)
+    }
+
+    fn new(cache: LogCache, space: DiskSpace, size_limit: u64) -> Self {
+        let growth = LogGrowth::new(size_limit);
+        Self { cache, growth, disk: LogDisk::new(space), election_pace: ElectionPace::default() }
     }
 
     /// Appends records up to `last`. `entries` are the same decoded, or empty.

@@ -68,7 +68,7 @@ async fn start_in_group(
     let access_control = watch::Sender::new(false);
     let machine = StateMachine::new(catalog, snapshots.clone(), restored, access_control.clone());
     let transport = options.transport.clone();
-    let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone());
+    let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone(), log.shared().election_pace.clone());
     let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };

@@ -43,6 +43,8 @@ use crate::{
 const ASK_TIME: Duration = Duration::from_secs(10);
 /// Time limit for one RPC.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Time limit for a vote, which the voter syncs together with its directory.
+const VOTE_TIME: Duration = Duration::from_secs(10);
 /// Pauses between attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Interval at which an unchanged reason for waiting is logged again.
@@ -250,7 +252,7 @@ impl Bootstrap {
         let invalid = |_| ClusterError::refused(format!("its address {:?} is invalid", server.address));
         let address = server.address.parse().map_err(invalid)?;
         let request = RpcRequest::VoteForBootstrap { initial_servers: initial_servers.to_vec() };
-        self.connections.call(address, &request, ANSWER_TIME).await.map(drop)
+        self.connections.call(address, &request, VOTE_TIME).await.map(drop)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod catching_up;
 mod leaving;
+mod slow_disks;
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},

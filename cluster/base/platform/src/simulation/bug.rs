@@ -21,6 +21,12 @@ macro_rules! bugs {
 }
 
 bugs! {
+    /// A copy of a server under another name counts beside its original.
+    CopiesCount,
+    /// An agent joins the peers that it remembers, whatever its configuration says and whichever cluster they are in.
+    FormerPeersAreJoined,
+    /// The response to a vote is discarded after 150 ms, and elections do not slow down with the disks.
+    SlowVotesAreLost,
     /// Appends and votes are acknowledged before they are synced.
     AcknowledgeBeforeSync,
     /// Votes are not persisted: a restarted server votes again in the same term.

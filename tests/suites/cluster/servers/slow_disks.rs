@@ -1,0 +1,61 @@
+//! Servers whose syncs are slow elect a leader, with Raft's default timing.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+
+use serde_json::json;
+use usher_tests::{binary, cluster::TestCluster, environment::clean_command, poll::eventually, programs::find_program};
+
+/// A library that delays the syncs of a process by 2 s while its working directory has the file `slow`.
+const SLOW_SYNC: &str = r#"
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int fdatasync(int file) {
+    if (access("slow", F_OK) == 0) sleep(2);
+    return syscall(SYS_fdatasync, file);
+}
+"#;
+
+/// Starts servers with that library, slows down the disks of `slow_followers`, and kills the leader.
+fn a_leader_is_replaced(servers: usize, slow_followers: usize) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = TestCluster::loopback()
+        .with(json!({"performance": {"raft_multiplier": 5}}))
+        .with_binary(&write_launcher(folder.path()))
+        .servers(servers);
+    cluster.wait_until_formed();
+    let leader = cluster.wait_for_leader();
+    let followers: Vec<String> = cluster.running_servers().into_iter().filter(|name| *name != leader).collect();
+    for name in &followers[..slow_followers] {
+        fs::write(cluster[name].folder().join("slow"), "").unwrap();
+    }
+    cluster[&leader].kill();
+    eventually("a write", || cluster[&followers[0]].try_put("/v1/kv/after", &json!("x")));
+}
+
+fn write_launcher(folder: &Path) -> std::path::PathBuf {
+    let [source, library, launcher] = ["slow.c", "slow.so", "usher"].map(|name| folder.join(name));
+    fs::write(&source, SLOW_SYNC).unwrap();
+    let compiled = clean_command(find_program("cc"))
+        .env("PATH", std::env::var_os("PATH").unwrap())
+        .args(["-shared", "-fPIC", "-o"])
+        .args([&library, &source])
+        .status();
+    assert!(compiled.unwrap().success());
+    let script = format!("#!/bin/sh\nLD_PRELOAD='{}' exec '{}' \"$@\"\n", library.display(), binary::usher().display());
+    fs::write(&launcher, script).unwrap();
+    fs::set_permissions(&launcher, fs::Permissions::from_mode(0o755)).unwrap();
+    launcher
+}
+
+#[test]
+#[ignore = "needs a C compiler"]
+fn four_slow_servers_of_five_elect_a_leader() {
+    a_leader_is_replaced(5, 4);
+}
+
+#[test]
+#[ignore = "needs a C compiler"]
+fn a_slow_and_a_fast_server_elect_a_leader() {
+    a_leader_is_replaced(3, 1);
+}
