@@ -1486,6 +1486,21 @@ paths:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
 
+  /v1/operator/raft/accept-renamed:
+    post:
+      tags: [operator]
+      operationId: acceptRenamedServers
+      summary: Let servers with new names vote, while there is no leader
+      x-permission: operator:write
+      parameters:
+        - {$ref: '#/components/parameters/dc'}
+      responses:
+        '200':
+          description: The servers that were accepted.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/AcceptedServer'}}}
+        default: {$ref: '#/components/responses/Error'}
+
   /v1/operator/raft/transfer-leader:
     post:
       tags: [operator]
@@ -3480,6 +3495,14 @@ components:
         Datacenter: {type: string}
         AreaID: {type: string}
         Coordinates: {type: array, items: {$ref: '#/components/schemas/NodeCoordinate'}}
+
+    AcceptedServer:
+      type: object
+      required: [Node, FormerNode, Address]
+      properties:
+        Node: {type: string}
+        FormerNode: {type: string, description: The server that it replaces.}
+        Address: {type: string}
 
     TransferResult:
       type: object

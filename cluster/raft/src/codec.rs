@@ -56,6 +56,8 @@ pub(super) enum RecordKind {
     SnapshotOffer = 70,
     /// Response to the offer, and to the snapshot.
     SnapshotOfferAnswer = 71,
+    Introduction = 72,
+    IntroductionAnswer = 73,
 }
 
 /// Version of the bodies written.

@@ -6,6 +6,7 @@
 //!   log.mark          last commit known to be on disk (see `commit_mark`)
 //!   snapshots/        snapshot-<term>-<index>.snap, newest two
 //!   pledge            this server's bootstrap vote (see `bootstrap`)
+//!   refused           this directory is a copy of a server that was running (see `holder::refusal`)
 //!   peers.json        an operator's list of servers, to recover from a lost quorum (see `quorum_recovery`)
 //!   peers.info        explains peers.json
 //! ```

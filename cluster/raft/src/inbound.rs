@@ -4,7 +4,7 @@
 //! limit of requests in flight reading pauses. A request that cannot be decoded gets an error and the connection stays
 //! open, so that a leader of a newer version learns the reason.
 
-use std::{cmp::Ordering, io};
+use std::{cmp::Ordering, future::ready, io};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -23,9 +23,9 @@ use usher_net::transport::{
 use super::{
     Consensus, Raft,
     codec::CodecError,
-    configuration_change::duplicate_id::duplicate_id_reason,
     log_store::LogStore,
-    types::{LogId, TypeConfig, Vote, term_of},
+    server_lookup::NotHolder,
+    types::{LogId, TypeConfig, term_of},
     wire,
 };
 
@@ -33,6 +33,19 @@ use super::{
 const UNDER_WAY: usize = 64;
 /// Responses that wait to be written.
 const OUTBOX: usize = 64;
+
+/// Reason why a request gets an error in place of a response.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    NotHolder(#[from] NotHolder),
+    #[error("{0}")]
+    Raft(String),
+}
+
+type PendingAnswer = BoxFuture<'static, Result<Bytes, RequestError>>;
 
 impl Consensus {
     /// Serves the connection of another server after its handshake, until it ends.
@@ -75,11 +88,48 @@ impl Consensus {
         }
     }
 
-    fn handle_append(&self, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
-        let mut request = match wire::decode_append(body) {
-            Ok(request) => request,
-            Err(error) => return refused(&error),
+    /// Begins to handle a request. Fails for a kind that this version does not know.
+    fn handle(&self, sender: u64, kind: u8, body: Bytes) -> io::Result<PendingAnswer> {
+        let begun = match kind {
+            wire::APPEND => self.handle_append(&body),
+            wire::VOTE | wire::PRE_VOTE => self.handle_vote(kind, &body),
+            wire::TRANSFER => transfer(self.raft.clone(), &body),
+            wire::INTRODUCE => {
+                let consensus = self.clone();
+                Ok(async move { Ok(consensus.answer_introduction(sender, &body).await?) }.boxed())
+            }
+            wire::DUPLICATE_ID => {
+                let consensus = self.clone();
+                let stopped = async move { consensus.stop_as_copy(&String::from_utf8_lossy(&body)).await };
+                Ok(stopped.map(|()| Ok(Bytes::new())).boxed())
+            }
+            kind => {
+                let reason = format!("a message of kind {kind} is not known");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+            }
         };
+        Ok(begun.unwrap_or_else(|error| ready(Err(error)).boxed()))
+    }
+
+    fn handle_vote(&self, kind: u8, body: &[u8]) -> Result<PendingAnswer, RequestError> {
+        let is_pre_vote = kind == wire::PRE_VOTE;
+        let own_vote = self.log.cache().lock().vote.filter(|_| !is_pre_vote);
+        let (request, to) = wire::decode_vote(body, own_vote)?;
+        match to {
+            Some(_) => self.addresses.check_recipient(to)?,
+            None => self.addresses.check_own_holder()?,
+        }
+        let raft = self.raft.clone();
+        let answer = async move {
+            let answer = if is_pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
+            Ok(wire::encode_vote_answer(&answer.map_err(refusal)?)?)
+        };
+        Ok(answer.boxed())
+    }
+
+    fn handle_append(&self, body: &[u8]) -> Result<PendingAnswer, RequestError> {
+        let (mut request, to) = wire::decode_append(body)?;
+        self.addresses.check_recipient(to)?;
         let raft = self.raft.clone();
         let contact = self.leader_contact.clone();
         let log = self.log.clone();
@@ -89,10 +139,10 @@ impl Consensus {
             contact.renew();
         }
         contact.note_commit_index(request.leader_commit.map_or(0, |committed| committed.index));
-        async move {
+        let answer = async move {
             if let Some(reason) = committed_conflict(log, &request).await {
                 failure.report(&reason);
-                return Err(reason);
+                return Err(RequestError::Raft(reason));
             }
             drop_foreign_commit(&mut request);
             let span = wire::AppendSpan::of(&request);
@@ -100,9 +150,9 @@ impl Consensus {
             if !matches!(answer, wire::AppendAnswer::HigherVote(_)) {
                 contact.renew();
             }
-            wire::encode_append_answer(&answer).map_err(refusal)
-        }
-        .boxed()
+            Ok(wire::encode_append_answer(&answer)?)
+        };
+        Ok(answer.boxed())
     }
 
     async fn read_peer<R: AsyncRead + Unpin>(
@@ -118,25 +168,14 @@ impl Consensus {
                 in_flight.join_next().await;
             }
             let RpcFrame { kind, id, body } = incoming.frame;
-            let mut answer: BoxFuture<'static, Result<Bytes, String>> = match kind {
+            let mut answer = match kind {
                 PING => {
                     outbox.send(RpcFrame::empty(PONG, 0)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
                     continue;
                 }
                 // Raft requests cannot be cancelled.
                 CANCEL => continue,
-                wire::APPEND => self.handle_append(&body),
-                wire::DUPLICATE_ID => {
-                    self.failure.report(&duplicate_id_reason(self.raft_id, &String::from_utf8_lossy(&body)));
-                    async { Ok(Bytes::new()) }.boxed()
-                }
-                wire::VOTE => vote(self.raft.clone(), &body, self.log.cache().lock().vote),
-                wire::PRE_VOTE => pre_vote(self.raft.clone(), &body),
-                wire::TRANSFER => transfer(self.raft.clone(), &body),
-                kind => {
-                    let reason = format!("a message of kind {kind} is not known");
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-                }
+                kind => self.handle(sender, kind, body)?,
             };
             // The first poll queues the request in openraft. That keeps the order, whichever task polls next.
             let early = (&mut answer).now_or_never();
@@ -157,23 +196,21 @@ impl Consensus {
     }
 }
 
-fn to_frame(sender: u64, id: u64, answer: Result<Bytes, String>) -> RpcFrame {
+fn to_frame(sender: u64, id: u64, answer: Result<Bytes, RequestError>) -> RpcFrame {
     match answer {
         Ok(body) => RpcFrame::new(wire::ANSWER, id, body),
-        Err(reason) => {
-            tracing::warn!(target: "agent.server.raft", "a message of server {sender} is refused: {reason}");
-            RpcFrame::new(wire::FAILED, id, reason)
+        Err(error) => {
+            // A server with a new name refuses every heartbeat until it is accepted, and has said so at its start.
+            if !matches!(error, RequestError::NotHolder(_)) {
+                tracing::warn!(target: "agent.server.raft", "a message of server {sender} is refused: {error}");
+            }
+            RpcFrame::new(wire::FAILED, id, error.to_string())
         }
     }
 }
 
-fn refusal(error: impl ToString) -> String {
-    error.to_string()
-}
-
-fn refused(error: &CodecError) -> BoxFuture<'static, Result<Bytes, String>> {
-    let reason = error.to_string();
-    async move { Err(reason) }.boxed()
+fn refusal(error: impl ToString) -> RequestError {
+    RequestError::Raft(error.to_string())
 }
 
 /// Keeps the commit of a request only if the request's leader has written that entry. openraft's replication may read the
@@ -219,32 +256,13 @@ fn conflicts_with(entry: &LogId, committed: &LogId) -> bool {
     }
 }
 
-fn vote(raft: Raft, body: &[u8], own_vote: Option<Vote>) -> BoxFuture<'static, Result<Bytes, String>> {
-    let request = match wire::decode_vote(body, own_vote) {
-        Ok(request) => request,
-        Err(error) => return refused(&error),
-    };
-    async move { wire::encode_vote_answer(&raft.vote(request).await.map_err(refusal)?).map_err(refusal) }.boxed()
-}
-
-fn pre_vote(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
-    let request = match wire::decode_vote(body, None) {
-        Ok(request) => request,
-        Err(error) => return refused(&error),
-    };
-    async move { wire::encode_vote_answer(&raft.pre_vote(request).await.map_err(refusal)?).map_err(refusal) }.boxed()
-}
-
-fn transfer(raft: Raft, body: &[u8]) -> BoxFuture<'static, Result<Bytes, String>> {
-    let request = match wire::decode_transfer(body) {
-        Ok(request) => request,
-        Err(error) => return refused(&error),
-    };
-    async move {
+fn transfer(raft: Raft, body: &[u8]) -> Result<PendingAnswer, RequestError> {
+    let request = wire::decode_transfer(body)?;
+    let answer = async move {
         let answer = raft.handle_transfer_leader(request).await.map_err(refusal)?;
-        wire::encode_transfer_answer(&answer).map_err(refusal)
-    }
-    .boxed()
+        Ok(wire::encode_transfer_answer(&answer)?)
+    };
+    Ok(answer.boxed())
 }
 
 /// Creates the memory budget for large requests.

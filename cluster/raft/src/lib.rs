@@ -17,6 +17,7 @@
 //! - `network`, `server_lookup`, `snapshot_transfer`, `inbound`, `wire`: requests to and from other servers, and their
 //!   encoding.
 //! - `bootstrap`, `configuration_change`, `leadership`, `leader_contact`: clusters of several servers.
+//! - `holder`: which server counts under a Raft id, if a data directory was copied or a server renamed.
 //! - `quorum_recovery`: recovery by `peers.json`. `failure`: fatal errors. `telemetry`: metrics. `start`: startup.
 //!
 //! Depends on the catalog's commands and state, and on `usher_net::transport`; not on agents, DNS or HTTP.
@@ -36,6 +37,7 @@ mod failure;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod heartbeat_gate;
+mod holder;
 mod inbound;
 mod leader_contact;
 mod leadership;
@@ -77,7 +79,8 @@ use usher_platform::thread_group::ThreadGroup;
 
 pub use self::{
     bootstrap::BootstrapError,
-    configuration_change::{ConfigurationChangeError, PeerMatch},
+    configuration_change::ConfigurationChangeError,
+    holder::{claim::RenamedServer, refusal::RefusedCopy, renaming::RenamingError},
     leadership::{Leadership, PeerProgress},
     snapshot_format::{MAX_SNAPSHOT_RECORD_BYTES, is_portable_state, read_portable_state, write_portable_state},
     types::{RaftNode, ServerIdentity},
@@ -85,6 +88,7 @@ pub use self::{
 use self::{
     bootstrap::BootstrapVotes,
     failure::FailureReport,
+    holder::refusal::{RefusalFile, RefusedCopies},
     leader_contact::LeaderContact,
     log_store::LogStore,
     proposal_queue::ProposalQueue,
@@ -211,6 +215,8 @@ pub struct Consensus {
     snapshots: SnapshotStore,
     failure: FailureReport,
     bootstrap_votes: BootstrapVotes,
+    refusal_file: RefusalFile,
+    refused_copies: RefusedCopies,
     /// Serialises configuration changes.
     change_lock: Arc<tokio::sync::Mutex<()>>,
     leader_contact: LeaderContact,

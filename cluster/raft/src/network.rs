@@ -38,6 +38,7 @@ use usher_platform::backoff;
 use super::{
     codec::CodecError,
     election_pace::ElectionPace,
+    holder::Recipient,
     server_lookup::ServerLookup,
     snapshot::SnapshotData,
     snapshot_transfer,
@@ -152,6 +153,17 @@ impl PeerClient {
         address.parse().map_err(|_| Unreachable::from_string(format!("{address:?} is not an address")))
     }
 
+    fn recipient(&self) -> Result<Option<Recipient>, Unreachable<TypeConfig>> {
+        self.addresses.recipient(self.target).map_err(|error| Unreachable::new(&error))
+    }
+
+    /// Asks for a vote or a pre-vote, unless this server's own would not count.
+    async fn request_vote(&self, kind: u8, request: &VoteRequest<TypeConfig>) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.addresses.check_own_holder().map_err(|error| NetworkError::new(&error))?;
+        let answer = self.call(kind, wire::encode_vote(request, self.recipient()?)).await?;
+        wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
+    }
+
     fn link(&self, pool: &LinkPool) -> Result<RpcLink, Unreachable<TypeConfig>> {
         let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.own, target: self.target };
         Ok(pool.link(&self.transport, self.address()?, handshake, LINK_CONFIG))
@@ -206,7 +218,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, _option: RPCOption) -> AppendOutcome {
-        let answer = self.call(wire::APPEND, wire::encode_append(&request)).await?;
+        let answer = self.call(wire::APPEND, wire::encode_append(&request, self.recipient()?)).await?;
         append_result(AppendSpan::of(&request), &answer)
     }
 
@@ -233,8 +245,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let answer = self.call(wire::VOTE, wire::encode_vote(&request)).await?;
-        wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
+        self.request_vote(wire::VOTE, &request).await
     }
 
     /// openraft's default implementation grants every pre-vote without asking the peer.
@@ -246,8 +257,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         if self.election_pace.is_pausing() {
             return Err(NetworkError::from_string("the last election may still be in progress").into());
         }
-        let answer = self.call(wire::PRE_VOTE, wire::encode_vote(&request)).await?;
-        wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
+        self.request_vote(wire::PRE_VOTE, &request).await
     }
 
     async fn full_snapshot(
@@ -259,10 +269,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let address = self.address()?;
         let handshake = Handshake { rpc_type: RpcType::Snapshot, sender: self.own, target: self.target };
+        let recipient = self.recipient()?;
         let to = (&self.transport, address);
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = snapshot_transfer::send_snapshot(to, handshake, &vote, snapshot, option.soft_ttl()) => {
+            sent = snapshot_transfer::send_snapshot(to, handshake, recipient, &vote, snapshot, option.soft_ttl()) => {
                 sent.map_err(|error| {
                     Unreachable::from_string(format!("server {} at {address}: {error}", self.target)).into()
                 })
@@ -329,7 +340,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendPipeline<
     }
 
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
-        let body = wire::encode_append(request).map_err(|error| damaged(&error))?;
+        let body = wire::encode_append(request, self.peer.recipient()?).map_err(|error| damaged(&error))?;
         let pending = self.link.request(wire::APPEND, body);
         self.inflight.push_back(InflightAppend { pending, span: AppendSpan::of(request) });
         Ok(())

@@ -36,6 +36,8 @@ use usher_platform::{
 use super::{
     Raft,
     codec::{self, RecordKind, StoredVote},
+    holder::Recipient,
+    server_lookup::ServerLookup,
     snapshot::{SnapshotData, SnapshotStore},
     types::{SnapshotMeta, TypeConfig, Vote},
     wire::{self, ANSWER, ANSWER_LIMIT, END, FAILED, OFFER, SNAPSHOT_CHUNK, SnapshotOffer, SnapshotOfferAnswer},
@@ -55,6 +57,7 @@ const MAX_IN_MEMORY_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 pub(super) async fn send_snapshot(
     (transport, address): (&AgentTransport, SocketAddr),
     handshake: Handshake,
+    to: Option<Recipient>,
     vote: &Vote,
     snapshot: SnapshotOf<TypeConfig, SnapshotData>,
     dial: Duration,
@@ -65,7 +68,7 @@ pub(super) async fn send_snapshot(
     let (input, mut output) = tokio::io::split(stream);
     let mut answers = FrameReader::new(input, ANSWER_LIMIT, MemoryBudget::of_kib(1), INSTALL_DEADLINE);
 
-    let offer = SnapshotOffer { vote: vote.into(), header: codec::SnapshotHeader::new(&meta), length };
+    let offer = SnapshotOffer { vote: vote.into(), header: codec::SnapshotHeader::new(&meta), length, to };
     send_frame(&mut output, &RpcFrame::new(OFFER, 0, codec::encode(RecordKind::SnapshotOffer, &offer)?)).await?;
     let answer = read_answer(&mut answers).await?;
     if !answer.accepted {
@@ -117,11 +120,12 @@ async fn read_answer<R: AsyncRead + Unpin>(answers: &mut FrameReader<R>) -> io::
 pub(super) struct SnapshotReceiver {
     turn: Arc<Semaphore>,
     snapshots: SnapshotStore,
+    addresses: ServerLookup,
 }
 
 impl SnapshotReceiver {
-    pub(super) fn new(snapshots: SnapshotStore) -> Self {
-        Self { turn: Arc::new(Semaphore::new(1)), snapshots }
+    pub(super) fn new(snapshots: SnapshotStore, addresses: ServerLookup) -> Self {
+        Self { turn: Arc::new(Semaphore::new(1)), snapshots, addresses }
     }
 
     /// Receives one snapshot on a connection after its handshake.
@@ -153,8 +157,9 @@ impl SnapshotReceiver {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let SnapshotOffer { vote, header, length } =
+        let SnapshotOffer { vote, header, length, to } =
             codec::decode(RecordKind::SnapshotOffer, &expect(frames, OFFER).await?)?;
+        self.addresses.check_recipient(to).map_err(io::Error::other)?;
         let offered = Vote::from(vote);
         let meta = header.into_meta()?;
         let own_vote = current_vote(raft).await?;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use openraft::{
-    ChangeMembers, Config, RaftLogReader,
+    ChangeMembers, Config,
     async_runtime::watch::WatchReceiver as _,
     errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError},
 };
@@ -16,10 +16,14 @@ use super::{
     Consensus, Options, Raft, RaftStartError,
     bootstrap::BootstrapVotes,
     compaction,
-    configuration_change::duplicate_id,
     directory::{DirectoryContents, RaftDirectory},
     failure::FailureReport,
-    heartbeat_gate, inbound, latest_metrics,
+    heartbeat_gate,
+    holder::{
+        claim,
+        refusal::{RefusalFile, RefusedCopies},
+    },
+    inbound, latest_metrics,
     leader_contact::LeaderContact,
     log_store::LogStore,
     network::RaftNetwork,
@@ -30,7 +34,7 @@ use super::{
     snapshot::SnapshotStore,
     snapshot_transfer::SnapshotReceiver,
     state_machine::StateMachine,
-    types::{LogId, Membership, RaftNode, SnapshotMeta, TypeConfig},
+    types::{LogId, RaftNode, SnapshotMeta, TypeConfig},
     wait_until_stopped,
     wal::{RecoveredLog, Wal},
 };
@@ -63,81 +67,64 @@ async fn start_in_group(
     let config = Config { enable_elect: false, ..openraft_config::config(&options) };
     let config = config.validate().map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     let lease = openraft_config::leader_lease(&config);
-    let last = log.cache().last();
-    let addresses = ServerLookup::default();
+    let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
+    let addresses = ServerLookup::new(raft_id, own_node);
     let access_control = watch::Sender::new(false);
     let machine = StateMachine::new(catalog, snapshots.clone(), restored, access_control.clone());
     let transport = options.transport.clone();
     let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone(), log.shared().election_pace.clone());
     let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
-    let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
-    let configuration = effective_configuration(&raft).await?;
-    if let Some(reason) = duplicate_id::copy_refusal(&transport, raft_id, &own_node, &configuration).await {
-        if let Err(error) = raft.shutdown().await {
-            tracing::warn!(target: "agent.server.raft", "Raft did not stop cleanly: {error}");
-        }
-        if let Err(error) = log.close().await {
-            tracing::warn!(target: "agent.server.raft", "the log was not closed cleanly: {error}");
-        }
-        return Err(RaftStartError::damaged(&options.directory.unwrap_or_default(), reason));
-    }
+    load_configuration(&raft, &addresses).await?;
     tasks::spawn(supervisor::essential("raft-watch", report_stop(raft.clone(), failure.clone())));
     tasks::spawn(supervisor::essential("raft-configuration", track_configuration(raft.clone(), addresses.clone())));
     tasks::spawn(supervisor::essential("raft-compaction", compaction::run(raft.clone(), log.shared().clone())));
     tasks::spawn(supervisor::essential("raft-heartbeats", heartbeat_gate::run(raft.clone())));
-
-    if options.bootstrap && last.is_none() && log.clone().read_vote().await.is_ok_and(|vote| vote.is_none()) {
-        let members = BTreeMap::from([(raft_id, own_node.clone())]);
-        raft.initialize(members).await.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
-    }
-    let other =
-        configuration.get_node(&raft_id).filter(|listed| own_node.match_with(listed).is_other_server()).cloned();
-    join_elections(&raft, raft_id, own_node, other, log.cache().last()).await?;
-    Ok(Consensus {
+    let consensus = Consensus {
         proposals: ProposalQueue::start(raft.clone(), &proposers),
         threads: options.threads,
         raft,
         raft_id,
         transport,
+        receiver: SnapshotReceiver::new(snapshots.clone(), addresses.clone()),
         addresses,
         log,
-        receiver: SnapshotReceiver::new(snapshots.clone()),
         snapshots,
         failure,
         bootstrap_votes,
+        refusal_file: RefusalFile::new(options.directory.as_deref(), raft_id),
+        refused_copies: RefusedCopies::default(),
         change_lock: Arc::default(),
         leader_contact: LeaderContact::default(),
         lease,
         access_control: access_control.subscribe(),
         inbound: inbound::budget(),
-    })
+    };
+    if let Some(refusal) = consensus.refusal_at_start().await.transpose() {
+        consensus.shutdown().await;
+        return Err(RaftStartError::damaged(&options.directory.unwrap_or_default(), refusal?));
+    }
+    join_elections(&consensus, options.bootstrap).await?;
+    tasks::spawn(supervisor::essential("raft-claim", claim::run(consensus.clone())));
+    Ok(consensus)
 }
 
-/// Takes part in elections. A server that is the only voter leads when this returns. With the Raft id of `other` this
-/// server waits until the leader has taken it in.
-async fn join_elections(
-    raft: &Raft,
-    raft_id: u64,
-    own_node: RaftNode,
-    other: Option<RaftNode>,
-    last: Option<LogId>,
-) -> Result<(), RaftStartError> {
-    if is_only_voter(raft, raft_id).await? {
-        become_leader(raft, last).await?;
-        publish_address(raft, raft_id, own_node).await?;
-    } else if let Some(listed) = other {
+/// Takes part in elections. A server that is the only voter leads when this returns.
+async fn join_elections(consensus: &Consensus, bootstraps: bool) -> Result<(), RaftStartError> {
+    let Consensus { raft, raft_id, log, addresses, .. } = consensus;
+    if bootstraps && consensus.is_pristine() {
+        let members = BTreeMap::from([(*raft_id, addresses.own().clone())]);
+        raft.initialize(members).await.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
+    }
+    if is_only_voter(raft, *raft_id).await? {
+        become_leader(raft, log.cache().last()).await?;
+        publish_address(raft, *raft_id, addresses.own().clone()).await?;
+    } else if let Some(predecessor) = consensus.awaited_predecessor() {
         tracing::warn!(
             target: "agent.server.raft",
-            "the data directory comes from {} at {}, which does not respond: waiting for the leader to add this server",
-            listed.name,
-            listed.address
+            "the data directory comes from {predecessor}, which does not respond: this server votes once the others have \
+             accepted it in that one's place"
         );
-        tasks::spawn(supervisor::essential(
-            "raft-elections",
-            duplicate_id::elect_when_listed(raft.clone(), raft.metrics(), raft_id, own_node),
-        ));
-        return Ok(());
     }
     raft.runtime_config().elect(true);
     Ok(())
@@ -235,9 +222,14 @@ fn new_raft_id() -> u64 {
     }
 }
 
-async fn effective_configuration(raft: &Raft) -> Result<Membership, RaftStartError> {
-    let configuration = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
-    configuration.await.map_err(|fatal| stopped(&fatal))
+/// Gives the lookup the stored configuration, which the metrics may not show yet.
+async fn load_configuration(raft: &Raft, addresses: &ServerLookup) -> Result<(), RaftStartError> {
+    let addresses = addresses.clone();
+    let loaded = raft.with_raft_state(move |state| {
+        let stored = &state.membership_state;
+        addresses.set_configured(stored.effective().clone(), stored.committed().clone());
+    });
+    loaded.await.map_err(|fatal| stopped(&fatal))
 }
 
 async fn is_only_voter(raft: &Raft, raft_id: u64) -> Result<bool, RaftStartError> {
@@ -296,14 +288,14 @@ async fn report_stop(raft: Raft, failure: FailureReport) {
     }
 }
 
-/// Keeps the addresses of the network in step with the effective configuration.
+/// Keeps the lookup in step with the configuration.
 async fn track_configuration(raft: Raft, addresses: ServerLookup) {
     let mut servers = raft.server_metrics();
     // The metrics channel closes when Raft is dropped; this clone would keep it open.
     drop(raft);
     loop {
-        let membership = servers.borrow_and_update().membership_config.clone();
-        addresses.set_configured(membership.membership());
+        let metrics = servers.borrow_and_update().clone();
+        addresses.set_configured(metrics.membership_config, metrics.committed_membership_config);
         if servers.changed().await.is_err() {
             return;
         }

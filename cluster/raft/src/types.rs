@@ -88,6 +88,12 @@ pub struct RaftNode {
     pub address: String,
 }
 
+impl fmt::Display for RaftNode {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} at {}", self.name, self.address)
+    }
+}
+
 /// Identity of a server, as exchanged during bootstrap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     codec::{self, CodecError, RecordKind, SnapshotHeader, StoredLogId, StoredVote},
+    holder::Recipient,
     types::{LogId, TypeConfig, Vote},
 };
 
@@ -36,6 +37,8 @@ pub(super) const SNAPSHOT_CHUNK: u8 = 21;
 pub(super) const END: u8 = 22;
 /// Frame kind: another server has the receiver's Raft id. The body is that server's name and address (text).
 pub(super) const DUPLICATE_ID: u8 = 23;
+/// Frame kind: a server says who it is, and asks who responds. Releases up to 0.3.0 close the connection.
+pub(super) const INTRODUCE: u8 = 24;
 /// Frame kind: response to any request.
 pub(super) const ANSWER: u8 = 32;
 /// Frame kind: error in place of a response (text).
@@ -49,19 +52,28 @@ pub(super) const ANSWER_LIMIT: usize = 64 * 1024;
 /// Approximate bytes of entries in one request; one entry always fits.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
+/// A request with the holder that it is for. Releases up to 0.3.0 name none, and ignore the field.
+pub(super) type Addressed<T> = (T, Option<Recipient>);
+
 #[derive(Serialize, Deserialize)]
 struct AppendHead {
     vote: StoredVote,
     prev: Option<StoredLogId>,
     commit: Option<StoredLogId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    to: Option<Recipient>,
 }
 
 /// Encodes an AppendEntries request.
-pub(super) fn encode_append(request: &AppendEntriesRequest<TypeConfig>) -> Result<Bytes, CodecError> {
+pub(super) fn encode_append(
+    request: &AppendEntriesRequest<TypeConfig>,
+    to: Option<Recipient>,
+) -> Result<Bytes, CodecError> {
     let head = AppendHead {
         vote: StoredVote::from(&request.vote),
         prev: request.prev_log_id.map(StoredLogId::from),
         commit: request.leader_commit.map(StoredLogId::from),
+        to,
     };
     let mut bytes = Vec::with_capacity(128);
     push(&mut bytes, &codec::encode(RecordKind::Append, &head)?)?;
@@ -72,7 +84,7 @@ pub(super) fn encode_append(request: &AppendEntriesRequest<TypeConfig>) -> Resul
 }
 
 /// Decodes an AppendEntries request. Its entries must have consecutive indexes.
-pub(super) fn decode_append(bytes: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>, CodecError> {
+pub(super) fn decode_append(bytes: &[u8]) -> Result<Addressed<AppendEntriesRequest<TypeConfig>>, CodecError> {
     let (head, mut rest) = split(bytes)?;
     let head: AppendHead = codec::decode(RecordKind::Append, head)?;
     let mut next = head.prev.map_or(0, |prev| prev.index.saturating_add(1));
@@ -83,12 +95,13 @@ pub(super) fn decode_append(bytes: &[u8]) -> Result<AppendEntriesRequest<TypeCon
         next = next.saturating_add(1);
         rest = tail;
     }
-    Ok(AppendEntriesRequest {
+    let request = AppendEntriesRequest {
         vote: head.vote.into(),
         prev_log_id: head.prev.map(LogId::from),
         entries,
         leader_commit: head.commit.map(LogId::from),
-    })
+    };
+    Ok((request, head.to))
 }
 
 fn push(bytes: &mut Vec<u8>, record: &[u8]) -> Result<(), CodecError> {
@@ -161,14 +174,17 @@ struct VoteRequestBody {
     vote: StoredVote,
     last: Option<StoredLogId>,
     transfer: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    to: Option<Recipient>,
 }
 
 /// Encodes a candidate's RequestVote.
-pub(super) fn encode_vote(request: &VoteRequest<TypeConfig>) -> Result<Bytes, CodecError> {
+pub(super) fn encode_vote(request: &VoteRequest<TypeConfig>, to: Option<Recipient>) -> Result<Bytes, CodecError> {
     let body = VoteRequestBody {
         vote: StoredVote::from(&request.vote),
         last: request.last_log_id.map(StoredLogId::from),
         transfer: request.leadership_transfer_from.is_some(),
+        to,
     };
     Ok(codec::encode(RecordKind::VoteRequest, &body)?.into())
 }
@@ -177,12 +193,15 @@ pub(super) fn encode_vote(request: &VoteRequest<TypeConfig>) -> Result<Bytes, Co
 ///
 /// The message says only whether a leader has asked for the election. That was the leader of the term before, so the
 /// request overrides the lease of the receiver's leader only if it is that one.
-pub(super) fn decode_vote(bytes: &[u8], own_vote: Option<Vote>) -> Result<VoteRequest<TypeConfig>, CodecError> {
-    let VoteRequestBody { vote, last, transfer } = codec::decode(RecordKind::VoteRequest, bytes)?;
+pub(super) fn decode_vote(
+    bytes: &[u8],
+    own_vote: Option<Vote>,
+) -> Result<Addressed<VoteRequest<TypeConfig>>, CodecError> {
+    let VoteRequestBody { vote, last, transfer, to } = codec::decode(RecordKind::VoteRequest, bytes)?;
     let vote = Vote::from(vote);
     let is_of_term_before = |own: &Vote| own.leader_id.term.checked_add(1) == Some(vote.leader_id.term);
     let leadership_transfer_from = own_vote.filter(|own| transfer && own.committed && is_of_term_before(own));
-    Ok(VoteRequest { vote, last_log_id: last.map(LogId::from), leadership_transfer_from })
+    Ok((VoteRequest { vote, last_log_id: last.map(LogId::from), leadership_transfer_from }, to))
 }
 
 #[derive(Serialize, Deserialize)]
@@ -275,6 +294,8 @@ pub(super) struct SnapshotOffer {
     pub(super) header: SnapshotHeader,
     /// Length in bytes.
     pub(super) length: u64,
+    #[serde(default)]
+    pub(super) to: Option<Recipient>,
 }
 
 /// Response to an offer, and to the whole snapshot once it is installed.
@@ -308,7 +329,8 @@ mod tests {
     fn entries_arrive_whole_and_in_order() {
         for count in [0, 1, 20] {
             let sent = append(count);
-            let read = decode_append(&encode_append(&sent).unwrap()).unwrap();
+            let (read, to) = decode_append(&encode_append(&sent, Some(7)).unwrap()).unwrap();
+            assert_eq!(to, Some(7));
             assert_eq!(
                 (read.vote, read.prev_log_id, read.leader_commit),
                 (sent.vote, sent.prev_log_id, sent.leader_commit)
@@ -319,20 +341,21 @@ mod tests {
 
     #[test]
     fn damaged_entries_are_refused() {
-        let bytes = encode_append(&append(2)).unwrap();
+        let bytes = encode_append(&append(2), Some(7)).unwrap();
         for position in 0..bytes.len() {
             let mut damaged = bytes.to_vec();
             damaged[position] ^= 0x10;
             assert!(decode_append(&damaged).is_err(), "byte {position}");
         }
         // A cut between two entries leaves a valid shorter message; any other cut leaves none.
-        let whole = [encode_append(&append(0)).unwrap().len(), encode_append(&append(1)).unwrap().len()];
+        let whole =
+            [encode_append(&append(0), Some(7)).unwrap().len(), encode_append(&append(1), Some(7)).unwrap().len()];
         for end in 0..bytes.len() {
             assert_eq!(decode_append(&bytes[..end]).is_ok(), whole.contains(&end), "{end} bytes");
         }
         let mut gap = append(2);
         gap.entries.remove(0);
-        assert!(decode_append(&encode_append(&gap).unwrap()).is_err(), "entries must follow each other");
+        assert!(decode_append(&encode_append(&gap, None).unwrap()).is_err(), "entries must follow each other");
     }
 
     #[test]
@@ -341,9 +364,9 @@ mod tests {
             let leader = Some(Vote::new_committed(3, 9));
             let leadership_transfer_from = leader.filter(|_| transfer);
             let sent = VoteRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 5)), leadership_transfer_from };
-            let bytes = encode_vote(&sent).unwrap();
-            assert_eq!(decode_vote(&bytes, leader).unwrap(), sent);
-            let at_later_leader = decode_vote(&bytes, Some(Vote::new_committed(4, 7))).unwrap();
+            let bytes = encode_vote(&sent, Some(7)).unwrap();
+            assert_eq!(decode_vote(&bytes, leader).unwrap(), (sent.clone(), Some(7)));
+            let (at_later_leader, _) = decode_vote(&bytes, Some(Vote::new_committed(4, 7))).unwrap();
             assert_eq!(at_later_leader.leadership_transfer_from, None);
             let answer = VoteResponse { vote: sent.vote, vote_granted: transfer, last_log_id: None };
             assert_eq!(decode_vote_answer(&encode_vote_answer(&answer).unwrap()).unwrap(), answer);
@@ -371,7 +394,7 @@ mod tests {
 
     #[test]
     fn one_message_is_not_taken_for_another() {
-        let vote = encode_vote(&VoteRequest::new(Vote::new(1, 1), None)).unwrap();
+        let vote = encode_vote(&VoteRequest::new(Vote::new(1, 1), None), None).unwrap();
         assert!(decode_vote_answer(&vote).is_err());
         assert!(decode_append(&vote).is_err());
         assert!(decode_transfer(&vote).is_err());

@@ -18,7 +18,7 @@ use usher_gossip::{
 };
 use usher_model::Check;
 use usher_platform::conditions::AgentCondition;
-use usher_raft::{Leadership, RaftPeer, RaftStatus};
+use usher_raft::{Leadership, RaftPeer, RaftStatus, RenamedServer};
 use uuid::Uuid;
 
 use super::{
@@ -35,7 +35,7 @@ use crate::{
     subscription::SubscriberAcl,
 };
 
-/// The reason why a server was not removed, or why leadership was not transferred.
+/// The reason why a server was not removed or accepted, or why leadership was not transferred.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerChangeError {
     #[error(transparent)]
@@ -45,6 +45,8 @@ pub enum PeerChangeError {
     UnknownPeer(String),
     #[error(transparent)]
     Configuration(#[from] usher_raft::ConfigurationChangeError),
+    #[error(transparent)]
+    Renaming(#[from] usher_raft::RenamingError),
     #[error("there is no other voter")]
     NoOtherVoter,
     #[error("there is no other voter with the id {0:?}")]
@@ -335,6 +337,11 @@ impl Datacenter {
             if consensus.status().is_leader { Err(PeerChangeError::NotTakenOver) } else { Ok(()) }
         }
         .boxed()
+    }
+
+    /// Lets the voters that have new names vote, although no quorum has accepted them. Any server can.
+    pub fn accept_renamed_servers(&self) -> BoxFuture<'_, Result<Vec<RenamedServer>, PeerChangeError>> {
+        async move { Ok(self.inner.role.consensus().ok_or(ClusterError::NoLeader)?.accept_renamed().await?) }.boxed()
     }
 
     /// Autopilot's view of the servers; `None` except on the leader.

@@ -21,7 +21,7 @@ use usher_platform::{
     datadir::DataDir,
     ticks::sleep_to_tick,
 };
-use usher_raft::Consensus;
+use usher_raft::{Consensus, RefusedCopy};
 
 use super::Inner;
 use crate::rpc::message::RpcRequest;
@@ -84,6 +84,12 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
         conditions.set(ConditionKind::DiskFull, "raft", consensus.disk_shortage().map(|reason| reason.to_string()));
         let stalled = consensus.is_disk_stalled().then(|| "a write to the Raft log is stalled".to_owned());
         conditions.set(ConditionKind::DiskHung, "raft", stalled);
+        let describe =
+            |refused: &RefusedCopy| format!("{} has the data directory of {}", refused.copy, refused.original);
+        let copies: Vec<String> = consensus.refused_copies().iter().map(describe).collect();
+        conditions.set(ConditionKind::ServerCopied, "", (!copies.is_empty()).then(|| copies.join("; ")));
+        let renamed = consensus.awaited_predecessor().map(|former| format!("it has the data directory of {former}"));
+        conditions.set(ConditionKind::ServerRenamed, "", renamed);
     }
     let is_space_low = agent.data_dir.lock().as_ref().is_some_and(DataDir::is_space_low);
     let low_directory = options.data_dir.as_ref().filter(|_| is_space_low).map(|path| path.display().to_string());

@@ -157,47 +157,9 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
     check_admissible(server, &identity, &peers)?;
     let Identity { server: found, .. } = identity;
     if let Some(known) = peers.iter().find(|peer| peer.raft_id == found.raft_id) {
-        if is_listed_as(known, &found) {
-            return Ok(());
-        }
-        let peer_match = known.match_with(&found);
-        let is_own = server.name == context.local_server.name;
-        if !is_own && peer_match.has_other_address() && context.consensus.is_reachable(known).await {
-            context.consensus.report_duplicate_id(&found, known).await;
-            return Err(DutyError::Blocked(format!(
-                "server {} at {} has a copy of the data directory of {} at {}: it is added once raft/ is removed from \
-                 its data directory",
-                found.name, found.address, known.node_name, known.address
-            )));
-        }
-        if is_own || !peer_match.is_other_server() {
-            return context.consensus.update_server(&found).await.map_err(DutyError::from);
-        }
-        if is_alive_at_address(context, known) {
-            return Err(DutyError::Blocked(format!(
-                "server {} at {} has the data directory of {} at {}, which does not respond, but was alive a moment \
-                 ago: it is added once that one has failed",
-                found.name, found.address, known.node_name, known.address
-            )));
-        }
-        // It does not know the promises of its original, so a quorum of the other servers must remove it first.
-        context.consensus.remove_server(known.raft_id).await?;
+        return update_known_server(context, server, &found, known).await;
     }
-    let is_closed =
-        context.node.acl_resolver.settings().enabled && !context.node.catalog.state().server_secret().is_empty();
-    if is_closed && !server.has_acl {
-        return Err(DutyError::Blocked(format!(
-            "server {} at {} has no access control, but this cluster has: it is added once acl.enabled is set there",
-            found.name, found.address
-        )));
-    }
-    if is_closed && server.acl_allows && context.node.acl_resolver.settings().denies_by_default() {
-        return Err(DutyError::Blocked(format!(
-            "server {} at {} allows requests without a token, but this cluster does not: it is added once \
-             acl.default_policy is \"deny\" there, and acl.enforce is not false",
-            found.name, found.address
-        )));
-    }
+    check_access_control(context, server)?;
     // A wiped server joins as a new one. Its old id cannot come back, and would only count against the quorum.
     let is_old = |peer: &&RaftPeer| peer.raft_id != found.raft_id && peer.node_id.eq_ignore_ascii_case(&found.node_id);
     for old in peers.iter().filter(is_old) {
@@ -216,6 +178,58 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
         found.name, found.address, found.raft_id
     );
     context.consensus.add_learner(&found).await.map_err(DutyError::from)
+}
+
+/// Gives the entry `known` the name and address of the server that has its Raft id, unless that is a copy.
+async fn update_known_server(
+    context: &LeaderContext,
+    server: &ServerMember,
+    found: &ServerIdentity,
+    known: &RaftPeer,
+) -> Result<(), DutyError> {
+    if is_listed_as(known, found) {
+        return Ok(());
+    }
+    if server.name != context.local_server.name && found.address != known.address {
+        if context.consensus.refuse_if_copy(found).await {
+            return Err(DutyError::Blocked(format!(
+                "server {} at {} has a copy of the data directory of {} at {}: it is added once raft/ is removed from \
+                 its data directory",
+                found.name, found.address, known.node_name, known.address
+            )));
+        }
+        if !found.node_id.eq_ignore_ascii_case(&known.node_id) {
+            check_access_control(context, server)?;
+            if is_alive_at_address(context, known) {
+                return Err(DutyError::Blocked(format!(
+                    "server {} at {} has the data directory of {} at {}, which does not respond, but was alive a moment \
+                     ago: it is added once that one has failed",
+                    found.name, found.address, known.node_name, known.address
+                )));
+            }
+        }
+    }
+    context.consensus.update_server(found).await.map_err(DutyError::from)
+}
+
+/// Checks that a server protects the data as this cluster does.
+fn check_access_control(context: &LeaderContext, server: &ServerMember) -> Result<(), DutyError> {
+    let settings = context.node.acl_resolver.settings();
+    let is_closed = settings.enabled && !context.node.catalog.state().server_secret().is_empty();
+    if is_closed && !server.has_acl {
+        return Err(DutyError::Blocked(format!(
+            "server {} at {} has no access control, but this cluster has: it is added once acl.enabled is set there",
+            server.name, server.address
+        )));
+    }
+    if is_closed && server.acl_allows && settings.denies_by_default() {
+        return Err(DutyError::Blocked(format!(
+            "server {} at {} allows requests without a token, but this cluster does not: it is added once \
+             acl.default_policy is \"deny\" there, and acl.enforce is not false",
+            server.name, server.address
+        )));
+    }
+    Ok(())
 }
 
 /// Whether gossip reports a server as alive at the address that the configuration has.

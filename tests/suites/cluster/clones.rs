@@ -78,6 +78,122 @@ fn a_copy_beside_its_original_is_refused() {
     cluster.wait_for_voters(4);
 }
 
+/// Waits until `usher status` at a host has this text.
+fn wait_for_status(host: &ClusterHost, text: &str) {
+    eventually("the status", || {
+        let status = host.cli(&["status"]).out();
+        if status.contains(text) { Ok(()) } else { Err(status) }
+    });
+}
+
+/// Gives a stopped host another name and address, as a container gets that is created again.
+fn recreate(host: &mut ClusterHost) {
+    let [a, b, c, d] = host.address.octets();
+    host.address = [a, b, c, d + 100].into();
+    host.name = format!("new-{}", host.name);
+    let new_addresses: Vec<String> = (101..=103).chain(1..=3).map(|d| format!("{a}.{b}.{c}.{d}")).collect();
+    host.change_settings(json!({ "retry_join": new_addresses }));
+}
+
+/// Even with the name of its original, and when the original is off.
+#[test]
+fn a_refused_copy_stays_refused_and_is_reported() {
+    let mut cluster = cluster();
+    let original = cluster.wait_for_follower();
+    cluster[&original].kill();
+    let from = cluster[&original].data_dir();
+    let copy = cluster.prepare("copy", HostRole::Server { bootstrap_expect: 0 }, json!({ "node_name": original }));
+    copy_tree(&from, &copy.data_dir());
+    cluster[&original].start();
+    cluster.wait_until_formed();
+    cluster["copy"].start_refused();
+    let leader = cluster.wait_for_leader();
+    let reported = format!("{original} at {}:8300 has the data directory of {original}", cluster.address("copy"));
+    wait_for_status(&cluster[&leader], &reported);
+
+    cluster[&original].kill();
+    let refusal = cluster["copy"].start_refused().err();
+    let file = cluster["copy"].data_dir().join("raft/refused");
+    assert!(refusal.contains("was refused") && refusal.contains(&file.display().to_string()), "{refusal}");
+    fs::remove_file(file).unwrap();
+    cluster["copy"].start();
+    let other = cluster.running_servers().into_iter().find(|name| name != "copy").unwrap();
+    eventually("it has replaced its original", || {
+        let peers = cluster[&other].try_json("/v1/status/peers")?.to_string();
+        if peers.contains(&format!("{}:8300", cluster.address("copy"))) { Ok(()) } else { Err(peers) }
+    });
+}
+
+/// The copy starts behind a partition, and has never met its original.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_copy_and_a_minority_are_no_quorum() {
+    let mut cluster = TestCluster::namespaces().with(json!({"performance": {"rpc_hold_timeout": "3s"}})).servers(3);
+    cluster.wait_until_formed();
+    cluster["s2"].kill();
+    let from = cluster["s2"].data_dir();
+    copy_tree(&from, &cluster.prepare("copy", HostRole::Server { bootstrap_expect: 0 }, json!({})).data_dir());
+    cluster["s2"].start();
+    cluster.wait_until_formed();
+    let [s1, s2, s3, copy] = ["s1", "s2", "s3", "copy"].map(|name| cluster.address(name));
+    cluster.network().partition(&[s1, s2], &[s3, copy]);
+    cluster.wait_for_members(&["s3"], &[("s1", "failed"), ("s2", "failed"), ("s3", "alive")]);
+    cluster["copy"].start();
+    let acknowledged = write(&cluster["s1"], "majority");
+    eventually("the copy says that it does not vote", || {
+        assert!(cluster["s3"].try_put("/v1/kv/minority", &json!("x")).is_err(), "there is a second quorum");
+        let status = cluster["copy"].cli(&["status"]).out();
+        if status.contains("does not vote under its new name") { Ok(()) } else { Err(status) }
+    });
+
+    cluster.network().heal();
+    assert!(ended(&mut cluster, "copy").contains("has this one's Raft id"));
+    cluster.wait_until_formed();
+    all_there(&cluster, &acknowledged);
+}
+
+/// One after the other with a quorum of the others, and all at once without.
+#[test]
+#[ignore = "needs time"]
+fn servers_may_return_under_new_names() {
+    let mut cluster = cluster();
+    let acknowledged = write(&cluster["s1"], "before");
+    cluster["s1"].kill();
+    cluster["s1"].name = "first".to_owned();
+    cluster["first"].start();
+    cluster.wait_until_formed();
+
+    cluster.hosts_mut().iter_mut().for_each(ClusterHost::kill);
+    cluster.hosts_mut().iter_mut().for_each(recreate);
+    cluster.hosts_mut().iter_mut().for_each(ClusterHost::start);
+    cluster.wait_until_formed();
+    all_there(&cluster, &acknowledged);
+    cluster["new-s2"].kill();
+    write(&cluster["new-s3"], "after");
+}
+
+/// Their originals might run elsewhere, and be a quorum.
+#[test]
+#[ignore = "needs time"]
+fn a_majority_with_new_names_waits_for_the_operator() {
+    let mut cluster = cluster();
+    let acknowledged = write(&cluster["s1"], "before");
+    all_there(&cluster, &acknowledged);
+    let accept = ["operator", "raft", "accept-renamed"];
+    assert!(cluster["s1"].cli(&accept).err().contains("the cluster has a leader"));
+    ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
+    ["s2", "s3"].into_iter().for_each(|server| recreate(&mut cluster[server]));
+    ["new-s2", "new-s3"].into_iter().for_each(|server| cluster[server].start());
+    wait_for_status(&cluster["s1"], "new-s2, new-s3");
+    wait_for_status(&cluster["s1"], "usher operator raft accept-renamed");
+    assert!(cluster["s1"].try_put("/v1/kv/early", &json!("x")).is_err());
+
+    let accepted = cluster["s1"].cli_ok(&accept);
+    assert!(accepted.contains(&format!("Accepted new-s3 at {}:8300 in place of s3", cluster.address("new-s3"))));
+    cluster.wait_until_formed();
+    all_there(&cluster, &acknowledged);
+}
+
 /// The servers get each other's addresses while one has a copy of another's data. The copy does not take its place.
 #[test]
 #[ignore = "needs time"]

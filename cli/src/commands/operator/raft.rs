@@ -3,8 +3,9 @@
 use std::process::ExitCode;
 
 use hyper::Method;
+use serde_json::json;
 use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_model::api::{RaftConfiguration, RaftServer};
+use usher_model::api::{AcceptedServer, RaftConfiguration, RaftServer};
 
 use crate::{
     commands::{
@@ -15,16 +16,31 @@ use crate::{
     output::{Output, columns::columns},
 };
 
-/// List the Raft servers, remove one or transfer leadership
+/// List the Raft servers, change them or transfer leadership
 ///
 /// Examples:
 ///     usher operator raft list-peers
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
 pub enum Command {
+    AcceptRenamed(AcceptRenamed),
     ListPeers(ListPeers),
     RemovePeer(RemovePeer),
     TransferLeader(TransferLeader),
+}
+
+/// Let servers with new names vote, if too few others are left to accept them
+///
+/// Make sure that the servers with the former names are permanently gone.
+/// If they still run, the cluster has two leaders, and loses writes.
+///
+/// Examples:
+///     usher operator raft accept-renamed
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct AcceptRenamed {
+    #[command(flatten)]
+    cluster: ClusterFlags,
 }
 
 /// List the Raft servers and the leader
@@ -84,11 +100,21 @@ impl Command {
     /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
+            Self::AcceptRenamed(args) => block_on(accept_renamed(&cluster_client(&args.cluster)?, out)),
             Self::ListPeers(args) => block_on(list_peers(&args, &cluster_client(&args.cluster)?, out)),
             Self::RemovePeer(args) => block_on(remove_peer(&args, &cluster_client(&args.cluster)?, out)),
             Self::TransferLeader(args) => block_on(transfer_leader(&args, &cluster_client(&args.cluster)?, out)),
         }
     }
+}
+
+async fn accept_renamed(client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let request = client.cluster_request("/v1/operator/raft/accept-renamed");
+    let accepted: Vec<AcceptedServer> = client.post(request, &json!({})).await.context("Error accepting servers")?;
+    for AcceptedServer { node, former_node, address } in accepted {
+        out.line(format!("Accepted {node} at {address} in place of {former_node}"))?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn list_peers(args: &ListPeers, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {

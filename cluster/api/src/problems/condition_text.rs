@@ -24,6 +24,7 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         DnssecUnsigned => (Warning, "DNS answers are not signed", "Check usher dnssec status and the agent's token."),
         ForeignCluster => (Warning, "Another cluster is among the members", "See the log for the steps to take."),
         ForwardDown => (Critical, "A forwarded port is not open", "Free the port, and run usher reload."),
+        JoinRefused => (Warning, "The agents of retry_join refuse this one", "See the log for their reason."),
         LeaderUnreachable => (Critical, "Requests do not reach the leader", "Check the firewall of the server port."),
         LeasesHeld => (Critical, "No lease expires, since nearly all renewals have stopped", "Check the network."),
         ListenerDown => (Critical, "A DNS listener has stopped serving", "Restart the agent."),
@@ -32,6 +33,12 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         ReloadFailed => (Warning, "The last reload has failed", "Correct the files, and run usher reload."),
         ReplicationFailing => (Warning, "ACL replication fails", "Check its token and the primary datacenter."),
         SecretsOutdated => (Critical, "The agent cannot renew its secrets", "Run usher secure check."),
+        ServerCopied => (Warning, "A copy of a server is refused", "Remove raft/ from the copy's data directory."),
+        ServerRenamed => (
+            Critical,
+            "A server does not vote under its new name",
+            "Start the other servers. If the former ones are permanently gone, run usher operator raft accept-renamed.",
+        ),
         SyncRefused => (Critical, "The servers refuse registrations", "Check their tokens, and the agent's own."),
         TaskEnded => (Critical, "A task has panicked", "Report the bug. Restart the agent to clear this condition."),
         TokenInvalid => {

@@ -241,6 +241,12 @@ pub(crate) static ROUTES: &[Route] = &[
         Datacenter(|cx| Box::pin(operator::transfer_leader(cx))),
     )
     .by(AnsweredBy::Leader),
+    post(
+        "/v1/operator/raft/accept-renamed",
+        Auth::OperatorWrite,
+        Datacenter(|cx| Box::pin(operator::accept_renamed(cx))),
+    )
+    .by(AnsweredBy::Server),
     get("/v1/operator/autopilot/configuration", Auth::OperatorRead, Datacenter(|cx| Box::pin(operator::autopilot(cx))))
         .by(AnsweredBy::Server),
     put(

@@ -201,6 +201,7 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /v1/operator/autopilot/configuration", "", "", All(&["operator"])),
     ("PUT /v1/operator/autopilot/configuration", "", "{}", All(&["operator"])),
     ("GET /v1/operator/autopilot/state", "", "", All(&["operator"])),
+    ("POST /v1/operator/raft/accept-renamed", "", "", All(&["operator"])),
     ("POST /v1/operator/raft/transfer-leader", "", "", All(&["operator"])),
     ("GET /v1/operator/autopilot/health", "", "", All(&["operator"])),
     ("GET /v1/operator/usage", "", "", All(&["operator"])),

@@ -52,6 +52,7 @@ condition_kinds! {
     DnssecUnsigned = "dnssec-unsigned", LASTING;
     ForeignCluster = "foreign-cluster", LASTING;
     ForwardDown = "forward-down", AT_ONCE;
+    JoinRefused = "join-refused", LASTING;
     LeaderUnreachable = "leader-unreachable", LASTING;
     LeasesHeld = "leases-held", AT_ONCE;
     ListenerDown = "listener-down", AT_ONCE;
@@ -60,6 +61,8 @@ condition_kinds! {
     ReloadFailed = "reload-failed", AT_ONCE;
     ReplicationFailing = "replication-failing", LASTING;
     SecretsOutdated = "secrets-outdated", LASTING;
+    ServerCopied = "server-copied", AT_ONCE;
+    ServerRenamed = "server-renamed", LASTING;
     SyncRefused = "sync-refused", LASTING;
     TaskEnded = "task-ended", AT_ONCE;
     TokenInvalid = "token-invalid", LASTING;

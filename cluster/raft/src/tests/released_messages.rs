@@ -50,9 +50,9 @@ fn check_append(recorded: &mut RecordedMessages) {
         [append, heartbeat],
         |message| {
             let (vote, prev_log_id, entries, leader_commit) = message.clone();
-            wire::encode_append(&AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
+            wire::encode_append(&AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, None)
         },
-        |bytes| wire::decode_append(bytes).map(|it| (it.vote, it.prev_log_id, it.entries, it.leader_commit)),
+        |bytes| wire::decode_append(bytes).map(|(it, _)| (it.vote, it.prev_log_id, it.entries, it.leader_commit)),
     );
     let answers = [
         wire::AppendAnswer::Success,
@@ -71,7 +71,8 @@ fn check_elections(recorded: &mut RecordedMessages) {
         last_log_id,
         leadership_transfer_from: leader.filter(|_| is_transfer),
     });
-    check(recorded, "vote", requests, wire::encode_vote, |bytes| wire::decode_vote(bytes, leader));
+    let read = |bytes: &[u8]| wire::decode_vote(bytes, leader).map(|(request, _)| request);
+    check(recorded, "vote", requests, |request| wire::encode_vote(request, None), read);
     let answers = cases.map(|(vote_granted, last_log_id)| VoteResponse { vote, vote_granted, last_log_id });
     check(recorded, "vote answer", answers, wire::encode_vote_answer, wire::decode_vote_answer);
     let transfer = TransferLeaderRequest::new(Vote::new_committed(4, 2), 7, Some(log_id(3, 5)));

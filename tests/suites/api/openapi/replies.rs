@@ -316,9 +316,17 @@ fn use_secured_server(client: &mut CheckingClient<'_>) {
 }
 
 fn use_several_servers(client: &mut CheckingClient<'_>) {
-    let cluster = TestCluster::loopback().servers(3);
+    let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     client.http = cluster["s1"].http();
     client.token = None;
     client.send_all("POST /v1/operator/raft/transfer-leader");
+    ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
+    cluster["s2"].change_settings(json!({"node_name": "renamed"}));
+    cluster["s2"].start();
+    eventually("the new name is not accepted", || {
+        let status = cluster["s2"].cli(&["status"]).out();
+        if status.contains("accept-renamed") { Ok(()) } else { Err(status) }
+    });
+    client.send_all("POST /v1/operator/raft/accept-renamed");
 }

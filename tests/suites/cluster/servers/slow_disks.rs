@@ -16,13 +16,13 @@ int fdatasync(int file) {
 }
 "#;
 
-/// Starts servers with that library, slows down the disks of `slow_followers`, and kills the leader.
-fn a_leader_is_replaced(servers: usize, slow_followers: usize) {
+/// Starts five servers with that library, slows down the disks of `slow_followers`, and kills the leader.
+fn a_leader_is_replaced(slow_followers: usize) {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = TestCluster::loopback()
         .with(json!({"performance": {"raft_multiplier": 5}}))
         .with_binary(&write_launcher(folder.path()))
-        .servers(servers);
+        .servers(5);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
     let followers: Vec<String> = cluster.running_servers().into_iter().filter(|name| *name != leader).collect();
@@ -51,11 +51,11 @@ fn write_launcher(folder: &Path) -> std::path::PathBuf {
 #[test]
 #[ignore = "needs a C compiler"]
 fn four_slow_servers_of_five_elect_a_leader() {
-    a_leader_is_replaced(5, 4);
+    a_leader_is_replaced(4);
 }
 
 #[test]
 #[ignore = "needs a C compiler"]
-fn a_slow_and_a_fast_server_elect_a_leader() {
-    a_leader_is_replaced(3, 1);
+fn a_fast_server_waits_for_slow_ones() {
+    a_leader_is_replaced(3);
 }

@@ -18,9 +18,9 @@ use usher_catalog::{
 };
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
-use usher_model::api::AutopilotConfiguration;
-use usher_model::api::{AutopilotServer, AutopilotState};
+use usher_model::api::{AcceptedServer, AutopilotConfiguration, AutopilotServer, AutopilotState};
 use usher_model::permission::{Permission, Resource};
+use usher_raft::RenamedServer;
 use usher_syntax::{duration, values::go_bool};
 
 use crate::handler::{
@@ -53,6 +53,17 @@ pub(crate) async fn transfer_leader(cx: RequestContext) -> Result<Reply, ApiErro
     let to = Some(cx.params.value("id")).filter(|id| !id.is_empty());
     cx.datacenter()?.transfer_leadership(to).await.map_err(ApiError::failed)?;
     Reply::json(&json!({"Success": true}))
+}
+
+/// `POST /v1/operator/raft/accept-renamed`: lets voters with new names vote while there is no leader to accept them.
+pub(crate) async fn accept_renamed(cx: RequestContext) -> Result<Reply, ApiError> {
+    let renamed = cx.datacenter()?.accept_renamed_servers().await.map_err(ApiError::failed)?;
+    let view = |RenamedServer { former_name, server }| AcceptedServer {
+        node: server.name,
+        former_node: former_name,
+        address: server.address,
+    };
+    Reply::json(&renamed.into_iter().map(view).collect::<Vec<_>>())
 }
 
 /// `GET /v1/operator/autopilot/configuration`.

@@ -11,6 +11,13 @@ api_types! {
         index: u64,
     }
 
+    /// An item of `/v1/operator/raft/accept-renamed`.
+    pub struct AcceptedServer {
+        node: String,
+        former_node: String,
+        address: String,
+    }
+
     pub struct RaftServer {
         #[serde(rename = "ID")]
         id: String,

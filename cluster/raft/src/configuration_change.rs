@@ -1,7 +1,5 @@
 //! Changes of the cluster's configuration: learners and voters. On the leader only, one change at a time.
 
-pub(crate) mod duplicate_id;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -16,9 +14,10 @@ use openraft::{
 use tokio::time::timeout;
 use usher_platform::backoff::{Backoff, Retries};
 
-pub use self::duplicate_id::PeerMatch;
 use super::{
-    Consensus, RaftMetrics, latest_metrics,
+    Consensus, RaftMetrics,
+    holder::Holder,
+    latest_metrics,
     types::{Membership, RaftNode, TypeConfig},
 };
 use crate::ServerIdentity;
@@ -72,13 +71,12 @@ impl Consensus {
     ) -> BoxFuture<'a, Result<(), ConfigurationChangeError>> {
         Box::pin(async move {
             let _turn = self.change_lock.lock().await;
-            let nodes = BTreeMap::from([(server.raft_id, RaftNode::from(server))]);
             match self.membership().get_node(&server.raft_id) {
-                None => self.change_configuration(ConfigurationChange::AddNodes(nodes), true).await,
-                Some(known) if *known != RaftNode::from(server) => {
-                    self.change_configuration(ConfigurationChange::SetNodes(nodes), true).await
+                Some(known) => self.replace_entry(known, server).await,
+                None => {
+                    let nodes = BTreeMap::from([(server.raft_id, RaftNode::from(server))]);
+                    self.change_configuration(ConfigurationChange::AddNodes(nodes), true).await
                 }
-                Some(_) => Ok(()),
             }
         })
     }
@@ -90,19 +88,25 @@ impl Consensus {
     ) -> BoxFuture<'a, Result<(), ConfigurationChangeError>> {
         Box::pin(async move {
             let _turn = self.change_lock.lock().await;
-            let new = RaftNode::from(server);
             match self.membership().get_node(&server.raft_id) {
+                Some(known) => self.replace_entry(known, server).await,
                 None => Err(ConfigurationChangeError::NotFound(server.raft_id)),
-                Some(known) if *known == new => Ok(()),
-                Some(_) => {
-                    self.change_configuration(
-                        ConfigurationChange::SetNodes(BTreeMap::from([(server.raft_id, new)])),
-                        true,
-                    )
-                    .await
-                }
             }
         })
+    }
+
+    /// Replaces the entry `known`. A new holder needs a quorum without its Raft id. The servers of a confirmed renaming are
+    /// written with it, since some of them alone might be no quorum after a restart.
+    async fn replace_entry(&self, known: &RaftNode, server: &ServerIdentity) -> Result<(), ConfigurationChangeError> {
+        let new = RaftNode::from(server);
+        if *known == new {
+            return Ok(());
+        }
+        let has_new_holder = Holder::listed(known).is_some_and(|holder| holder != Holder::of(&new));
+        let _change = has_new_holder.then(|| self.addresses.begin_holder_change(server.raft_id));
+        let mut nodes = self.addresses.uncommitted_renames();
+        nodes.insert(server.raft_id, new);
+        self.change_configuration(ConfigurationChange::SetNodes(nodes), true).await
     }
 
     /// Makes a learner a voter.

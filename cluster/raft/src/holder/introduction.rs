@@ -1,0 +1,150 @@
+//! The request by which two servers tell each other who they are, whatever their configurations say.
+
+use std::{net::SocketAddr, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use usher_net::transport::{
+    frame::RpcFrame,
+    handshake::{Handshake, RpcType},
+    link::{LinkConfig, LinkError, RpcLink},
+};
+
+use super::{Holder, renaming::Renaming};
+use crate::{
+    Consensus, RaftPeer, ServerIdentity,
+    codec::{self, CodecError, RecordKind},
+    types::RaftNode,
+    wire,
+};
+
+/// Time within which a server must respond to count as running.
+const PROBE_TIME: Duration = Duration::from_secs(2);
+/// Time for a response that may follow a probe.
+pub(super) const INTRODUCTION_TIME: Duration = Duration::from_secs(3);
+/// Silence never ends the connection of such a request before its time has passed.
+const LINK_CONFIG: LinkConfig = LinkConfig {
+    dial: PROBE_TIME,
+    ping_after: INTRODUCTION_TIME,
+    silence_max: INTRODUCTION_TIME.saturating_mul(2),
+    idle: INTRODUCTION_TIME,
+    answer_limit: wire::ANSWER_LIMIT,
+};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Introduction {
+    /// The caller; `None` if it only asks who responds.
+    pub(super) server: Option<RaftNode>,
+    /// Whether the caller has been refused as a copy.
+    pub(super) is_refused: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct IntroductionAnswer {
+    pub(super) server: RaftNode,
+    /// Log index of its committed configuration.
+    pub(super) configuration_index: u64,
+    /// The running server that this configuration lists under the caller's Raft id, if that is not the caller.
+    pub(super) rival: Option<RaftNode>,
+    pub(super) renaming: Option<Renaming>,
+}
+
+/// Reason why a request has no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoAnswer {
+    /// No server with that Raft id responds at the address.
+    Absent,
+    /// There is one, but it does not know the request: it has a release up to 0.3.0.
+    Unsupported,
+}
+
+impl Consensus {
+    /// Sends an introduction to the server with a Raft id at an address.
+    pub(super) async fn introduce(
+        &self,
+        (raft_id, address): (u64, &str),
+        introduction: &Introduction,
+        deadline: Duration,
+    ) -> Result<IntroductionAnswer, NoAnswer> {
+        let body = codec::encode(RecordKind::Introduction, introduction).map_err(|_| NoAnswer::Absent)?;
+        let frame = self.request_once((raft_id, address), wire::INTRODUCE, body.into(), deadline).await?;
+        codec::decode(RecordKind::IntroductionAnswer, &frame.body).map_err(|_| NoAnswer::Unsupported)
+    }
+
+    async fn request_once(
+        &self,
+        (raft_id, address): (u64, &str),
+        kind: u8,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<RpcFrame, NoAnswer> {
+        let address: SocketAddr = address.parse().map_err(|_| NoAnswer::Absent)?;
+        let handshake = Handshake { rpc_type: RpcType::Raft, sender: self.raft_id, target: raft_id };
+        let mut request = RpcLink::open(&self.transport, address, handshake, LINK_CONFIG).request(kind, body);
+        match timeout(deadline, request.answer()).await {
+            Ok(Ok(frame)) => Ok(frame),
+            Ok(Err(LinkError { sent: true, .. })) => Err(NoAnswer::Unsupported),
+            Ok(Err(LinkError { sent: false, .. })) | Err(_) => Err(NoAnswer::Absent),
+        }
+    }
+
+    /// Responds to the introduction of a server with the Raft id `sender`.
+    pub(crate) async fn answer_introduction(&self, sender: u64, body: &[u8]) -> Result<Bytes, CodecError> {
+        let Introduction { server, is_refused } = codec::decode(RecordKind::Introduction, body)?;
+        let configuration_index = self.addresses.configuration_index();
+        let mut rival = None;
+        if let (Some(caller), Some(listed)) = (server, self.addresses.settled_entry(sender))
+            && !caller.is_same_server(&listed)
+            && (is_refused || self.runs_beside(sender, &listed, &caller).await)
+        {
+            self.refused_copies.record(&caller, &listed);
+            rival = Some(listed);
+        }
+        let server = self.addresses.own().clone();
+        let answer = IntroductionAnswer { server, configuration_index, rival, renaming: self.addresses.renaming() };
+        Ok(codec::encode(RecordKind::IntroductionAnswer, &answer)?.into())
+    }
+
+    /// Whether the holder that is `listed` under a Raft id runs, and is not `claimant` at another of its addresses.
+    async fn runs_beside(&self, raft_id: u64, listed: &RaftNode, claimant: &RaftNode) -> bool {
+        #[cfg(feature = "simulation")]
+        if usher_platform::simulation::Bug::CopiesAreTaken.is_reintroduced() {
+            return false;
+        }
+        if listed.address == claimant.address {
+            return false;
+        }
+        match self.introduce((raft_id, &listed.address), &Introduction::default(), PROBE_TIME).await {
+            Ok(answer) => !answer.server.is_same_server(claimant) && Holder::of(&answer.server) == Holder::of(listed),
+            Err(reason) => reason == NoAnswer::Unsupported,
+        }
+    }
+
+    /// Whether a server with the Raft id of `peer` responds at its address.
+    pub fn is_reachable<'a>(&'a self, peer: &'a RaftPeer) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let answer = self.introduce((peer.raft_id, &peer.address), &Introduction::default(), PROBE_TIME).await;
+            !matches!(answer, Err(NoAnswer::Absent))
+        })
+    }
+
+    /// Refuses a server if the holder of its Raft id runs beside it, and returns whether it has. The copy stops with an
+    /// error that says how to go on.
+    pub fn refuse_if_copy<'a>(&'a self, found: &'a ServerIdentity) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let claimant = RaftNode::from(found);
+            let Some(listed) = self.addresses.settled_entry(found.raft_id) else { return false };
+            if !self.runs_beside(found.raft_id, &listed, &claimant).await {
+                return false;
+            }
+            self.refused_copies.record(&claimant, &listed);
+            let copy = (found.raft_id, found.address.as_str());
+            if self.request_once(copy, wire::DUPLICATE_ID, listed.to_string().into(), PROBE_TIME).await.is_err() {
+                tracing::debug!(target: "agent.server.raft", "{claimant} was not notified");
+            }
+            true
+        })
+    }
+}

@@ -1,0 +1,62 @@
+//! The holder of a Raft id: the one server that votes and acknowledges entries under it.
+//!
+//! Votes and acknowledgements are promises that are kept in the data directory, so a copy of a directory would break those
+//! of its original. The configuration therefore names the holder of each id, by node name and node id:
+//!
+//! 1. Every request is addressed to the holder that the sender's configuration names, and only that server handles it.
+//! 2. A server campaigns only if its own configuration names it.
+//! 3. An id changes its holder by an entry of the log. Until that is committed, neither holder is addressed.
+//!
+//! `server_lookup` applies these rules. The modules here cover the rest:
+//!
+//! - `renaming`: voters that have no quorum without their new names agree on them. Pure.
+//! - `introduction`: the request by which servers tell each other who they are.
+//! - `claim`: the task that uses it, to find this server's original, or to advance a renaming.
+//! - `refusal`: a copy remembers that it has met its original, and the other servers remember the copy.
+//!
+//! `docs/contributing/decisions.md` has the safety argument.
+
+pub(super) mod claim;
+pub(super) mod introduction;
+pub(super) mod refusal;
+pub(super) mod renaming;
+
+use serde::{Deserialize, Serialize};
+
+use super::types::RaftNode;
+
+/// Node name and node id, in lower case. A server keeps them when it moves to another address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Holder {
+    name: String,
+    node_id: String,
+}
+
+/// Checksum of a [`Holder`], with which a request is addressed.
+pub(super) type Recipient = u32;
+
+impl Holder {
+    pub(super) fn of(server: &RaftNode) -> Self {
+        #[cfg(feature = "simulation")]
+        if usher_platform::simulation::Bug::CopiesCount.is_reintroduced() {
+            return Self { name: String::new(), node_id: server.node_id.to_ascii_lowercase() };
+        }
+        Self { name: server.name.to_ascii_lowercase(), node_id: server.node_id.to_ascii_lowercase() }
+    }
+
+    /// The holder in an entry of the configuration. `peers.json` may list a Raft id without one.
+    pub(super) fn listed(entry: &RaftNode) -> Option<Self> {
+        (!entry.name.is_empty()).then(|| Self::of(entry))
+    }
+
+    pub(super) fn recipient(&self) -> Recipient {
+        crc32fast::hash(format!("{}/{}", self.node_id, self.name).as_bytes())
+    }
+}
+
+impl RaftNode {
+    /// Whether both have one holder and one address.
+    pub(super) fn is_same_server(&self, other: &Self) -> bool {
+        self.address == other.address && Holder::of(self) == Holder::of(other)
+    }
+}
