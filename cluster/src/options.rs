@@ -184,13 +184,15 @@ pub struct PoolOptions {
     pub gossip: PoolSettings,
 }
 
-/// Agents to join, which is tried until one is reached.
+/// Agents to join, at the start and whenever a server is missing.
 #[derive(Clone)]
 pub struct RetryJoinOptions {
     pub addresses: Vec<String>,
     /// Sources of more addresses.
     pub providers: Vec<Arc<dyn AddressProvider>>,
-    /// Pause between attempts.
+    /// The entries of the configuration that the providers were made from.
+    pub provider_entries: Vec<String>,
+    /// Longest pause between attempts.
     pub interval: Duration,
     /// Failed attempts before the agent ends; 0 for no limit.
     pub max_attempts: usize,
@@ -201,11 +203,22 @@ impl RetryJoinOptions {
     pub(crate) fn is_empty(&self) -> bool {
         self.addresses.is_empty() && self.providers.is_empty()
     }
+
+    /// All entries, as the configuration has them.
+    pub(crate) fn entries(&self) -> Vec<String> {
+        [&self.addresses[..], &self.provider_entries].concat()
+    }
 }
 
 impl Default for RetryJoinOptions {
     fn default() -> Self {
-        Self { addresses: Vec::new(), providers: Vec::new(), interval: Duration::from_secs(30), max_attempts: 0 }
+        Self {
+            addresses: Vec::new(),
+            providers: Vec::new(),
+            provider_entries: Vec::new(),
+            interval: Duration::from_secs(30),
+            max_attempts: 0,
+        }
     }
 }
 

@@ -103,7 +103,10 @@ pub(crate) fn add_join_entries(
         }
         match auto_join::parse_entry(entry).map_err(|problem| invalid(format!("{key}: {problem}")))? {
             JoinEntry::Address => join.addresses.push(entry.to_owned()),
-            JoinEntry::Provider(provider) => join.providers.push(provider),
+            JoinEntry::Provider(provider) => {
+                join.providers.push(provider);
+                join.provider_entries.push(entry.to_owned());
+            }
             JoinEntry::UnknownProvider(provider) => warnings.push(Warning(format!(
                 "{key}: 'provider={provider}' is not supported and has no effect. Use 'exec=COMMAND' with a command \
                  that prints addresses"

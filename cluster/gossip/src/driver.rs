@@ -19,7 +19,7 @@ use usher_platform::{
 };
 
 use super::{
-    GossipPool, consul_detection,
+    GossipPool, JoinReason, consul_detection,
     core::{CoreOutput, GossipCore, PoolCoordinates, RequestOutcome},
     envelope::{HEAD_BYTES, RejectReason, RejectionLog},
     exchange::{ExchangeReply, ExchangeRequest},
@@ -51,7 +51,7 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Command to the task that owns the core.
 pub(super) enum DriverCommand {
     /// Build the request that joins the pool of the member at this address.
-    BuildJoinRequest(SocketAddr, oneshot::Sender<ExchangeRequest>),
+    BuildJoinRequest(JoinReason, SocketAddr, oneshot::Sender<ExchangeRequest>),
     /// See [`GossipCore::spread_own_record`].
     SpreadOwnRecord(oneshot::Sender<ExchangeRequest>),
     HandleReply {
@@ -162,9 +162,9 @@ impl GossipDriver {
         let now = Instant::now();
         // Fails only if the caller was cancelled.
         match command {
-            DriverCommand::BuildJoinRequest(address, reply_sender) => {
+            DriverCommand::BuildJoinRequest(reason, address, reply_sender) => {
                 self.apply_tags();
-                let _ = reply_sender.send(self.core.join_request(now, address));
+                let _ = reply_sender.send(self.core.join_request(now, reason, address));
             }
             DriverCommand::SpreadOwnRecord(reply_sender) => {
                 self.apply_tags();

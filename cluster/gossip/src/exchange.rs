@@ -9,6 +9,7 @@ use foca::{Member, State};
 use sha2::{Digest as _, Sha256};
 
 use super::{
+    admission::JoinReason,
     codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
     event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
     fingerprint::Fingerprint,
@@ -37,8 +38,8 @@ pub(super) type StateDigest = [u8; 16];
 pub(super) enum ExchangeRequest {
     /// Push/pull: has the sender's state, and asks for the receiver's.
     PushPull {
-        /// Whether the sender wants to join. If it may not, the reply says why.
-        join: bool,
+        /// Why the sender wants to join, if it does. If it may not, the reply says why.
+        join: Option<JoinReason>,
         /// State of the sender, with its own record first.
         state: PushPullState,
     },
@@ -127,7 +128,7 @@ impl ExchangeRequest {
         match self {
             Self::PushPull { join, state } => {
                 buf.put_u8(0);
-                buf.put_u8(u8::from(*join));
+                buf.put_u8(join.map_or(0, |reason| reason as u8));
                 state.put(&mut buf);
             }
             Self::TcpPing { asker, suspicion, ping } => {
@@ -168,7 +169,15 @@ impl ExchangeRequest {
     pub(super) fn decode(mut buf: &[u8]) -> Result<Self, WireError> {
         let buf = &mut buf;
         match buf.try_get_u8()? {
-            0 => Ok(Self::PushPull { join: buf.try_get_u8()? != 0, state: PushPullState::get(buf)? }),
+            0 => {
+                let join = match buf.try_get_u8()? {
+                    0 => None,
+                    1 => Some(JoinReason::Operator),
+                    2 => Some(JoinReason::Configured),
+                    _ => Some(JoinReason::Remembered),
+                };
+                Ok(Self::PushPull { join, state: PushPullState::get(buf)? })
+            }
             1 => Ok(Self::TcpPing { asker: get_member(buf)?, suspicion: get_member(buf)?, ping: get_packet(buf)? }),
             2 => Ok(Self::Identify),
             3 => {
@@ -454,7 +463,9 @@ mod tests {
     fn requests_and_replies_round_trip() {
         let member = full_state().members[0].0.clone();
         let requests = [
-            ExchangeRequest::PushPull { join: true, state: full_state() },
+            ExchangeRequest::PushPull { join: Some(JoinReason::Operator), state: full_state() },
+            ExchangeRequest::PushPull { join: Some(JoinReason::Configured), state: full_state() },
+            ExchangeRequest::PushPull { join: Some(JoinReason::Remembered), state: full_state() },
             ExchangeRequest::CompareDigest([7; 16]),
             ExchangeRequest::TcpPing { asker: member.clone(), suspicion: member.clone(), ping: vec![1, 2, 3] },
             ExchangeRequest::Identify,
@@ -509,8 +520,7 @@ mod tests {
 
     #[test]
     fn fingerprints_round_trip() {
-        let pull =
-            ExchangeRequest::PushPull { join: false, state: PushPullState { known: vec![1, 2], ..full_state() } };
+        let pull = ExchangeRequest::PushPull { join: None, state: PushPullState { known: vec![1, 2], ..full_state() } };
         assert_eq!(ExchangeRequest::decode(&pull.encode()), Ok(pull));
     }
 

@@ -90,6 +90,8 @@ fn settings() -> CoreSettings {
         overhead: OVERHEAD,
         names: NameRegistry::default(),
         leave_guard: LeaveGuard::default(),
+        admission: crate::PoolAdmission::default(),
+        has_new_join_entries: false,
     }
 }
 

@@ -23,6 +23,7 @@ macro_rules! pool_log {
 }
 
 mod address_map;
+mod admission;
 mod awareness;
 mod broadcast_handler;
 mod claims;
@@ -39,7 +40,9 @@ mod fingerprint;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod identity;
+mod join;
 mod keyring;
+mod known_peers;
 mod leave_guard;
 mod liveness;
 pub mod membership;
@@ -82,10 +85,13 @@ use usher_platform::{
 };
 
 pub use self::{
+    admission::{JoinReason, PoolAdmission},
     core::ForceLeaveError,
     core::PoolCoordinates,
     envelope::EncryptionPolicy,
+    join::JoinError,
     keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
+    known_peers::{KnownPeers, KnownServer},
     leave_guard::{ANNOUNCEMENT_TAG, LeaveGuard},
     name_registry::NameRegistry,
     security_reporter::SecurityReporter,
@@ -98,13 +104,13 @@ use self::{
     driver::{DriverCommand, GossipDriver, GossipShared, MAX_COMMANDS},
     envelope::{Envelope, OVERHEAD, RejectionLog},
     exchange::{ExchangeReply, ExchangeRequest},
-    snapshot::MemberSnapshot,
+    snapshot::{MemberSnapshot, Recollection},
     stream::{ExchangeError, StreamTransport},
     table::ReapTimeouts,
 };
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    membership::{Member, MemberList, MemberStatus},
+    membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
 };
 
 /// Gossip pool; decides the timing and the log target.
@@ -156,9 +162,8 @@ pub struct Options {
     /// Address at which other members reach this one (UDP and TCP).
     pub advertise: SocketAddr,
     pub tags: BTreeMap<String, String>,
-    /// Key of a tag that this member, while it lacks it, copies from the member it joins. It does so before it announces
-    /// itself, so that the pool hears of one record instead of two.
-    pub copied_tag: Option<&'static str>,
+    /// Decides, with the tags, which strangers this member exchanges its state with.
+    pub admission: PoolAdmission,
     pub settings: PoolSettings,
     /// Encryption keys; without any, gossip is plaintext.
     pub keyring: Arc<Keyring>,
@@ -172,17 +177,6 @@ pub struct Options {
     pub keyring_guard: KeyringGuard,
     /// Tells other members how this agent is secured.
     pub security: SecurityReporter,
-}
-
-/// Reason why a join failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JoinError {
-    #[error("Failed to join {address}: {reason}")]
-    Unreachable { address: SocketAddr, reason: String },
-    /// There is an agent that cannot be joined: it has another cluster, key or version, is one of Consul, or knows this
-    /// member's name or id at another address (the text names both addresses).
-    #[error("Failed to join {address}: {reason}")]
-    Refused { address: SocketAddr, reason: String },
 }
 
 /// Result of [`Gossip::probe`].
@@ -220,12 +214,16 @@ pub struct Gossip {
     members: watch::Receiver<Arc<MemberList>>,
     events: broadcast::Sender<SignedEvent>,
     tags: Arc<watch::Sender<BTreeMap<String, String>>>,
-    copied_tag: Option<&'static str>,
+    is_server: bool,
     name: Arc<str>,
     timing: timing::PoolTiming,
     shared: GossipShared,
     /// Addresses of the servers' RPC ports before the restart.
     former_servers: Arc<[SocketAddr]>,
+    known_peers: Arc<parking_lot::Mutex<KnownPeers>>,
+    had_left: bool,
+    /// Held during a join.
+    join_turn: Arc<tokio::sync::Mutex<()>>,
     /// See [`Gossip::plan_return`].
     returns: Arc<AtomicBool>,
 }
@@ -234,11 +232,13 @@ impl Gossip {
     /// Starts a pool member on these sockets, which runs until `stop`.
     pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &TaskSet, stop: CancellationToken) -> Self {
         let mut known = options.snapshot.as_deref().map(MemberSnapshot::read).unwrap_or_default();
-        // This agent may have the former address of another one.
-        known.members.retain(|address| *address != options.advertise);
-        options.leave_guard.remember(known.signed_leaves);
+        options.leave_guard.remember(std::mem::take(&mut known.signed_leaves));
+        let is_server = options.tags.get("role").is_some_and(|role| role == "consul");
+        // A server belongs to the cluster whose log it has, whatever it is configured to join.
+        let has_cluster = is_server && options.tags.contains_key(CLUSTER_TAG);
+        let recollection = Recollection::new(known, &options, has_cluster);
         // Later than all previous start times, even if the clock was set back.
-        let started = now_in_microseconds().max(known.started.saturating_add(1));
+        let started = now_in_microseconds().max(recollection.stored.started.saturating_add(1));
         let (sender, commands) = mpsc::channel(MAX_COMMANDS);
         let shared = GossipShared {
             pool: options.pool,
@@ -257,7 +257,8 @@ impl Gossip {
             tasks: tasks.clone(),
             stop,
         };
-        let core = GossipCore::new(settings(&options, started), rng(), Instant::now());
+        let core =
+            GossipCore::new(settings(&options, started, recollection.has_new_join_entries), rng(), Instant::now());
         let (sender, members) = watch::channel(core.members().clone());
         let (new_tags, tags) = watch::channel(options.tags.clone());
         let events = broadcast::Sender::new(MAX_QUEUED_EVENTS);
@@ -265,11 +266,14 @@ impl Gossip {
             members,
             events: events.clone(),
             tags: Arc::new(new_tags),
-            copied_tag: options.copied_tag,
+            is_server,
             name: shared.name.clone(),
             timing: timing::PoolTiming::of(options.pool),
             shared: shared.clone(),
-            former_servers: known.servers.into(),
+            former_servers: recollection.server_addresses().into(),
+            known_peers: Arc::new(recollection.peers(options.advertise).into()),
+            had_left: recollection.stored.left,
+            join_turn: Arc::default(),
             returns: Arc::default(),
         };
         let request_permits = GossipDriver::new_request_permits();
@@ -287,16 +291,8 @@ impl Gossip {
         };
         tasks.spawn(supervisor::essential("gossip", driver.run()));
         tasks.spawn(supervisor::essential("gossip-accept", driver::accept(tcp, shared)));
-        if let Some(path) = options.snapshot.clone() {
-            tasks.spawn(supervisor::essential(
-                "gossip-snapshots",
-                gossip.clone().write_snapshots(path, started, options.advertise, options.leave_guard),
-            ));
-        }
-        let rejoins_at_once = !known.left || options.settings.rejoin_after_leave;
-        if !known.members.is_empty() && (rejoins_at_once || known.returns) {
-            tasks.spawn(gossip.clone().rejoin(known.members, !rejoins_at_once));
-        }
+        let remembering = gossip.clone().remember_members(options.snapshot, recollection, started, options.leave_guard);
+        tasks.spawn(supervisor::essential("gossip-snapshots", remembering));
         gossip
     }
 
@@ -318,85 +314,14 @@ impl Gossip {
         if servers.is_empty() { self.former_servers.to_vec() } else { servers }
     }
 
-    /// Joins the pool of the member at `address` by push/pull over TCP. When this returns, the members of that pool are
-    /// known here.
-    pub fn join(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
-        Box::pin(async move {
-            let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
-            self.copy_tag(address).await?;
-            let (sender, request) = oneshot::channel();
-            self.command(DriverCommand::BuildJoinRequest(address, sender)).await;
-            let request = request.await.map_err(|_| stopped())?;
-            let reply = match self.send_join(address, &request).await {
-                Ok(reply) => reply,
-                Err(ExchangeError::ConnectionRefused) => {
-                    return Err(JoinError::Unreachable {
-                        address,
-                        reason: ExchangeError::ConnectionRefused.to_string(),
-                    });
-                }
-                Err(_)
-                    if self.shared.transport.is_allowed(address.ip())
-                        && consul_detection::is_consul_agent_at(address).await =>
-                {
-                    let reason = "it is a Consul agent, which cannot join an Usher cluster".to_owned();
-                    return Err(JoinError::Refused { address, reason });
-                }
-                Err(ExchangeError::Refused(reason) | ExchangeError::Unopened(reason)) => {
-                    return Err(JoinError::Refused { address, reason });
-                }
-                Err(error) => return Err(JoinError::Unreachable { address, reason: error.to_string() }),
-            };
-            if !matches!(reply, ExchangeReply::PushPull(_)) {
-                return Err(JoinError::Refused {
-                    address,
-                    reason: "the response does not match the request".to_owned(),
-                });
-            }
-            let (sender, done) = oneshot::channel();
-            self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
-            done.await.map_err(|_| stopped())
-        })
+    /// The members through which this one can find its pool again.
+    pub fn known_peers(&self) -> KnownPeers {
+        self.known_peers.lock().clone()
     }
 
-    /// Copies [`Options::copied_tag`] from the member at `address`. Fails only if there is no connection to it.
-    async fn copy_tag(&self, address: SocketAddr) -> Result<(), JoinError> {
-        let Some(key) = self.copied_tag.filter(|key| !self.tags.borrow().contains_key(*key)) else { return Ok(()) };
-        let request = ExchangeRequest::ReadTag(key.to_owned());
-        match self.shared.transport.exchange(address, &request, self.timing.exchange).await {
-            Ok(ExchangeReply::Tag(value)) if !value.is_empty() => {
-                self.tags.send_modify(|tags| _ = tags.entry(key.to_owned()).or_insert(value));
-            }
-            Err(error @ (ExchangeError::ConnectionRefused | ExchangeError::NoConnection(_))) => {
-                return Err(JoinError::Unreachable { address, reason: error.to_string() });
-            }
-            // The join reports any other error.
-            Ok(_) | Err(_) => {}
-        }
-        Ok(())
-    }
-
-    /// Sends the request that joins a pool. If the member refuses it, the configured key is tried: the keys may have
-    /// been changed while this agent was down.
-    async fn send_join(&self, address: SocketAddr, request: &ExchangeRequest) -> Result<ExchangeReply, ExchangeError> {
-        let GossipShared { transport, keyring, pool, .. } = &self.shared;
-        let reply = transport.exchange(address, request, self.timing.exchange).await;
-        let configured = match &reply {
-            Err(ExchangeError::Refused(_) | ExchangeError::Unopened(_)) => keyring.configured_key(),
-            _ => None,
-        };
-        let Some(configured) = configured else { return reply };
-        let transport = transport.with_keyring(Arc::new(configured));
-        let Ok(accepted) = transport.exchange(address, request, self.timing.exchange).await else { return reply };
-        let keyring = keyring.clone();
-        match usher_platform::blocking::run(move || keyring.adopt_configured_key()).await {
-            Ok(Ok(())) => pool_log!(*pool, info, "the keys have changed: `encrypt` is now the primary key"),
-            Ok(Err(error)) => {
-                pool_log!(*pool, error, "`encrypt` is now the primary key, but cannot be stored: {error}")
-            }
-            Err(error) => pool_log!(*pool, error, "`encrypt` cannot be used: {error}"),
-        }
-        Ok(accepted)
+    /// Whether this member left the pool before its restart.
+    pub fn had_left(&self) -> bool {
+        self.had_left
     }
 
     /// Network coordinates of this member and of those it has probed. Empty once it has stopped.
@@ -567,7 +492,7 @@ impl Gossip {
     }
 }
 
-fn settings(options: &Options, started: u64) -> CoreSettings {
+fn settings(options: &Options, started: u64, has_new_join_entries: bool) -> CoreSettings {
     CoreSettings {
         pool: options.pool,
         tuning: options.settings.tuning,
@@ -581,6 +506,8 @@ fn settings(options: &Options, started: u64) -> CoreSettings {
         overhead: OVERHEAD,
         names: options.names.clone(),
         leave_guard: options.leave_guard.clone(),
+        admission: options.admission.clone(),
+        has_new_join_entries,
     }
 }
 

@@ -1,4 +1,4 @@
-//! A member's way through a restart: it announces its stop, keeps the known members on disk, and rejoins them.
+//! A member's way through a restart: it announces its stop, and keeps the known peers on disk.
 
 use std::{future::ready, net::SocketAddr, path::PathBuf, sync::atomic::Ordering, time::Duration};
 
@@ -12,7 +12,6 @@ use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
-use usher_platform::backoff::Backoff;
 use usher_syntax::duration;
 
 use crate::{
@@ -21,8 +20,7 @@ use crate::{
     exchange::{ExchangeReply, ExchangeRequest},
     membership::{Member, MemberStatus, STOPPING},
     rng,
-    snapshot::MemberSnapshot,
-    table,
+    snapshot::{MemberSnapshot, Recollection},
 };
 
 /// Shortest interval between writes of the member snapshot, and the members for which it is longer by that again: the
@@ -30,10 +28,6 @@ use crate::{
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 const MEMBERS_PER_INTERVAL: usize = 20;
 const MAX_SNAPSHOT_INTERVALS: usize = 30;
-/// Longest pause between attempts to rejoin.
-const MAX_REJOIN_PAUSE: Duration = Duration::from_secs(30);
-/// Time in which a member that has left joins only its configured addresses: it may have been moved to another cluster.
-const CONFIGURED_JOIN_TIME: Duration = Duration::from_secs(2);
 /// Client agents that are told of a stop directly, beside the servers. They spread it if no server does.
 const STOP_WITNESSES: usize = 3;
 /// Client agents that are tried for that. Those that stop at the same time are no witnesses.
@@ -93,31 +87,40 @@ impl Gossip {
         self.returns.store(true, Ordering::Relaxed);
     }
 
-    /// Saves the member snapshot whenever it changes, and once more at shutdown.
-    pub(super) async fn write_snapshots(mut self, path: PathBuf, started: u64, own: SocketAddr, guard: LeaveGuard) {
+    /// Keeps the known peers current. Saves them to `path` whenever they change, and once more at shutdown.
+    pub(super) async fn remember_members(
+        mut self,
+        path: Option<PathBuf>,
+        mut recollection: Recollection,
+        started: u64,
+        guard: LeaveGuard,
+    ) {
+        let stop = self.shared.stop.clone();
         let mut written = None;
         loop {
+            let is_last = stop.is_cancelled();
+            let members = self.members.borrow_and_update().clone();
+            if members.len() > 1 {
+                let mut peers = self.known_peers();
+                peers.update(&members, &self.name);
+                recollection.record(&peers, self.server_addresses());
+                *self.known_peers.lock() = peers;
+            }
             let snapshot = MemberSnapshot {
-                servers: self.server_addresses(),
-                signed_leaves: guard.fingerprints(),
+                started,
+                left: members.named(&self.name).is_some_and(|own| own.status == MemberStatus::Left),
                 returns: self.returns.load(Ordering::Relaxed),
-                ..MemberSnapshot::of(started, own, &self.members.borrow_and_update())
+                signed_leaves: guard.fingerprints(),
+                ..recollection.stored.clone()
             };
-            if written.as_ref() != Some(&snapshot) {
-                let path = path.clone();
-                let snapshot = snapshot.clone();
+            if let Some(path) = path.clone().filter(|_| written.as_ref() != Some(&snapshot)) {
+                written = Some(snapshot.clone());
                 // Runs elsewhere, since a slow disk must not hold up gossip. It fails only if the runtime ends.
                 let _ = usher_platform::blocking::run(move || snapshot.write(&path)).await;
             }
-            let stopped = self.shared.stop.is_cancelled();
-            if stopped && written.as_ref() == Some(&snapshot) {
+            if is_last {
                 return;
             }
-            written = Some(snapshot);
-            if stopped {
-                continue;
-            }
-            let stop = self.shared.stop.clone();
             let next_change = async {
                 let _ = self.members.changed().await;
                 let intervals = (self.members.borrow().len() / MEMBERS_PER_INTERVAL).clamp(1, MAX_SNAPSHOT_INTERVALS);
@@ -125,29 +128,5 @@ impl Gossip {
             };
             stop.run_until_cancelled(next_change).await;
         }
-    }
-
-    /// Tries to join the members known before the restart, until one is found.
-    pub(super) async fn rejoin(self, mut known: Vec<SocketAddr>, has_left: bool) {
-        known.shuffle(&mut rng());
-        let pool = self.shared.pool;
-        let mut pauses = Backoff::new(Duration::from_secs(1), MAX_REJOIN_PAUSE);
-        let is_alone = || self.members.borrow().iter().filter(|it| table::is_active(it.status)).count() <= 1;
-        let search = async {
-            if has_left {
-                sleep(CONFIGURED_JOIN_TIME).await;
-            }
-            while is_alone() {
-                for address in &known {
-                    match self.join(*address).await {
-                        Ok(()) => return pool_log!(pool, info, "rejoined {address}, which this agent knew before"),
-                        Err(error) => pool_log!(pool, debug, "rejoining: {error}"),
-                    }
-                }
-                pauses.wait().await;
-            }
-        };
-        let stop = self.shared.stop.clone();
-        stop.run_until_cancelled(search).await;
     }
 }

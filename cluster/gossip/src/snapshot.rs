@@ -5,14 +5,12 @@
 use std::{fs, net::SocketAddr, path::Path};
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use tracing::warn;
 use usher_platform::datadir;
 
-use super::table::is_active;
-use crate::membership::{Member, MemberStatus};
+use crate::{KnownPeers, KnownServer, Options};
 
-/// Members kept; any one of them is enough to rejoin.
-const MAX_MEMBERS: usize = 256;
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// Contents of the file.
@@ -24,31 +22,79 @@ pub(super) struct MemberSnapshot {
     pub(super) left: bool,
     /// Whether it rejoins although it has left.
     pub(super) returns: bool,
-    /// Gossip addresses of the other members.
+    /// Gossip addresses of the known peers.
     pub(super) members: Vec<SocketAddr>,
+    /// The servers among them.
+    pub(super) named_servers: Vec<KnownServer>,
+    /// Digests of the entries of `retry_join` with which this member was among them.
+    pub(super) join_entries: Option<Vec<u64>>,
     /// Addresses of the servers' RPC ports.
     pub(super) servers: Vec<SocketAddr>,
     /// Members whose leave needs a server's signature (see [`super::leave_guard`]).
     pub(super) signed_leaves: Vec<u64>,
 }
 
-impl MemberSnapshot {
-    pub(super) fn of(started: u64, own: SocketAddr, members: &[Member]) -> Self {
-        let address = |member: &Member| SocketAddr::new(member.address, member.port);
-        Self {
-            started,
-            left: members.iter().any(|it| address(it) == own && it.status == MemberStatus::Left),
-            members: members
-                .iter()
-                .filter(|it| is_active(it.status) || it.status == MemberStatus::Failed)
-                .map(address)
-                .filter(|it| *it != own)
-                .take(MAX_MEMBERS)
-                .collect(),
-            ..Self::default()
+/// What a member takes over from its snapshot.
+pub(super) struct Recollection {
+    /// The contents of the next snapshot. Those of a former configuration stay until the new one has led into a pool.
+    pub(super) stored: MemberSnapshot,
+    join_entries: Vec<u64>,
+    /// Whether `retry_join` has no entry in common with the one of the snapshot, so that it may name another cluster.
+    pub(super) has_new_join_entries: bool,
+}
+
+impl Recollection {
+    pub(super) fn new(mut stored: MemberSnapshot, options: &Options, has_cluster: bool) -> Self {
+        let join_entries: Vec<u64> = options.admission.join_entries.iter().map(|entry| digest(entry)).collect();
+        let is_new = match &stored.join_entries {
+            Some(former) => !former.iter().any(|entry| join_entries.contains(entry)),
+            None => stored.members.is_empty(),
+        };
+        #[cfg(feature = "simulation")]
+        let is_new = is_new && !usher_platform::simulation::Bug::FormerPeersAreJoined.is_reintroduced();
+        if stored.left && !stored.returns && !options.settings.rejoin_after_leave {
+            stored.members.clear();
+            stored.named_servers.clear();
         }
+        Self { has_new_join_entries: is_new && !join_entries.is_empty() && !has_cluster, stored, join_entries }
     }
 
+    /// The peers to join, for a member at the address `own`, which may have been another one's.
+    pub(super) fn peers(&self, own: SocketAddr) -> KnownPeers {
+        if self.has_new_join_entries {
+            return KnownPeers::default();
+        }
+        let MemberSnapshot { members, named_servers, servers, .. } = &self.stored;
+        let is_named = |address: &SocketAddr| named_servers.iter().any(|server| server.address == *address);
+        let mut clients: Vec<SocketAddr> = members.iter().copied().filter(|it| *it != own && !is_named(it)).collect();
+        // Releases up to 0.3.0 stored no names, and the first members by name, whether alive or not.
+        if self.stored.join_entries.is_none() && !clients.is_empty() {
+            let guessed = servers.iter().map(|server| SocketAddr::new(server.ip(), own.port()));
+            clients.splice(..0, guessed.filter(|address| *address != own));
+        }
+        KnownPeers { servers: named_servers.iter().filter(|it| it.address != own).cloned().collect(), clients }
+    }
+
+    /// Addresses of the servers' RPC ports.
+    pub(super) fn server_addresses(&self) -> &[SocketAddr] {
+        if self.has_new_join_entries { &[] } else { &self.stored.servers }
+    }
+
+    /// Takes over the pool that this member is in.
+    pub(super) fn record(&mut self, peers: &KnownPeers, server_addresses: Vec<SocketAddr>) {
+        self.stored.members = peers.addresses().collect();
+        self.stored.named_servers.clone_from(&peers.servers);
+        self.stored.servers = server_addresses;
+        self.stored.join_entries = Some(self.join_entries.clone());
+    }
+}
+
+/// Entries may have credentials, so they are not stored.
+fn digest(entry: &str) -> u64 {
+    Sha256::digest(entry).iter().take(8).fold(0, |digest, byte| digest << 8 | u64::from(*byte))
+}
+
+impl MemberSnapshot {
     pub(super) fn read(path: &Path) -> Self {
         match fs::metadata(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Self::default(),
@@ -79,28 +125,6 @@ impl MemberSnapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::MemberInfo;
-
-    fn member(last: u8, status: MemberStatus) -> Member {
-        let address = std::net::IpAddr::from([10, 0, 0, last]);
-        Member::from(MemberInfo { name: format!("n{last}"), address, port: 8301, tags: Default::default(), status })
-    }
-
-    #[test]
-    fn active_and_failed_members_are_kept() {
-        let own = SocketAddr::from(([10, 0, 0, 1], 8301));
-        let mut members = vec![
-            member(1, MemberStatus::Alive),
-            member(2, MemberStatus::Alive),
-            member(3, MemberStatus::Failed),
-            member(4, MemberStatus::Left),
-        ];
-        let snapshot = MemberSnapshot::of(5, own, &members);
-        assert_eq!(snapshot.members.iter().map(|it| it.ip().to_string()).collect::<Vec<_>>(), ["10.0.0.2", "10.0.0.3"]);
-        assert!(!snapshot.left);
-        members[0] = member(1, MemberStatus::Left);
-        assert!(MemberSnapshot::of(5, own, &members).left);
-    }
 
     #[test]
     fn a_torn_file_is_replaced() {
@@ -113,6 +137,8 @@ mod tests {
             returns: true,
             members: vec!["10.0.0.2:8301".parse().unwrap()],
             servers: vec!["10.0.0.2:8300".parse().unwrap()],
+            named_servers: vec![KnownServer { name: "s1".to_owned(), address: "10.0.0.2:8301".parse().unwrap() }],
+            join_entries: Some(vec![digest("10.0.0.2")]),
             signed_leaves: vec![u64::MAX],
         };
         snapshot.write(&path);

@@ -11,7 +11,7 @@ use super::identity::MemberIdentity;
 pub(super) enum TimerTask {
     Foca(foca::Timer<MemberIdentity>),
     PushPull,
-    Reconnect,
+    ProbeFailed,
     RefreshMembers,
     /// The restart grace of a member ends.
     EndGrace,

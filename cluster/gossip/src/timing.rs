@@ -18,8 +18,8 @@ const MAX_DATAGRAM_BYTES: usize = 1400;
 pub(super) struct PoolTiming {
     /// Interval of push/pulls with a random member, in a pool of up to 32.
     pub(super) push_pull: Duration,
-    /// Interval of attempts to reach failed members by UDP. Every sixth one also goes over TCP.
-    pub(super) reconnect: Duration,
+    /// Interval of probes of failed members.
+    pub(super) probe_failed: Duration,
     /// Interval of pulls while updates are missing, in a small pool. The first one follows after a quarter of it.
     pub(super) pull: Duration,
     /// Interval between the steps of a graceful leave.
@@ -31,13 +31,13 @@ pub(super) struct PoolTiming {
 
 impl PoolTiming {
     pub(super) fn of(pool: GossipPool) -> Self {
-        let (push_pull, reconnect, pull, leave_step, exchange) = match pool {
+        let (push_pull, probe_failed, pull, leave_step, exchange) = match pool {
             GossipPool::Lan => (30_000, 5_000, 1_200, 200, 10_000),
             GossipPool::Wan => (60_000, 15_000, 4_000, 500, 30_000),
         };
         Self {
             push_pull: Duration::from_millis(push_pull),
-            reconnect: Duration::from_millis(reconnect),
+            probe_failed: Duration::from_millis(probe_failed),
             pull: Duration::from_millis(pull),
             leave_step: Duration::from_millis(leave_step),
             reap: Duration::from_secs(15),

@@ -157,7 +157,7 @@ pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -
         node_id: node_id.to_owned(),
         advertise,
         tags: BTreeMap::new(),
-        copied_tag: None,
+        admission: usher_gossip::PoolAdmission::default(),
         settings: usher_gossip::PoolSettings::default(),
         keyring: Arc::default(),
         snapshot: None,

@@ -3,9 +3,9 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-use usher_gossip::Gossip;
+use usher_gossip::{Gossip, JoinReason};
 
-use super::join::{self, JoinFailure, MAX_ADDRESSES, TargetError};
+use super::join::{self, JoinOutcome, MAX_ADDRESSES, TargetError};
 use crate::options::RetryJoinOptions;
 
 /// Time limit for one provider's reply.
@@ -37,24 +37,13 @@ impl JoinTargets {
         self.options.addresses.iter().map(String::as_str).chain(providers).collect::<Vec<_>>().join(", ")
     }
 
-    /// Joins every address. Returns how many agents were reached, or why none was. `Ok(0)` means that there is no other
-    /// agent yet.
-    pub(super) async fn join(&self, gossip: &Gossip, port: u16) -> Result<usize, JoinFailure> {
+    /// Joins every address. Those without a port have this agent's.
+    pub(super) async fn join(&self, gossip: &Gossip) -> JoinOutcome {
         let (found, problems) = self.discover().await;
-        let addresses: Vec<String> = self.options.addresses.iter().cloned().chain(found).collect();
-        match join::join(gossip, port, &addresses).await {
-            Ok(joined) if joined > 0 || problems.is_empty() => {
-                for problem in problems {
-                    tracing::warn!(target: "agent", "{problem}");
-                }
-                Ok(joined)
-            }
-            Ok(_) => Err(JoinFailure::NoneReached(problems)),
-            Err(JoinFailure::NoneReached(errors)) => {
-                Err(JoinFailure::NoneReached(errors.into_iter().chain(problems).collect()))
-            }
-            Err(failure) => Err(failure),
-        }
+        let addresses = self.options.addresses.iter().cloned().chain(found).collect();
+        let mut outcome = join::join_each(gossip, JoinReason::Configured, self.own.port(), addresses).await;
+        outcome.errors.extend(problems);
+        outcome
     }
 
     /// The RPC addresses `known`, and after them those of the targets, should they be servers: with the ports of the known
@@ -90,7 +79,8 @@ impl JoinTargets {
                 Err(_) => problems.push(failed("no response in time".into())),
             }
         }
-        while found.len() + self.options.addresses.len() > MAX_ADDRESSES {
+        let room = MAX_ADDRESSES.saturating_sub(self.options.addresses.len());
+        while found.len() > room {
             found.pop_last();
         }
         (found, problems)

@@ -22,10 +22,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::proposal::ClusterError;
-use usher_gossip::{
-    Gossip,
-    membership::{MemberList, MemberStatus},
-};
+use usher_gossip::membership::{MemberList, MemberStatus};
 use usher_platform::backoff::Backoff;
 use usher_raft::{Consensus, ServerIdentity};
 
@@ -64,9 +61,8 @@ pub(super) struct Bootstrap {
 
 /// Agents to join before the bootstrap.
 pub(super) struct JoinFirst {
-    pub(super) gossip: Gossip,
-    /// Port for addresses without one.
-    pub(super) port: u16,
+    /// Is cancelled once the pool's task has tried each of them.
+    pub(super) first_attempt: CancellationToken,
     /// Port at which they are asked, should they be servers.
     pub(super) server_port: u16,
     pub(super) join_targets: JoinTargets,
@@ -91,10 +87,9 @@ impl Bootstrap {
 
     async fn until_over(&mut self) {
         if self.expect == 1 {
-            let JoinFirst { gossip, port, server_port, join_targets } = &self.join_first;
+            let JoinFirst { first_attempt, server_port, join_targets } = &self.join_first;
             tracing::info!(target: "agent.server", "asking {} whether there is a cluster", join_targets.names());
-            // Errors are ignored here: the retry-join task reports them.
-            let joined = tokio::time::timeout(ASK_TIME, join_targets.join(gossip, *port));
+            let joined = tokio::time::timeout(ASK_TIME, first_attempt.cancelled());
             let asked = async {
                 self.is_cluster_among(
                     join_targets.with_server_addresses(Vec::new(), *server_port).await.addresses,

@@ -19,7 +19,7 @@ use std::{
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::{
     Gossip,
-    membership::{Member, MemberList, MemberStatus},
+    membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
 };
 use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use usher_platform::{
@@ -29,8 +29,6 @@ use usher_platform::{
 use usher_raft::{Consensus, RaftStatus};
 use uuid::{Builder, Uuid};
 
-/// Gossip tag that carries the cluster id.
-pub(super) const CLUSTER_TAG: &str = "cluster";
 /// File in the data directory that keeps the id.
 const FILE: &str = "cluster-id";
 /// Interval at which a server checks who leads.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use usher_gossip::{Gossip, JoinError};
+use usher_gossip::{Gossip, JoinError, JoinReason};
 use usher_net::ProviderError;
 use usher_platform::net::resolver::{self, ResolveError};
 
@@ -44,49 +44,73 @@ pub enum TargetError {
     Provider { name: String, source: ProviderError },
 }
 
-/// Joins the agents at `addresses` (`host` or `host:port`). Returns how many were reached, or why none was.
+impl TargetError {
+    /// Whether there is an agent that does not admit this one, which needs an operator.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Join(JoinError::Refused { .. }))
+    }
+}
+
+/// Result of joining several addresses.
+#[derive(Debug, Default)]
+pub(super) struct JoinOutcome {
+    /// Agents that were reached.
+    pub(super) joined: usize,
+    pub(super) errors: Vec<TargetError>,
+}
+
+impl JoinOutcome {
+    /// How many agents were reached, or why none was. Errors that need an operator are logged even if others were joined.
+    pub(super) fn into_result(self) -> Result<usize, JoinFailure> {
+        if self.joined == 0 && !self.errors.is_empty() {
+            return Err(JoinFailure::NoneReached(self.errors));
+        }
+        for error in self.errors.iter().filter(|it| it.is_refusal() || matches!(it, TargetError::Provider { .. })) {
+            tracing::warn!(target: "agent", "{error}");
+        }
+        Ok(self.joined)
+    }
+}
+
+/// Joins the agents at `addresses` (`host` or `host:port`) for an operator. Returns how many were reached, or why none was.
 pub(super) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Result<usize, JoinFailure> {
     if addresses.len() > MAX_ADDRESSES {
         return Err(JoinFailure::TooManyAddresses(addresses.len()));
     }
-    let mut joined = 0;
-    let mut failures = Vec::new();
-    // Concurrently, so that a silent address delays no other. Results keep the order of `addresses`.
-    let join_one = |address: String| {
-        let gossip = gossip.clone();
-        async move { join_address(&gossip, port, &address).await }
-    };
-    let mut results = stream::iter(addresses.to_vec()).map(join_one).buffered(AT_ONCE);
-    while let Some((count, errors)) = results.next().await {
-        joined += count;
-        failures.extend(errors);
-    }
-    if joined == 0 && !failures.is_empty() {
-        return Err(JoinFailure::NoneReached(failures));
-    }
-    // Logged even if other agents were joined: a wrong gossip key or a duplicate name needs an operator.
-    for failure in failures.iter().filter(|failure| matches!(failure, TargetError::Join(JoinError::Refused { .. }))) {
-        tracing::warn!(target: "agent", "{failure}");
-    }
-    Ok(joined)
+    join_each(gossip, JoinReason::Operator, port, addresses.to_vec()).await.into_result()
 }
 
-/// Joins every agent behind one address, which may be a DNS name with several addresses.
-async fn join_address(gossip: &Gossip, default_port: u16, address: &str) -> (usize, Vec<TargetError>) {
-    let candidates = match resolve(address, default_port).await {
-        Ok(candidates) => candidates,
-        Err(error) => return (0, vec![error]),
+/// Joins concurrently, so that a silent address delays no other. Errors keep the order of `addresses`.
+pub(super) async fn join_each(gossip: &Gossip, reason: JoinReason, port: u16, addresses: Vec<String>) -> JoinOutcome {
+    let join_one = |address: String| {
+        let gossip = gossip.clone();
+        async move { join_address(&gossip, reason, port, &address).await }
     };
-    let mut joined = 0;
-    let mut problems = Vec::new();
-    // All at once, so that a silent address delays no other.
-    for result in join_all(candidates.into_iter().map(|candidate| gossip.join(candidate))).await {
+    let mut outcome = JoinOutcome::default();
+    let mut results = stream::iter(addresses).map(join_one).buffered(AT_ONCE).flat_map(stream::iter);
+    while let Some(result) = results.next().await {
         match result {
-            Ok(()) => joined += 1,
-            Err(error) => problems.push(error.into()),
+            Ok(()) => outcome.joined += 1,
+            Err(error) => outcome.errors.push(error),
         }
     }
-    (joined, problems)
+    outcome
+}
+
+/// Joins every agent behind one address, which may be a DNS name with several addresses. Live members count as joined,
+/// unless an operator asks for them.
+async fn join_address(gossip: &Gossip, reason: JoinReason, port: u16, address: &str) -> Vec<Result<(), TargetError>> {
+    let candidates = match resolve(address, port).await {
+        Ok(candidates) => candidates,
+        Err(error) => return vec![Err(error)],
+    };
+    let join_one = |candidate| async move {
+        match reason != JoinReason::Operator && gossip.members().has_alive_at(candidate) {
+            true => Ok(()),
+            false => gossip.join_for(reason, candidate).await.map_err(TargetError::from),
+        }
+    };
+    join_all(candidates.into_iter().map(join_one)).await
 }
 
 pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, TargetError> {

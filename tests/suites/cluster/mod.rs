@@ -22,6 +22,7 @@ mod linearizability;
 mod members;
 mod outages;
 mod peers_json;
+mod pool_joins;
 mod restarts;
 mod rollouts;
 mod servers;

@@ -98,7 +98,7 @@ settings! {
     bootstrap: bool { flags: &["bootstrap"],
         help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
-        help: "Agents to join. Attempts continue until one is reached, and resume while no server is alive." }
+        help: "Agents to join. Attempts continue until one is reached, and resume while a server or the leader is missing." }
     retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],
         debug: "RetryJoinIntervalLAN",
         help: "Interval between join attempts. The first retries are faster." }
@@ -115,7 +115,7 @@ settings! {
     advertise_reconnect_timeout: DurationNs => AgentOptions.advertise_reconnect_timeout {
         help: "Time after which other agents remove this client agent once it has failed. Overrides their `reconnect_timeout`." }
     retry_join_wan: Vec<String> { secret: true, flags: &["retry-join-wan"],
-        help: "Servers of other datacenters to join. Attempts continue until one is reached." }
+        help: "Servers of other datacenters to join. Those that are not members are tried again at each interval." }
     start_join_wan: Vec<String> { flags: &["join-wan"], debug: "StartJoinAddrsWAN",
         help: "Deprecated name of `retry_join_wan`, with the same effect." }
     retry_interval_wan: DurationNs => AgentOptions.wan.retry_join.interval {

@@ -44,7 +44,7 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         TokenInvalid => {
             (Critical, "A token of the agent does not exist", "Set a valid one with usher acl set-agent-token.")
         }
-        WanJoinFailing => (Warning, "No server of retry_join_wan can be joined", "Check the addresses and port 8302."),
+        WanJoinFailing => (Warning, "Servers of retry_join_wan cannot be joined", "Check the addresses and port 8302."),
     };
     ConditionText { severity, summary, advice }
 }

@@ -38,9 +38,12 @@ pub(super) struct PendingAccusations {
 }
 
 impl GossipCore {
-    /// Takes the verdicts that need a check out of a message of foca.
-    pub(super) fn screen_datagram<'p>(&mut self, now: Instant, payload: &'p [u8]) -> Cow<'p, [u8]> {
-        let Some((header, verdicts)) = codec::find_verdicts(payload) else { return payload.into() };
+    /// Takes the verdicts that need a check out of a message of foca. `None` if its sender is not admitted.
+    pub(super) fn screen_datagram<'p>(&mut self, now: Instant, payload: &'p [u8]) -> Option<Cow<'p, [u8]>> {
+        let Some((header, verdicts)) = codec::find_verdicts(payload) else { return Some(payload.into()) };
+        if !self.admits_datagram(&header) {
+            return None;
+        }
         self.acquit(header.src);
         let sender = Member::new(header.src, header.src_incarnation, State::Alive);
         let mut screened = Cow::from(payload);
@@ -50,7 +53,7 @@ impl GossipCore {
                 verdict.withdraw(screened.to_mut());
             }
         }
-        screened
+        Some(screened)
     }
 
     /// Takes the verdicts that need a check out of the members of another one's state, which have their age in seconds.

@@ -161,7 +161,7 @@ impl GossipCore {
     }
 
     fn pull(&mut self, now: Instant, to: SocketAddr) {
-        let request = ExchangeRequest::PushPull { join: false, state: self.pull_state(now) };
+        let request = ExchangeRequest::PushPull { join: None, state: self.pull_state(now) };
         self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
     }
 

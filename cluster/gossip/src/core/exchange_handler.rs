@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::GossipCore;
 use crate::{
+    admission::JoinReason,
     broadcast_handler::MAX_INFLIGHT_RECORDS,
     core::CoreOutput,
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
@@ -48,17 +49,17 @@ enum JoinRejection {
 impl GossipCore {
     /// Request that joins this member to the pool of the one at `address`. If both are in one large pool already it is a
     /// pull: members that start together join several others each, and repeat that while those are too busy to reply.
-    pub(crate) fn join_request(&self, now: Instant, address: SocketAddr) -> ExchangeRequest {
+    pub(crate) fn join_request(&self, now: Instant, reason: JoinReason, address: SocketAddr) -> ExchangeRequest {
         let is_member = self.is_large() && self.foca_member(address).is_some_and(|it| it.state() != State::Down);
         let state = if is_member { self.pull_state(now) } else { self.push_pull_state(now) };
-        ExchangeRequest::PushPull { join: true, state }
+        ExchangeRequest::PushPull { join: Some(reason), state }
     }
 
     /// Starts a gossip round, and returns a request that delivers this member's record to one other member.
     pub(crate) fn spread_own_record(&mut self, now: Instant) -> ExchangeRequest {
         self.gossip();
         self.flush_effects(now);
-        ExchangeRequest::PushPull { join: false, state: self.pull_state(now) }
+        ExchangeRequest::PushPull { join: None, state: self.pull_state(now) }
     }
 
     /// Handles a request of another member.
@@ -152,8 +153,8 @@ impl GossipCore {
     }
 
     /// Starts a push/pull with `to`.
-    pub(super) fn push_pull(&mut self, now: Instant, to: SocketAddr) {
-        let request = ExchangeRequest::PushPull { join: false, state: self.push_pull_state(now) };
+    fn push_pull(&mut self, now: Instant, to: SocketAddr) {
+        let request = ExchangeRequest::PushPull { join: None, state: self.push_pull_state(now) };
         self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
     }
 
@@ -165,7 +166,7 @@ impl GossipCore {
         self.outputs.push(CoreOutput::Request { to, request, deadline: Duration::from_secs(5) });
     }
 
-    fn handle_push_pull(&mut self, now: Instant, join: bool, state: PushPullState) -> RequestOutcome {
+    fn handle_push_pull(&mut self, now: Instant, join: Option<JoinReason>, state: PushPullState) -> RequestOutcome {
         let Some((sender, record)) = state.sender() else {
             return RequestOutcome::Reply(ExchangeReply::Refused("it does not report its identity".to_owned()));
         };
@@ -173,11 +174,16 @@ impl GossipCore {
         if sender.address() == self.settings.advertise && sender.started == self.foca.identity().started {
             return RequestOutcome::Reply(ExchangeReply::PushPull(self.push_pull_state(now)));
         }
+        if let Some(reason) = self.refusal_of_pool(join, record, &state) {
+            return RequestOutcome::Reply(ExchangeReply::Refused(reason));
+        }
         // The statuses decide, even if the pool is large and they are not published yet.
-        if join && self.table.lock().has_rival(record) {
+        if join.is_some() && self.table.lock().has_rival(record) {
             self.refresh_members(now);
         }
-        if join && let Some(rejection) = self.check_join(record) {
+        if join.is_some()
+            && let Some(rejection) = self.check_join(record)
+        {
             return match rejection {
                 JoinRejection::Refused(reason) => RequestOutcome::Reply(ExchangeReply::Refused(reason)),
                 JoinRejection::VerifyHolder { holder, expected, refusal } => {
@@ -219,6 +225,9 @@ impl GossipCore {
         suspicion: foca::Member<MemberIdentity>,
         ping: &[u8],
     ) -> ExchangeReply {
+        if suspicion.id().started != self.started() && !self.admits_prober(*asker.id()) {
+            return ExchangeReply::Refused("another process has this address".to_owned());
+        }
         let to = asker.id().address();
         let result = self.foca.apply_many([asker, suspicion].into_iter(), true, &mut self.effects);
         self.log_foca_error(result);

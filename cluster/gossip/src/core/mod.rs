@@ -23,6 +23,7 @@ mod logging;
 mod pace;
 mod periodic;
 mod reachability;
+mod strangers;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -39,6 +40,7 @@ use self::{
 };
 use super::{
     GossipPool,
+    admission::PoolAdmission,
     awareness::{HealthAwareness, LATE},
     broadcast_handler::GossipBroadcastHandler,
     codec::DatagramCodec,
@@ -84,6 +86,9 @@ pub(super) struct CoreSettings {
     pub(super) names: NameRegistry,
     /// Decides whether members have left.
     pub(super) leave_guard: LeaveGuard,
+    pub(super) admission: PoolAdmission,
+    /// Whether this member has never been in a pool with its entries of `retry_join`.
+    pub(super) has_new_join_entries: bool,
 }
 
 /// Action for the driver.
@@ -151,8 +156,6 @@ pub(super) struct GossipCore {
     suspicion_timers: BTreeMap<SocketAddr, foca::Timer<MemberIdentity>>,
     /// The member that last refused a connection without being a suspect, and when.
     last_refusal: Option<(SocketAddr, Instant)>,
-    /// Number of attempts to reconnect to failed members.
-    reconnect_attempts: u64,
     early_reaping: EarlyReaping,
     leave: Option<LeaveProgress>,
     /// Whether all timers were just postponed. Never twice in a row, or a host that is always late would do nothing.
@@ -183,7 +186,7 @@ impl GossipCore {
         let timing = PoolTiming::of(settings.pool);
         let mut timers = TimerQueue::default();
         timers.schedule(now + timing.push_pull.mul_f64(rng.random_range(0.1..1.0)), TimerTask::PushPull);
-        timers.schedule(now + timing.reconnect, TimerTask::Reconnect);
+        timers.schedule(now + timing.probe_failed, TimerTask::ProbeFailed);
         timers.schedule(now + timing.reap, TimerTask::Reap);
         Self {
             settings,
@@ -211,7 +214,6 @@ impl GossipCore {
             coordinates: CoordinateEstimator::default(),
             suspicion_timers: BTreeMap::new(),
             last_refusal: None,
-            reconnect_attempts: 0,
             early_reaping: EarlyReaping::default(),
             leave: None,
             just_postponed: false,
@@ -289,7 +291,7 @@ impl GossipCore {
         }
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
-        let payload = self.screen_datagram(now, payload);
+        let Some(payload) = self.screen_datagram(now, payload) else { return };
         let result = self.pass_to_foca(now, &payload);
         self.log_foca_error(result);
         // foca insists on this timer, which does nothing after an ack: no need to wake up for it.
@@ -375,9 +377,9 @@ impl GossipCore {
                     self.compare_digest(now, partner.address());
                 }
             }
-            TimerTask::Reconnect => {
-                self.timers.schedule(now + self.timing.reconnect, TimerTask::Reconnect);
-                self.reconnect_failed(now);
+            TimerTask::ProbeFailed => {
+                self.timers.schedule(now + self.timing.probe_failed, TimerTask::ProbeFailed);
+                self.probe_failed_members();
             }
             // The list is published when the effects of these tasks are applied.
             TimerTask::RefreshMembers => self.refresh_scheduled = false,

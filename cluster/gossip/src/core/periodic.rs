@@ -1,37 +1,34 @@
-//! Periodic tasks: reconnecting to failed members, and reaping.
+//! Periodic tasks: probing failed members, and reaping.
 
 use std::net::SocketAddr;
 
 use foca::State;
-use rand::seq::{IndexedRandom, IteratorRandom};
-use tokio::time::Instant;
+use rand::seq::IteratorRandom;
 
 use super::GossipCore;
-use crate::{identity::MemberIdentity, membership::MemberStatus};
+use crate::{
+    identity::MemberIdentity,
+    membership::{Member, MemberStatus},
+};
 
-/// Failed members contacted at a time.
-const RECONNECTS_AT_ONCE: usize = 2;
-/// One in this many attempts also goes over TCP.
-const TCP_RECONNECT_EVERY: u64 = 6;
+/// Failed members that are probed at a time.
+const PROBES_AT_ONCE: usize = 2;
 
 impl GossipCore {
-    pub(super) fn reconnect_failed(&mut self, now: Instant) {
-        self.reconnect_attempts = self.reconnect_attempts.wrapping_add(1);
-        let failed: Vec<SocketAddr> = {
-            let table = self.table.lock();
-            table.entries().filter(|it| it.status == MemberStatus::Failed).map(|it| it.record.address).collect()
-        };
-        let contacted: Vec<SocketAddr> = failed.sample(&mut self.rng, RECONNECTS_AT_ONCE).copied().collect();
-        for address in &contacted {
-            if let Some(identity) = self.foca_member(*address).map(|it| *it.id()) {
+    /// Probes failed members, which may only have been cut off. One of them is a server. However many
+    /// hosts were terminated, a partition with a server in it ends soon after the network heals.
+    pub(super) fn probe_failed_members(&mut self) {
+        let is_failed = |member: &&Member| member.status == MemberStatus::Failed;
+        let server =
+            self.members.servers().iter().filter(is_failed).choose(&mut self.rng).map(|it| it.gossip_address());
+        let others =
+            self.members.iter().filter(is_failed).map(|it| it.gossip_address()).filter(|it| Some(*it) != server);
+        let others = others.sample(&mut self.rng, PROBES_AT_ONCE - usize::from(server.is_some()));
+        for address in server.into_iter().chain(others) {
+            if let Some(identity) = self.foca_member(address).map(|it| *it.id()) {
                 let result = self.foca.announce(identity, &mut self.effects);
                 self.log_foca_error(result);
             }
-        }
-        if self.reconnect_attempts.is_multiple_of(TCP_RECONNECT_EVERY)
-            && let Some(address) = contacted.first()
-        {
-            self.push_pull(now, *address);
         }
     }
 

@@ -1,8 +1,8 @@
 //! The members of a pool at one point in time.
 
-use std::{collections::BTreeMap, ops::Deref};
+use std::{collections::BTreeMap, net::SocketAddr, ops::Deref};
 
-use super::Member;
+use super::{Member, MemberStatus};
 
 /// The members of a pool, ordered by name. The servers are also listed apart, so that looking for them costs the same in
 /// a pool of any size.
@@ -21,6 +21,11 @@ impl MemberList {
     /// The member with exactly this name.
     pub fn named(&self, name: &str) -> Option<&Member> {
         self.all.get(self.all.binary_search_by(|member| member.name.as_str().cmp(name)).ok()?)
+    }
+
+    /// Whether a live member has this gossip address.
+    pub fn has_alive_at(&self, address: SocketAddr) -> bool {
+        self.all.iter().any(|member| member.gossip_address() == address && member.status == MemberStatus::Alive)
     }
 
     /// The list without the `removed` members, and with the `added` ones in place of those of the same name.
@@ -64,7 +69,7 @@ mod tests {
     use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     use super::*;
-    use crate::membership::{MemberInfo, MemberStatus};
+    use crate::membership::MemberInfo;
 
     /// Every third port is a server's.
     fn member(name: u16, port: u16) -> Member {

@@ -46,6 +46,9 @@ pub mod protocol {
 /// Consul's.
 pub const RECONNECT_TIMEOUT: &str = "rc_tm";
 
+/// Tag with the id of the cluster to which a member belongs.
+pub const CLUSTER_TAG: &str = "cluster";
+
 /// Tag of a member that has announced its stop, with its restart grace. It is published as `0s` once that is over.
 pub(crate) const STOPPING: &str = "stopping";
 /// Longest restart grace that counts.
@@ -114,6 +117,10 @@ impl MemberInfo {
     /// Whether it reports that nobody reaches it at its advertised address.
     pub fn is_unreachable(&self) -> bool {
         self.tags.contains_key(UNREACHABLE)
+    }
+
+    pub fn gossip_address(&self) -> SocketAddr {
+        SocketAddr::new(self.address, self.port)
     }
 
     /// Address of its server port, if it is a server.

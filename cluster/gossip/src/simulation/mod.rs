@@ -59,7 +59,7 @@ pub fn print_cost_of_member() {
     receive("one dies", state_of(2..3, 1, foca::State::Down));
     receive("a third dies", state_of(3..MEMBERS / 3, 1, foca::State::Down));
     receive("all restart", state_of(2..MEMBERS, 2, foca::State::Alive));
-    let request = pool.with_core(1, |core, now| core.join_request(now, address(0)));
+    let request = pool.with_core(1, |core, now| core.join_request(now, crate::JoinReason::Operator, address(0)));
     let began = Instant::now();
     let RequestOutcome::Reply(reply) = pool.with_core(0, |core, now| core.handle_request(now, request)) else {
         panic!()

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::{
     GossipPool, GossipTuning, LeaveGuard,
+    admission::{JoinReason, PoolAdmission},
     core::{CoreOutput, CoreSettings, GossipCore, RequestOutcome},
     departed::DepartedLimits,
     envelope::OVERHEAD,
@@ -166,6 +167,8 @@ impl SimulatedPool {
             overhead: OVERHEAD,
             names: NameRegistry::default(),
             leave_guard: LeaveGuard::default(),
+            admission: PoolAdmission::default(),
+            has_new_join_entries: false,
         };
         change(&mut settings);
         let core = GossipCore::new(settings, StdRng::from_rng(&mut self.rng), self.now);
@@ -208,14 +211,14 @@ impl SimulatedPool {
     }
 
     pub(crate) fn join(&mut self, number: usize, to: usize) {
-        let request = self.hosts[&address(number)].core.join_request(self.now, address(to));
+        let request = self.hosts[&address(number)].core.join_request(self.now, JoinReason::Operator, address(to));
         self.send_request(address(number), address(to), request, Duration::from_secs(10));
     }
 
     /// Joins at once and returns the refusal, if there is one.
     pub(crate) fn join_now(&mut self, number: usize, to: usize) -> Result<(), String> {
         let now = self.now;
-        let mut request = self.hosts[&address(number)].core.join_request(now, address(to));
+        let mut request = self.hosts[&address(number)].core.join_request(now, JoinReason::Operator, address(to));
         let reply = loop {
             let outcome = self.host(to).core.handle_request(now, request);
             self.process_outputs(address(to));

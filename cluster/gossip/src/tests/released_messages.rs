@@ -8,7 +8,7 @@ use usher_tests::recorded_messages::RecordedMessages;
 use uuid::Uuid;
 
 use crate::{
-    EncryptionPolicy, Keyring, KeyringOperation, ServerSigner,
+    EncryptionPolicy, JoinReason, Keyring, KeyringOperation, ServerSigner,
     codec::DatagramCodec,
     envelope::Envelope,
     event::{ACTION_EVENT, NewEvent, RENEWAL_EVENT, UserEvent},
@@ -105,8 +105,10 @@ fn check_exchanges(recorded: &mut RecordedMessages) {
         ExchangeRequest::DescribeSecurity,
         ExchangeRequest::ReadTag(text("role")),
     ];
-    let pulls =
-        states().into_iter().zip([false, false, true]).map(|(state, join)| ExchangeRequest::PushPull { join, state });
+    let pulls = states()
+        .into_iter()
+        .zip([None, None, Some(JoinReason::Operator)])
+        .map(|(state, join)| ExchangeRequest::PushPull { join, state });
     let read = |bytes: &[u8]| ExchangeRequest::decode(bytes).unwrap();
     recorded.values("request", requests.into_iter().chain(pulls), ExchangeRequest::encode, read);
     let keys = KeyringReply { failed: true, message: text("message"), primary: text("primary"), keys: vec![text(KEY)] };

@@ -55,7 +55,7 @@ impl TestMember {
             node_id: format!("id of {name}"),
             advertise: tcp.local_addr().unwrap(),
             tags: [("role".to_owned(), "node".to_owned())].into(),
-            copied_tag: None,
+            admission: crate::PoolAdmission::default(),
             settings: crate::PoolSettings::default(),
             keyring: Arc::default(),
             snapshot: None,
@@ -113,12 +113,8 @@ async fn a_member_is_announced_with_the_tag_that_it_copies() {
     let tagged =
         |value: &'static str| move |options: &mut Options| _ = options.tags.insert("cluster".into(), value.into());
     let one = TestMember::start_with("n1", tagged("first")).await;
-    let two = TestMember::start_with("n2", |options| options.copied_tag = Some("cluster")).await;
-    let three = TestMember::start_with("n3", |options| {
-        tagged("own")(options);
-        options.copied_tag = Some("cluster");
-    })
-    .await;
+    let two = TestMember::start("n2").await;
+    let three = TestMember::start_with("n3", tagged("own")).await;
     for (member, name, expected) in [(&two, "n2", "first"), (&three, "n3", "own")] {
         member.gossip.join(one.address).await.unwrap();
         one.until_status(name, MemberStatus::Alive).await;
@@ -322,26 +318,53 @@ async fn keys_are_never_sent_as_plaintext() {
 }
 
 #[tokio::test]
-async fn a_restarted_agent_rejoins_the_members_it_knew() {
+async fn a_restarted_agent_knows_its_peers_unless_it_has_left_or_is_to_join_others() {
     let folder = tempfile::tempdir().unwrap();
     let file: PathBuf = folder.path().join("serf/local.snapshot");
     let one = TestMember::start("n1").await;
-    let start = |rejoin: bool, file: PathBuf| {
-        TestMember::start_with("n2", move |it| (it.snapshot, it.settings.rejoin_after_leave) = (Some(file), rejoin))
+    let start = |entries: &'static str, rejoin_after_leave| {
+        let file = file.clone();
+        TestMember::start_with("n2", move |options| {
+            options.snapshot = Some(file);
+            options.admission.join_entries = entries.split_whitespace().map(str::to_owned).collect();
+            options.settings.rejoin_after_leave = rejoin_after_leave;
+        })
     };
-    let two = start(false, file.clone()).await;
+    let knows_one = async |member: TestMember| {
+        let is_known = member.gossip.known_peers().addresses().eq([one.address]);
+        member.kill().await;
+        is_known
+    };
+    let two = start("a b", false).await;
     two.gossip.join(one.address).await.unwrap();
     two.kill().await;
-    let two = start(false, file.clone()).await;
-    two.until_status("n1", MemberStatus::Alive).await;
-    two.gossip.leave(None).await;
-    two.kill().await;
-    // After a graceful leave it does not rejoin, unless configured to.
-    let saved = crate::snapshot::MemberSnapshot::read(&file);
-    assert!(saved.left && saved.members == [one.address]);
-    let two = start(true, file).await;
-    two.until_status("n1", MemberStatus::Alive).await;
-    one.until_status("n2", MemberStatus::Alive).await;
+    for (entries, is_known) in [("a b", true), ("b c", true), ("", true), ("c", false), ("c", false), ("a", true)] {
+        assert_eq!(knows_one(start(entries, false).await).await, is_known, "with {entries:?}");
+    }
+    for rejoin_after_leave in [true, false] {
+        let two = start("a", false).await;
+        two.gossip.join(one.address).await.unwrap();
+        two.gossip.leave(None).await;
+        two.kill().await;
+        assert_eq!(knows_one(start("a", rejoin_after_leave).await).await, rejoin_after_leave);
+    }
+}
+
+/// Starts a server of a cluster.
+async fn start_server(name: &str, cluster: &str) -> TestMember {
+    let tags = [("role", "consul"), ("cluster", cluster)].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    TestMember::start_with(name, |options| options.tags = tags.into()).await
+}
+
+#[tokio::test]
+async fn a_member_that_joins_two_clusters_at_once_does_not_link_them() {
+    let (a, b, host) = (start_server("a", "a").await, start_server("b", "b").await, TestMember::start("host").await);
+    let join = |server: &TestMember| host.gossip.join_for(crate::JoinReason::Configured, server.address);
+    let (to_a, to_b) = tokio::join!(join(&a), join(&b));
+    assert!(to_a.is_ok() != to_b.is_ok(), "{to_a:?} {to_b:?}");
+    assert!(refusal(to_a.and(to_b)).ends_with("belongs to another cluster"));
+    assert_eq!(a.gossip.members().len() + b.gossip.members().len(), 3);
+    a.gossip.join(b.address).await.unwrap();
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use usher_catalog::Topic;
 use usher_gossip::{
-    Gossip, Keyring,
+    Gossip, JoinReason, Keyring,
     membership::{Member, MemberList, MemberStatus},
 };
 use usher_platform::backoff::Backoff;
@@ -58,7 +58,7 @@ async fn ask_servers(secrets: &HostSecrets, gossip: &Gossip, targets: &JoinTarge
     }
     let mut servers = gossip.server_addresses();
     if secrets.is_renewable() {
-        // The retry-join task logs the problems of these targets.
+        // The pool's task logs the problems of these targets.
         servers = targets.with_server_addresses(servers, node.options.server_port).await.addresses;
     }
     for server in servers {
@@ -77,7 +77,7 @@ async fn ask_servers(secrets: &HostSecrets, gossip: &Gossip, targets: &JoinTarge
 /// Joins with the key that was offered, which is used once a member has accepted it.
 async fn join_again(gossip: &Gossip, addresses: &[String]) {
     for address in addresses.iter().filter_map(|address| address.parse().ok()) {
-        match gossip.join(address).await {
+        match gossip.join_for(JoinReason::Configured, address).await {
             Ok(()) => return,
             Err(error) => tracing::debug!(target: "agent", %error, "cannot join with the current gossip key"),
         }

@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use usher_gossip::{
-    Gossip,
-    membership::{self, MemberList},
+    GossipPool,
+    membership::{self, CLUSTER_TAG, MemberList},
 };
 use usher_local::{self as local, LocalRegistry, node::OwnNode};
 use usher_platform::supervisor::{essential, restarting};
@@ -16,9 +17,8 @@ use crate::{
         Inner,
         auto_join::JoinTargets,
         bootstrap::{Bootstrap, JoinFirst},
-        cluster_id::CLUSTER_TAG,
         freshness, identity,
-        retry_join::RetryJoinTask,
+        pool_join::PoolJoin,
         revisions, self_check,
     },
     leader::{self, LeaderContext, reconcile::LocalServer},
@@ -30,21 +30,15 @@ use crate::{
 /// Random delay of up to this much before a sync with the catalog after a new server has joined.
 const COMPARE_WITHIN: Duration = Duration::from_secs(3);
 
-/// Interval at which a server retries to join the WAN pool with servers of its datacenter.
-const FLOOD_JOIN_INTERVAL: Duration = Duration::from_secs(30);
-
 impl Inner {
     /// Starts all of them.
     pub(super) fn start_background_tasks(self: Arc<Self>) {
         if !self.node.options.disable_coordinates {
             self.keep_running("coordinate", |agent| agent.clone().report_coordinate(agent.leaving.clone()));
         }
+        let first_join_attempt = self.start_pool_joins();
         if let AgentRole::Server(server) = &self.role {
-            self.start_server_tasks(server);
-        }
-        if let Some(wan) = &self.wan {
-            let state = (self.lan.watch_members(), wan.clone());
-            self.node.spawn(restarting("wan-join", state, |(lan, wan)| flood_join(lan, wan)));
+            self.start_server_tasks(server, first_join_attempt);
         }
         self.keep_running("anti-entropy", |agent| {
             let lan = agent.lan.clone();
@@ -62,7 +56,6 @@ impl Inner {
         self.keep_running("freshness", |agent| freshness::run(agent.clone(), agent.node.members.clone()));
         self.node.spawn(restarting("self-check", self.clone(), self_check::run));
         self.start_secrets_tasks();
-        self.clone().retry_joins(self.node.members.clone());
     }
 
     /// Starts a task that ends by itself when the agent stops, and restarts after a panic.
@@ -73,7 +66,7 @@ impl Inner {
         self.node.tasks.spawn(restarting(name, self.clone(), run));
     }
 
-    fn start_server_tasks(self: &Arc<Self>, server: &ServerRole) {
+    fn start_server_tasks(self: &Arc<Self>, server: &ServerRole, first_join_attempt: CancellationToken) {
         let options = &self.node.options;
         let consensus = &server.consensus;
         self.keep_running("coordinates", |agent| async move {
@@ -98,8 +91,7 @@ impl Inner {
                 connections: self.node.connections.clone(),
                 members: self.lan.watch_members(),
                 join_first: JoinFirst {
-                    gossip: self.lan.clone(),
-                    port: options.serf_lan_port,
+                    first_attempt: first_join_attempt,
                     server_port: options.server_port,
                     join_targets,
                 },
@@ -134,52 +126,19 @@ impl Inner {
         JoinTargets { options: options.lan.retry_join.clone(), own: (options.advertise, options.serf_lan_port).into() }
     }
 
-    /// Servers to join in the pool between datacenters.
-    fn join_targets_wan(&self, port: u16) -> JoinTargets {
+    /// Starts the task of each pool. Returns a token that is cancelled once the datacenter's has tried its configuration.
+    fn start_pool_joins(self: &Arc<Self>) -> CancellationToken {
         let options = &self.node.options;
-        JoinTargets { options: options.wan.retry_join.clone(), own: (options.advertise_wan, port).into() }
-    }
-
-    /// Starts the retry-join tasks.
-    fn retry_joins(self: Arc<Self>, members: watch::Receiver<Arc<MemberList>>) {
-        let options = &self.node.options;
-        let join_targets = self.join_targets();
-        if !join_targets.is_empty() {
-            let retry = RetryJoinTask {
-                gossip: self.lan.clone(),
-                port: options.serf_lan_port,
-                join_targets,
-                pool: "LAN",
-                conditions: None,
-            };
-            let inner = self.clone();
-            self.node.tasks.spawn(essential("retry-join", async move {
-                inner.join_or_fail(&retry).await;
-                let rejoin = retry.rejoin_lost_servers(&inner.node.options.node_name, members);
-                inner.leaving.run_until_cancelled(rejoin).await;
-            }));
+        if let (Some(wan), Some(port)) = (&self.wan, options.serf_wan_port) {
+            let targets =
+                JoinTargets { options: options.wan.retry_join.clone(), own: (options.advertise_wan, port).into() };
+            let wan = PoolJoin::new(self.clone(), GossipPool::Wan, wan.clone(), targets);
+            self.node.tasks.spawn(essential("wan-join", wan.run()));
         }
-        if let (Some(wan), Some(port)) = (&self.wan, options.serf_wan_port)
-            && let join_targets = self.join_targets_wan(port)
-            && !join_targets.is_empty()
-        {
-            let retry = RetryJoinTask {
-                gossip: wan.clone(),
-                port,
-                join_targets,
-                pool: "WAN",
-                conditions: Some(self.node.conditions.clone()),
-            };
-            let inner = self.clone();
-            self.node.tasks.spawn(essential("retry-join-wan", async move { inner.join_or_fail(&retry).await }));
-        }
-    }
-
-    /// Joins a pool. Ends the agent if that uses up its attempts.
-    async fn join_or_fail(&self, retry: &RetryJoinTask) {
-        if let Err(error) = retry.run(self.node.stop.clone()).await {
-            self.node.fail(error.to_string());
-        }
+        let lan = PoolJoin::new(self.clone(), GossipPool::Lan, self.lan.clone(), self.join_targets());
+        let first_attempt = lan.first_attempt();
+        self.node.tasks.spawn(essential("lan-join", lan.run()));
+        first_attempt
     }
 }
 
@@ -224,37 +183,6 @@ async fn compare_on_new_servers(mut lan: watch::Receiver<Arc<MemberList>>, local
         }
         known = servers;
         if lan.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Joins the servers of the own datacenter in the WAN pool, so that one configured WAN address is enough for all of
-/// them.
-async fn flood_join(mut lan: watch::Receiver<Arc<MemberList>>, wan: Gossip) {
-    loop {
-        let known = wan.members();
-        let unknown: Vec<SocketAddr> = lan
-            .borrow_and_update()
-            .servers()
-            .iter()
-            .filter(|member| member.status == membership::MemberStatus::Alive)
-            .filter_map(|member| {
-                let dc = member.tags.get("dc")?;
-                let wan_name = format!("{}.{dc}", member.name);
-                let port = member.tags.get("wan_join_port")?.parse().ok()?;
-                let is_known =
-                    known.iter().any(|it| it.name == wan_name && it.status == membership::MemberStatus::Alive);
-                (!is_known).then_some(SocketAddr::new(member.address, port))
-            })
-            .collect();
-        for address in unknown {
-            if let Err(error) = wan.join(address).await {
-                tracing::debug!(target: "agent.server", %error, "cannot join a server in the WAN pool yet, retrying");
-            }
-        }
-        // Addresses that failed are tried again after the interval.
-        if let Ok(Err(_)) = tokio::time::timeout(FLOOD_JOIN_INTERVAL, lan.changed()).await {
             return;
         }
     }

@@ -9,18 +9,16 @@ use std::{
 
 use tokio::sync::watch;
 use usher_catalog::Catalog;
-use usher_gossip::{Gossip, Keyring, LeaveGuard, NameRegistry, SecurityReporter, membership::MemberList};
+use usher_gossip::{
+    Gossip, Keyring, LeaveGuard, NameRegistry, PoolAdmission, SecurityReporter, membership::MemberList,
+};
 use usher_model::SERF_HEALTH;
 use usher_platform::supervisor;
 use usher_raft::Consensus;
 
 use crate::{
     agent::{
-        AgentStartError, Options,
-        cluster_id::{CLUSTER_TAG, ClusterIdTracker},
-        events::EventService,
-        identity,
-        listen::PoolSockets,
+        AgentStartError, Options, cluster_id::ClusterIdTracker, events::EventService, identity, listen::PoolSockets,
         server_approval::ServerApproval,
     },
     context::NodeContext,
@@ -63,7 +61,7 @@ pub(super) fn start(
     let is_new = consensus.as_ref().is_some_and(Consensus::is_pristine);
     let tags = identity::lan_tags(options, node_id);
     let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
-    let lan = start_lan(node, keyrings, cluster_id.tags(), approval, lan);
+    let lan = start_lan(node, keyrings, cluster_id.tags(), consensus.clone(), approval, lan);
     let events = EventService::start(role.node().clone(), approval.clone(), lan.clone());
     let wan = wan.map(|sockets| start_wan(node, keyrings, approval, sockets));
     if let Some(wan) = &wan {
@@ -100,10 +98,18 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
     })
 }
 
+fn lan_admission(options: &Options, consensus: Option<Consensus>) -> PoolAdmission {
+    let is_own_server = move |node_id: &str| {
+        consensus.iter().flat_map(|it| it.status().peers).any(|peer| peer.node_id.eq_ignore_ascii_case(node_id))
+    };
+    PoolAdmission { join_entries: options.lan.retry_join.entries(), is_own_server: Some(Arc::new(is_own_server)) }
+}
+
 fn start_lan(
     node: &NodeContext,
     keyrings: &PoolKeyrings,
     tags: BTreeMap<String, String>,
+    consensus: Option<Consensus>,
     approval: &Arc<ServerApproval>,
     sockets: PoolSockets,
 ) -> Gossip {
@@ -115,8 +121,7 @@ fn start_lan(
         node_id: node.node_id.clone(),
         advertise: SocketAddr::new(options.advertise, options.serf_lan_port),
         tags,
-        // The tag of a client agent is only shown, so it may be wrong until the agent has chosen its cluster.
-        copied_tag: (!options.server).then_some(CLUSTER_TAG),
+        admission: lan_admission(options, consensus),
         settings: options.lan.gossip.clone(),
         keyring: keyrings.lan.clone(),
         snapshot: serf_file(options, "local.snapshot"),
@@ -143,7 +148,7 @@ fn start_wan(
         node_id: node.node_id.clone(),
         advertise: SocketAddr::new(options.advertise_wan, options.serf_wan_port.unwrap_or_default()),
         tags: identity::wan_tags(options, &node.node_id),
-        copied_tag: None,
+        admission: PoolAdmission { join_entries: options.wan.retry_join.entries(), is_own_server: None },
         settings: options.wan.gossip.clone(),
         keyring: keyrings.wan.clone(),
         snapshot: serf_file(options, "remote.snapshot"),

@@ -1,0 +1,129 @@
+//! Keeps the pools of two clusters apart: decides whether a member exchanges its state with one that it does not know. Pure.
+//!
+//! | the stranger comes | admitted |
+//! |---|---|
+//! | by an operator's `join` | always |
+//! | by its configuration | unless each side has live servers, and they are of different clusters |
+//! | because it remembers this address | if it is of this cluster, or of none |
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use crate::membership::{CLUSTER_TAG, Member};
+
+/// Reason why a member joins another one. The numbers are sent; releases up to 0.3.0 send and understand only the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum JoinReason {
+    Operator = 1,
+    /// The configuration has the address.
+    Configured = 2,
+    /// A member had the address.
+    Remembered = 3,
+}
+
+type ServerLookup = dyn Fn(&str) -> bool + Send + Sync;
+
+/// What something else than gossip knows of the pool to which a member belongs.
+#[derive(Clone, Default)]
+pub struct PoolAdmission {
+    /// The entries of `retry_join`.
+    pub join_entries: Vec<String>,
+    /// Whether a node id is in this server's Raft configuration. The tags of such servers may differ after a partition.
+    pub is_own_server: Option<Arc<ServerLookup>>,
+}
+
+impl fmt::Debug for PoolAdmission {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Entries may have credentials.
+        formatter.debug_struct("PoolAdmission").field("join_entries", &self.join_entries.len()).finish_non_exhaustive()
+    }
+}
+
+/// The clusters that one side stands for: those of its live servers, or else the one in its own tag.
+#[derive(Debug, Default)]
+pub(super) struct Affiliation<'a> {
+    clusters: BTreeSet<&'a str>,
+    has_live_server: bool,
+}
+
+impl<'a> Affiliation<'a> {
+    pub(super) fn new(member: &'a Member, live_servers: impl Iterator<Item = &'a Member>) -> Self {
+        let cluster_of = |member: &'a Member| member.tags.get(CLUSTER_TAG).filter(|id| !id.is_empty());
+        let clusters: BTreeSet<&str> = live_servers.filter_map(cluster_of).collect();
+        match clusters.is_empty() {
+            true => Self { clusters: cluster_of(member).into_iter().collect(), has_live_server: false },
+            false => Self { clusters, has_live_server: true },
+        }
+    }
+}
+
+/// The member that a stranger has contacted.
+pub(super) struct AdmittingMember<'a> {
+    pub(super) affiliation: Affiliation<'a>,
+    pub(super) has_join_entries: bool,
+    /// Whether it waits for a configuration that it has never joined, so that its tag and its past count for nothing.
+    pub(super) awaits_first_join: bool,
+}
+
+impl AdmittingMember<'_> {
+    pub(super) fn admits(&self, reason: JoinReason, stranger: &Affiliation<'_>) -> bool {
+        #[cfg(feature = "simulation")]
+        if usher_platform::simulation::Bug::FormerPeersAreJoined.is_reintroduced() {
+            return true;
+        }
+        let own = &self.affiliation;
+        let is_shared = !own.clusters.is_disjoint(&stranger.clusters);
+        match reason {
+            JoinReason::Operator => true,
+            JoinReason::Configured => is_shared || !own.has_live_server || !stranger.has_live_server,
+            JoinReason::Remembered if self.awaits_first_join => false,
+            JoinReason::Remembered => is_shared || stranger.clusters.is_empty() || self.is_unclaimed(),
+        }
+    }
+
+    /// Whether neither a cluster nor its configuration claims this member, so that any pool may take it in.
+    pub(super) fn is_unclaimed(&self) -> bool {
+        self.affiliation.clusters.is_empty() && !self.has_join_entries
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{JoinReason::*, *};
+
+    /// A capital letter is a cluster with a live server, a small one a tag alone.
+    fn affiliation(text: &str) -> Affiliation<'static> {
+        let clusters = ["a", "b"].into_iter().filter(|id| text.to_lowercase().contains(id)).collect();
+        Affiliation { clusters, has_live_server: text != text.to_lowercase() }
+    }
+
+    #[test]
+    fn only_an_operator_joins_two_live_clusters() {
+        for (own, stranger, configured, remembered) in [
+            ("A", "A", true, true),
+            ("A", "a", true, true),
+            ("AB", "B", true, true),
+            ("A", "", true, true),
+            ("A", "B", false, false),
+            ("A", "b", true, false),
+            ("a", "B", true, false),
+            ("", "B", true, false),
+            ("", "", true, true),
+        ] {
+            let member =
+                AdmittingMember { affiliation: affiliation(own), has_join_entries: true, awaits_first_join: false };
+            let admitted = [Operator, Configured, Remembered].map(|it| member.admits(it, &affiliation(stranger)));
+            assert_eq!(admitted, [true, configured, remembered], "{stranger:?} at {own:?}");
+        }
+    }
+
+    #[test]
+    fn a_former_pool_takes_in_only_a_member_that_is_not_meant_for_another() {
+        let admits = |own, has_join_entries, awaits_first_join| {
+            AdmittingMember { affiliation: affiliation(own), has_join_entries, awaits_first_join }
+                .admits(Remembered, &affiliation("A"))
+        };
+        assert!(admits("", false, false), "a host that was reinstalled");
+        assert!(!admits("a", true, true), "a host that was moved");
+    }
+}

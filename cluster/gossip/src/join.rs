@@ -1,0 +1,137 @@
+//! Joins the pool of the member at an address.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use tokio::{sync::oneshot, time::sleep};
+
+use crate::{
+    Gossip, JoinReason, consul_detection,
+    driver::{DriverCommand, GossipShared},
+    exchange::{ExchangeReply, ExchangeRequest},
+    membership::CLUSTER_TAG,
+    stream::ExchangeError,
+};
+
+/// Time by which configured agents of this member's own cluster are joined before those of another one.
+const OWN_CLUSTER_LEAD: Duration = Duration::from_secs(1);
+
+/// Reason why a join failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinError {
+    #[error("Failed to join {address}: {reason}")]
+    Unreachable { address: SocketAddr, reason: String },
+    /// There is an agent that cannot be joined: it has another cluster, key or version, is one of Consul, or knows this
+    /// member's name or id at another address (the text names both addresses).
+    #[error("Failed to join {address}: {reason}")]
+    Refused { address: SocketAddr, reason: String },
+}
+
+impl Gossip {
+    /// Joins the pool of the member at `address` for an operator, whichever cluster it has.
+    pub fn join(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
+        self.join_for(JoinReason::Operator, address)
+    }
+
+    /// Joins the pool of the member at `address` by push/pull over TCP. When this returns, the members of that pool are
+    /// known here.
+    pub fn join_for(&self, reason: JoinReason, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
+        Box::pin(async move {
+            let Some(cluster) = self.read_cluster_at(address).await? else {
+                return self.exchange_states(reason, address).await;
+            };
+            let is_other = self.tags.borrow().get(CLUSTER_TAG).is_some_and(|own| *own != cluster);
+            if reason == JoinReason::Configured && is_other && !cluster.is_empty() {
+                sleep(OWN_CLUSTER_LEAD).await;
+            }
+            // Each request has the servers that the one before has brought, or this member would link two clusters.
+            let _turn = self.join_turn.lock().await;
+            // Before this member announces itself, so that the pool hears of one record instead of two.
+            if !self.is_server && !cluster.is_empty() {
+                self.tags.send_modify(|tags| _ = tags.entry(CLUSTER_TAG.to_owned()).or_insert(cluster));
+            }
+            self.exchange_states(reason, address).await
+        })
+    }
+
+    /// The name of the member at `address`.
+    pub fn name_at(&self, address: SocketAddr) -> BoxFuture<'_, Result<String, JoinError>> {
+        Box::pin(async move {
+            match self.shared.transport.exchange(address, &ExchangeRequest::Identify, self.timing.exchange).await {
+                Ok(ExchangeReply::Identity { name, .. }) => Ok(name),
+                Ok(_) => Err(mismatch(address)),
+                Err(error) => Err(join_error(address, error)),
+            }
+        })
+    }
+
+    /// The cluster tag of the member at `address`, which is empty if it has none. `None` if it does not tell; the join
+    /// reports why. Fails only if there is no connection.
+    async fn read_cluster_at(&self, address: SocketAddr) -> Result<Option<String>, JoinError> {
+        let request = ExchangeRequest::ReadTag(CLUSTER_TAG.to_owned());
+        match self.shared.transport.exchange(address, &request, self.timing.exchange).await {
+            Ok(ExchangeReply::Tag(cluster)) => Ok(Some(cluster)),
+            Err(error @ (ExchangeError::ConnectionRefused | ExchangeError::NoConnection(_))) => {
+                Err(join_error(address, error))
+            }
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    async fn exchange_states(&self, reason: JoinReason, address: SocketAddr) -> Result<(), JoinError> {
+        let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
+        let (sender, request) = oneshot::channel();
+        self.command(DriverCommand::BuildJoinRequest(reason, address, sender)).await;
+        let request = request.await.map_err(|_| stopped())?;
+        let reply = match self.send_join(address, &request).await {
+            Ok(reply @ ExchangeReply::PushPull(_)) => reply,
+            Ok(_) => return Err(mismatch(address)),
+            Err(error @ ExchangeError::ConnectionRefused) => return Err(join_error(address, error)),
+            Err(_)
+                if self.shared.transport.is_allowed(address.ip())
+                    && consul_detection::is_consul_agent_at(address).await =>
+            {
+                let reason = "it is a Consul agent, which cannot join an Usher cluster".to_owned();
+                return Err(JoinError::Refused { address, reason });
+            }
+            Err(error) => return Err(join_error(address, error)),
+        };
+        let (sender, done) = oneshot::channel();
+        self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
+        done.await.map_err(|_| stopped())
+    }
+
+    /// Sends the request that joins a pool. If the member refuses it, the configured key is tried: the keys may have
+    /// been changed while this agent was down.
+    async fn send_join(&self, address: SocketAddr, request: &ExchangeRequest) -> Result<ExchangeReply, ExchangeError> {
+        let GossipShared { transport, keyring, pool, .. } = &self.shared;
+        let reply = transport.exchange(address, request, self.timing.exchange).await;
+        let configured = match &reply {
+            Err(ExchangeError::Refused(_) | ExchangeError::Unopened(_)) => keyring.configured_key(),
+            _ => None,
+        };
+        let Some(configured) = configured else { return reply };
+        let transport = transport.with_keyring(Arc::new(configured));
+        let Ok(accepted) = transport.exchange(address, request, self.timing.exchange).await else { return reply };
+        let keyring = keyring.clone();
+        match usher_platform::blocking::run(move || keyring.adopt_configured_key()).await {
+            Ok(Ok(())) => pool_log!(*pool, info, "the keys have changed: `encrypt` is now the primary key"),
+            Ok(Err(error)) => {
+                pool_log!(*pool, error, "`encrypt` is now the primary key, but cannot be stored: {error}")
+            }
+            Err(error) => pool_log!(*pool, error, "`encrypt` cannot be used: {error}"),
+        }
+        Ok(accepted)
+    }
+}
+
+fn join_error(address: SocketAddr, error: ExchangeError) -> JoinError {
+    match error {
+        ExchangeError::Refused(reason) | ExchangeError::Unopened(reason) => JoinError::Refused { address, reason },
+        error => JoinError::Unreachable { address, reason: error.to_string() },
+    }
+}
+
+fn mismatch(address: SocketAddr) -> JoinError {
+    JoinError::Refused { address, reason: "the response does not match the request".to_owned() }
+}

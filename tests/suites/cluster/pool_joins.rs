@@ -1,0 +1,163 @@
+//! Agents find their pool again after any outage, and never link it to that of another cluster.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use usher_tests::{
+    cluster::{ClusterHost, HostRole, TestCluster},
+    poll::eventually,
+    process::Signal,
+};
+
+const ALONE: HostRole = HostRole::Server { bootstrap_expect: 1 };
+
+fn joining(cluster: &TestCluster, hosts: &[&str]) -> Value {
+    json!({"retry_join": hosts.iter().map(|host| cluster.address(host).to_string()).collect::<Vec<_>>()})
+}
+
+/// Two clusters with one datacenter name: the servers `a` and `b`, and the client agent `host` of the first.
+fn two_clusters() -> TestCluster {
+    let mut cluster = TestCluster::loopback();
+    cluster.add("a", ALONE, json!({"retry_join": null}));
+    cluster.add("b", ALONE, json!({"retry_join": null}));
+    cluster.add("host", HostRole::Client, joining(&cluster, &["a"]));
+    cluster["a"].wait_for_service("consul", &["a"]);
+    cluster["b"].wait_for_service("consul", &["b"]);
+    eventually("a registration", || cluster["host"].try_put("/v1/agent/service/register", &json!({"Name": "web"})));
+    cluster["a"].wait_for_service("web", &["host"]);
+    cluster
+}
+
+fn member_names(host: &ClusterHost) -> Vec<String> {
+    eventually("the members", || host.try_members()).into_keys().collect()
+}
+
+/// The new cluster responds late, and the former one still looks for the host unless it has left.
+fn a_host_is_moved(signal: Signal) {
+    let mut cluster = two_clusters();
+    cluster["host"].stop(signal);
+    cluster["b"].kill();
+    let settings = joining(&cluster, &["b"]);
+    cluster["host"].change_settings(settings);
+    cluster["host"].start();
+    eventually("seven attempts, which take longer than the former cluster needs for a probe", || {
+        let attempts = cluster["host"].log().matches("Join cluster failed").count();
+        if attempts >= 7 { Ok(()) } else { Err(attempts) }
+    });
+    assert_eq!(member_names(&cluster["host"]), ["host"]);
+    cluster["b"].start();
+    cluster["b"].wait_for_service("web", &["host"]);
+    assert_eq!(member_names(&cluster["b"]), ["b", "host"]);
+    assert_eq!(member_names(&cluster["a"]), ["a", "host"]);
+    cluster["a"].wait_for_answer("web.service.consul A", &[]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_host_that_has_left_joins_only_the_cluster_of_its_new_configuration() {
+    a_host_is_moved(Signal::TERM);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_host_that_was_killed_joins_only_the_cluster_of_its_new_configuration() {
+    a_host_is_moved(Signal::KILL);
+}
+
+#[test]
+fn a_configuration_with_an_address_of_another_cluster_links_nothing() {
+    let mut cluster = two_clusters();
+    cluster["host"].kill();
+    let settings = joining(&cluster, &["b", "a"]);
+    cluster["host"].change_settings(settings);
+    cluster["host"].start();
+    cluster["host"].wait_for_output("'b' belongs to another cluster");
+    assert_eq!(member_names(&cluster["host"]), ["a", "host"]);
+
+    cluster["b"].kill();
+    let settings = joining(&cluster, &["a"]);
+    cluster["b"].change_settings(settings);
+    cluster["b"].start();
+    eventually("the server reports it", || {
+        let status = cluster["b"].cli(&["status"]).out();
+        if status.contains("'a' belongs to another cluster") { Ok(()) } else { Err(status) }
+    });
+    assert_eq!(member_names(&cluster["a"]), ["a", "host"]);
+}
+
+/// The host has no `retry_join`, so it has only the address of its server.
+#[test]
+#[ignore = "needs time"]
+fn the_address_of_a_lost_server_leads_only_to_one_with_its_name() {
+    let mut cluster = two_clusters();
+    cluster["host"].stop(Signal::TERM);
+    cluster["host"].change_settings(json!({"retry_join": null}));
+    ["a", "b"].into_iter().for_each(|server| cluster[server].kill());
+    cluster["b"].address = cluster.address("a");
+    cluster["b"].start();
+    cluster["host"].start();
+    cluster["host"].wait_for_output("'b' has taken the address");
+    assert_eq!(member_names(&cluster["b"]), ["b"]);
+
+    cluster["b"].kill();
+    cluster["a"].wipe();
+    cluster["a"].start();
+    cluster["a"].wait_for_service("web", &["host"]);
+}
+
+/// Each side has a live server, no agent has `retry_join`, and both sides have forgotten the other's members.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_partition_heals_however_long_it_was() {
+    let mut cluster = TestCluster::namespaces().with(json!({"reconnect_timeout": "1s"}));
+    let names = ["s1", "s2", "s3", "c1"];
+    for name in names {
+        let role = if name == "c1" { HostRole::Client } else { HostRole::Server { bootstrap_expect: 3 } };
+        cluster.add(name, role, json!({"retry_join": null}));
+        let first = cluster.address("s1").to_string();
+        eventually("a join", || cluster[name].try_put(&format!("/v1/agent/join/{first}"), &Value::Null));
+    }
+    cluster.wait_until_formed();
+    let [s1, s2, s3, c1] = names.map(|name| cluster.address(name));
+    cluster.network().partition(&[s1, s2], &[s3, c1]);
+    for name in names {
+        eventually("the other side is reaped", || {
+            let members = cluster[name].try_members()?;
+            if members.len() == 2 { Ok(()) } else { Err(format!("{members:?}")) }
+        });
+    }
+    cluster.network().heal();
+    cluster.wait_for_members(&names, &names.map(|name| (name, "alive")));
+    cluster.wait_until_formed();
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_datacenter_that_was_forgotten_is_reported_and_joined_again() {
+    let settings = json!({"reconnect_timeout_wan": "1s", "retry_interval_wan": "1s"});
+    let mut cluster = TestCluster::loopback().with(settings);
+    cluster.add("far", ALONE, json!({"datacenter": "dc2", "retry_join": null}));
+    let far = cluster.address("far").to_string();
+    let own = cluster.prepare("near", ALONE, json!({"retry_join": null})).address.to_string();
+    cluster["near"].change_settings(json!({"retry_join_wan": [own, far]}));
+    cluster["near"].start();
+    let wait_for_wan = |near: &ClusterHost, expected: &[&str]| {
+        eventually("the members between datacenters", || {
+            let members = near.try_json("/v1/agent/members?wan=1")?;
+            let all = members.as_array().into_iter().flatten();
+            let statuses: BTreeMap<_, _> = all.map(|it| (it["Name"].as_str().unwrap(), it["Status"] == 1)).collect();
+            let is_expected = statuses.keys().eq(expected) && statuses.values().all(|is_alive| *is_alive);
+            if is_expected { Ok(()) } else { Err(members.to_string()) }
+        });
+    };
+    wait_for_wan(&cluster["near"], &["far.dc2", "near.dc1"]);
+    cluster["far"].kill();
+    wait_for_wan(&cluster["near"], &["near.dc1"]);
+    eventually("the status", || {
+        let status = cluster["near"].cli(&["status"]).out();
+        if status.contains("retry_join_wan") { Ok(()) } else { Err(status) }
+    });
+    cluster["far"].wipe();
+    cluster["far"].start();
+    wait_for_wan(&cluster["near"], &["far.dc2", "near.dc1"]);
+}
