@@ -70,7 +70,7 @@ impl JwtLogin<'_> {
         let claims = config.verify(key_set.as_ref(), self.token, self.now).ok()?;
         jwt::check_binding(&fields, self.bind_name, self.selector).ok()?;
         let applies = jwt::selector_matches(self.selector, &claims);
-        let name = jwt::bind_name(self.bind_name, &claims);
+        let name = config.bind_name(self.bind_name, &claims);
         assert!(applies.is_ok() && name.is_ok(), "a rule that was accepted can be used: {applies:?}, {name:?}");
         name.ok().filter(|_| applies == Ok(true))
     }

@@ -96,7 +96,7 @@ macro_rules! files {
 
 files! {
     acl_bootstrap acl_catalog_read acl_catalog_write acl_config_tokens acl_default_allow acl_dns
-    acl_key_list acl_keys acl_login acl_needs acl_off acl_policies acl_query acl_register acl_roles
+    acl_key_list acl_keys acl_login acl_login_claims acl_needs acl_off acl_policies acl_query acl_register acl_roles
     acl_session_event acl_token_expiry acl_token_persistence acl_tokens acl_txn_operator acl_ways cli_acl
     cli_acl_validate
     cli_basic cli_catalog cli_kv cli_services cli_validate

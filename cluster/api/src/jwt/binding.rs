@@ -34,15 +34,15 @@ pub(super) fn check_name(template: &str, is_known: impl Fn(&str) -> bool) -> Res
     Ok(())
 }
 
-/// Renders a template with these claims.
-pub(super) fn render_name(template: &str, claims: &Claims) -> Result<String, String> {
+/// Renders a template with the values of mapped claims.
+pub(super) fn render_name(template: &str, value_of: impl Fn(&str) -> Option<String>) -> Result<String, String> {
     let mut rendered = String::new();
     for part in parse_template(template)? {
         match part {
             TemplatePart::Text(text) => rendered.push_str(text),
             TemplatePart::Variable(name, at) => {
-                let value = name.strip_prefix("value.").and_then(|name| claims.values.get(name));
-                rendered.push_str(value.ok_or_else(|| unknown_variable(template, name, at))?);
+                let value = name.strip_prefix("value.").and_then(&value_of);
+                rendered.push_str(&value.ok_or_else(|| unknown_variable(template, name, at))?);
             }
         }
     }

@@ -179,36 +179,30 @@ impl<'a> ConfigFields<'a> {
     }
 
     fn string(&self, name: &str) -> Result<String, String> {
-        match self.get(name) {
-            None => Ok(String::new()),
-            Some(Value::String(text)) => Ok(text.clone()),
-            Some(_) => Err(format!("{name} must be a text")),
-        }
+        self.get(name).map_or(Some(String::new()), string).ok_or_else(|| format!("{name} must be a text"))
     }
 
-    /// A list of strings, or a single one.
+    /// A list of strings, or a single one. `{}` is an empty list.
     fn strings(&self, name: &str) -> Result<Vec<String>, String> {
-        let wrong = || format!("{name} must be a list of strings");
-        match self.get(name) {
-            None => Ok(Vec::new()),
-            Some(Value::String(text)) => Ok(vec![text.clone()]),
-            Some(Value::Array(items)) => {
-                items.iter().map(|item| item.as_str().map(str::to_owned).ok_or_else(wrong)).collect()
-            }
-            Some(_) => Err(wrong()),
-        }
+        let strings: Option<Vec<String>> = match self.get(name) {
+            Some(Value::Object(empty)) if empty.is_empty() => Some(Vec::new()),
+            given => items(given).iter().map(string).collect(),
+        };
+        strings.ok_or_else(|| format!("{name} must be a list of strings"))
     }
 
+    /// An object, or a list of them, which is how HCL's blocks become JSON.
     fn mappings(&self, name: &str) -> Result<Vec<(String, String)>, String> {
         let wrong = || format!("{name} must map claims to names");
-        let Some(value) = self.get(name) else { return Ok(Vec::new()) };
         let mut mappings: Vec<(String, String)> = Vec::new();
-        for (claim, name_of_claim) in value.as_object().ok_or_else(wrong)? {
-            let known = name_of_claim.as_str().ok_or_else(wrong)?;
-            if mappings.iter().any(|(_, taken)| taken == known) {
-                return Err(format!("{name} contains multiple mappings for key \"{known}\""));
+        for object in items(self.get(name)) {
+            for (claim, name_of_claim) in object.as_object().ok_or_else(wrong)? {
+                let known = string(name_of_claim).ok_or_else(wrong)?;
+                if mappings.iter().any(|(_, taken)| *taken == known) {
+                    return Err(format!("{name} contains multiple mappings for key \"{known}\""));
+                }
+                mappings.push((claim.clone(), known));
             }
-            mappings.push((claim.clone(), known.to_owned()));
         }
         Ok(mappings)
     }
@@ -222,5 +216,24 @@ impl<'a> ConfigFields<'a> {
             Some(value) => value.as_i64().ok_or_else(|| format!("{name} must be a duration, such as \"30s\""))?,
         };
         Ok(if nanoseconds == 0 { default } else { duration::from_nanos(nanoseconds) })
+    }
+}
+
+/// The items of a list, or a single value as the only one.
+fn items(value: Option<&Value>) -> &[Value] {
+    match value {
+        None => &[],
+        Some(Value::Array(items)) => items,
+        Some(single) => std::slice::from_ref(single),
+    }
+}
+
+/// A value where a string is expected. As in Consul a number counts as its digits, and `null` as empty.
+fn string(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => Some(String::new()),
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
     }
 }

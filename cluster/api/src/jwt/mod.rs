@@ -3,35 +3,27 @@
 //! ```text
 //!   Config of the method ────────────────────────► config ─┐
 //!   documents of the issuer (KeyServer) ─► key_set, if any ┤
-//!   bearer token ──────────────────────────────────────────┴─► token ─► Claims ─► binding: names, selectors
+//!   bearer token ──────────────────────────────────────────┴─► token ─► claims ─► binding: names, selectors
 //! ```
 //!
 //! Pure: the caller fetches the documents, and the time is an argument. Errors never contain parts of a token.
 
 mod binding;
+mod claims;
 mod config;
 mod key_set;
 mod token;
+mod unique_names;
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::time::SystemTime;
 
 use serde_json::{Map, Value};
 
 pub(crate) use self::{
+    claims::Claims,
     config::JwtConfig,
     key_set::{KeyServer, KeySet},
 };
-
-/// The claims of a token, by their names in binding rules.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Claims {
-    /// `sub`, for the audit log.
-    pub subject: String,
-    /// Claims of `ClaimMappings`. A claim that the token lacks is empty.
-    pub values: BTreeMap<String, String>,
-    /// Claims of `ListClaimMappings`. A claim that the token lacks is empty.
-    pub lists: BTreeMap<String, Vec<String>>,
-}
 
 /// Reason why a token is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,20 +55,27 @@ impl JwtConfig {
     pub(crate) fn verify(&self, published: Option<&KeySet>, bearer: &str, now: SystemTime) -> Result<Claims, JwtError> {
         token::verify(self, published, bearer.trim(), now)
     }
+
+    /// Renders the name that a binding rule gives: `${value.team}-svc` becomes `ops-svc`. Claims are put in lower case,
+    /// and one that the token lacks is empty. The caller checks that the name is valid for the kind of object.
+    pub(crate) fn bind_name(&self, template: &str, claims: &Claims) -> Result<String, String> {
+        let value = |name: &str| claims.values.get(name).map(|value| value.to_ascii_lowercase()).unwrap_or_default();
+        binding::render_name(template, |name| self.is_mapped(name).then(|| value(name)))
+    }
+
+    fn is_mapped(&self, name: &str) -> bool {
+        self.claim_mappings.iter().any(|(_, mapped)| mapped == name)
+    }
 }
 
-/// Validates a binding rule of the method: `bind_name` uses mapped claims only, and the selector is valid.
-pub(crate) fn check_binding(config: &Map<String, Value>, bind_name: &str, selector: &str) -> Result<(), String> {
+/// Validates a binding rule of the method: `bind_name` uses mapped claims only, and the selector is valid. Returns the
+/// name that the rule gives if each claim is one letter.
+pub(crate) fn check_binding(config: &Map<String, Value>, bind_name: &str, selector: &str) -> Result<String, String> {
     let config = JwtConfig::read(config)?;
-    binding::check_name(bind_name, |value| config.claim_mappings.iter().any(|(_, name)| name == value))
+    binding::check_name(bind_name, |name| config.is_mapped(name))
         .map_err(|problem| format!("invalid BindName{problem}"))?;
-    binding::check_selector(selector).map_err(|problem| format!("Selector is invalid: {problem}"))
-}
-
-/// Renders the name that a binding rule gives: `${value.team}-svc` becomes `ops-svc`. The caller checks that it is
-/// valid for the kind of object that the rule binds.
-pub(crate) fn bind_name(template: &str, claims: &Claims) -> Result<String, String> {
-    binding::render_name(template, claims)
+    binding::check_selector(selector).map_err(|problem| format!("Selector is invalid: {problem}"))?;
+    binding::render_name(bind_name, |_| Some("x".to_owned()))
 }
 
 /// Whether a binding rule with this selector applies to the claims. An empty selector matches all.

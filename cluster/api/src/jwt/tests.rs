@@ -171,7 +171,8 @@ fn times_have_leeway() {
 #[test]
 fn audiences_are_expected_or_there_are_none() {
     let table = [
-        (json!(null), json!([]), true),
+        (json!([]), json!([]), true),
+        (json!(null), json!([]), false),
         (json!(null), json!(["a"]), false),
         (json!("a"), json!([]), false),
         (json!("a"), json!("a"), true),
@@ -196,8 +197,8 @@ fn claims_are_mapped() {
         "org": {"team": "ops", "groups": [["a", 2], "b"]},
     });
     let expected = claims(
-        &[("team", "ops"), ("n", "7"), ("yes", "true"), ("url", "z"), ("gone", "")],
-        &[("first", &["a", "2"]), ("one", &["a"]), ("none", &[])],
+        &[("team", "ops"), ("n", "7"), ("yes", "true"), ("url", "z")],
+        &[("first", &["a", "2"]), ("one", &["a"])],
     );
     assert_eq!(verify(&own(mappings), &sign(&payload), at(1990)), Ok(Claims { subject: String::new(), ..expected }));
     let single = own(json!({"ClaimMappings": {"org": "org"}}));
@@ -227,7 +228,7 @@ fn configurations_that_cannot_work_are_refused() {
         (json!({"ClaimMappings": {"a": "x", "b": "x"}}), "ClaimMappings contains multiple mappings for key \"x\""),
         (json!({"ListClaimMappings": {"a": "x", "b": "x"}}), "ListClaimMappings contains multiple mappings"),
         (json!({"ClaimMappings": ["a"]}), "ClaimMappings must map claims to names"),
-        (json!({"BoundIssuer": 5}), "BoundIssuer must be a text"),
+        (json!({"BoundIssuer": ["a"]}), "BoundIssuer must be a text"),
         (json!({"ExpirationLeeway": "soon"}), "ExpirationLeeway: "),
         (json!({"BoundSubject": "x"}), "invalid keys: BoundSubject"),
     ];
@@ -239,12 +240,14 @@ fn configurations_that_cannot_work_are_refused() {
 
 #[test]
 fn names_are_made_of_claims() {
-    let claims = claims(&[("team", "ops"), ("who", "alice")], &[("groups", &["dev"])]);
+    let claims = claims(&[("team", "ops"), ("who", "Alice")], &[("groups", &["dev"])]);
+    let method = JwtConfig::read(&config(json!({}))).unwrap();
+    let bind_name = |template, claims| method.bind_name(template, claims);
     for (template, name) in
         [("web", "web"), ("${value.team}-svc", "ops-svc"), ("a-${ value.team }-${value.who}", "a-ops-alice")]
     {
         assert_eq!(bind_name(template, &claims).as_deref(), Ok(name));
-        assert_eq!(check_binding(&config(json!({})), template, ""), Ok(()));
+        assert_eq!(check_binding(&config(json!({})), template, "").map(drop), Ok(()));
     }
     for (template, problem) in [
         ("${value.none}", "invalid BindName: 1:3: unknown variable accessed: value.none"),
@@ -277,7 +280,7 @@ fn selectors_ask_for_claims() {
         ("groups in list and team in value", true),
     ] {
         assert_eq!(selector_matches(selector, &claims), Ok(fits), "{selector}");
-        assert_eq!(check_binding(&config(json!({})), "web", selector), Ok(()), "{selector}");
+        assert_eq!(check_binding(&config(json!({})), "web", selector).as_deref(), Ok("web"), "{selector}");
     }
     for selector in ["foo==a", "list.groups==dev", "value.team is empty", "list.groups.x is empty", "value.team=="] {
         let refused = check_binding(&config(json!({})), "web", selector).unwrap_err();

@@ -8,7 +8,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use usher_platform::clock;
 
-use super::{Claims, JwtError, KeySet, config::JwtConfig};
+use super::{Claims, JwtError, KeySet, config::JwtConfig, unique_names::UniqueNames};
 
 const NOT_SIGNED: &str = "this is not a signed JSON web token";
 
@@ -33,17 +33,19 @@ pub(super) fn verify(
         return Err("missing jwt".to_owned().into());
     }
     let claims = verify_signature(config, published, token)?;
+    check_strings(&claims)?;
     check_times(config, &claims, seconds(clock::since_1970(now)))?;
     let discovered = config.key_server.as_ref().filter(|server| server.is_issuer).map(|server| &server.url);
     let mut issuers = discovered.into_iter().chain([&config.issuer]).filter(|issuer| !issuer.is_empty());
     if issuers.any(|issuer| claims.get("iss").and_then(Value::as_str) != Some(issuer)) {
         return Err("error validating claims: invalid issuer claim (iss)".to_owned().into());
     }
+    let audiences = audiences(&claims)?;
     // As in Consul: with discovery, an audience is only checked if some are bound.
     if discovered.is_none() || !config.audiences.is_empty() {
-        check_audience(&config.audiences, &claims)?;
+        check_audience(&config.audiences, &audiences)?;
     }
-    Ok(map_claims(config, &claims)?)
+    Ok(Claims::map(config, &claims)?)
 }
 
 /// Returns the claims if one of the keys has signed them.
@@ -64,6 +66,9 @@ fn verify_signature(config: &JwtConfig, published: Option<&KeySet>, token: &str)
     let mut published = published.into_iter().flat_map(|keys| keys.candidates(key_id));
     if !config.keys.iter().any(signs) && !published.any(signs) {
         return Err(JwtError::UnknownKey);
+    }
+    if let UniqueNames(false) = decoded(claims)? {
+        return Err("the token has two claims of the same name".to_owned().into());
     }
     match decoded(claims)? {
         claims @ Value::Object(_) => Ok(claims),
@@ -119,50 +124,31 @@ fn seconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_secs()).unwrap_or(i64::MAX)
 }
 
+/// Checks the types of the registered claims that are strings (RFC 7519, section 4.1).
+fn check_strings(claims: &Value) -> Result<(), String> {
+    let is_mistyped = |name: &&str| !matches!(claims.get(name), None | Some(Value::Null | Value::String(_)));
+    match ["iss", "sub", "jti"].into_iter().find(is_mistyped) {
+        Some(name) => Err(format!("error validating claims: {name} is not a string")),
+        None => Ok(()),
+    }
+}
+
+/// The claim `aud`, which is a string or a list of them.
+fn audiences(claims: &Value) -> Result<Vec<&str>, String> {
+    let audiences = match claims.get("aud") {
+        None => Some(Vec::new()),
+        Some(Value::Array(items)) => items.iter().map(Value::as_str).collect(),
+        Some(single) => single.as_str().map(|audience| vec![audience]),
+    };
+    audiences.ok_or_else(|| "error validating claims: aud is neither a string nor a list of strings".into())
+}
+
 /// Without bound audiences a token with `aud` is refused; otherwise `aud` must contain one of them.
-fn check_audience(expected: &[String], claims: &Value) -> Result<(), String> {
-    let given = claims.get("aud").and_then(list).unwrap_or_default();
-    match (expected, given.as_slice()) {
+fn check_audience(expected: &[String], given: &[&str]) -> Result<(), String> {
+    match (expected, given) {
         ([], []) => Ok(()),
         ([], _) => Err("audience claim found in JWT but no audiences are bound to the auth method".into()),
-        _ if given.iter().any(|audience| expected.contains(audience)) => Ok(()),
+        _ if expected.iter().any(|audience| given.contains(&audience.as_str())) => Ok(()),
         _ => Err("aud claim does not match any bound audience".into()),
-    }
-}
-
-fn map_claims(config: &JwtConfig, claims: &Value) -> Result<Claims, String> {
-    // A JSON pointer names a nested claim.
-    let find = |name: &str| if name.starts_with('/') { claims.pointer(name) } else { claims.get(name) };
-    let mut read = Claims { subject: claims.get("sub").and_then(text).unwrap_or_default(), ..Claims::default() };
-    for (claim, name) in &config.claim_mappings {
-        let value = match find(claim) {
-            None | Some(Value::Null) => String::new(),
-            Some(value) => text(value).ok_or_else(|| format!("the claim '{claim}' is not a single value"))?,
-        };
-        read.values.insert(name.clone(), value);
-    }
-    for (claim, name) in &config.list_claim_mappings {
-        let values = match find(claim) {
-            None | Some(Value::Null) => Vec::new(),
-            Some(value) => list(value).ok_or_else(|| format!("the claim '{claim}' is not a list of values"))?,
-        };
-        read.lists.insert(name.clone(), values);
-    }
-    Ok(read)
-}
-
-fn text(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
-}
-
-/// A list of values, or a single one.
-fn list(value: &Value) -> Option<Vec<String>> {
-    match value {
-        Value::Array(items) => items.iter().map(text).collect(),
-        single => text(single).map(|text| vec![text]),
     }
 }

@@ -12,7 +12,7 @@ use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::{
-    check_name, issuer_keys, milliseconds,
+    bound_names, check_name, issuer_keys, milliseconds,
     object::{self, AclObject},
     views,
 };
@@ -191,7 +191,9 @@ pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
     if rule.bind_name.is_empty() {
         return Err(invalid("no BindName is set".to_owned()));
     }
-    jwt::check_binding(&parse_config(&method.config), &rule.bind_name, &rule.selector).map_err(invalid)?;
+    let example =
+        jwt::check_binding(&parse_config(&method.config), &rule.bind_name, &rule.selector).map_err(invalid)?;
+    bound_names::validate(rule.kind, &example).map_err(|error| invalid(format!("invalid BindName: {error}")))?;
     if !rule.bind_vars_name.is_empty() {
         jwt::check_binding(&parse_config(&method.config), &rule.bind_vars_name, "").map_err(invalid)?;
     }

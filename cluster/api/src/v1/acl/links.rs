@@ -141,10 +141,7 @@ pub(super) fn validate_service_identity(
 }
 
 /// Checks that there is a datacenter, and that the node's name can be inserted into a rule.
-pub(super) fn validate_node_identity(
-    NodeIdentity { name, datacenter }: &NodeIdentity,
-    owner: &str,
-) -> Result<(), ApiError> {
+fn validate_node_identity(NodeIdentity { name, datacenter }: &NodeIdentity, owner: &str) -> Result<(), ApiError> {
     match (name.as_str(), datacenter.as_str()) {
         ("", _) => Err(ApiError::internal(format!("Node identity is missing the node name field on this {owner}"))),
         (_, "") => Err(ApiError::internal(format!("Node identity is missing the datacenter field on this {owner}"))),

@@ -14,7 +14,7 @@ use usher_model::permission::PermissionDenied;
 use usher_telemetry::audit::AuditCaller;
 use uuid::Uuid;
 
-use super::{auth_methods::parse_config, issuer_keys, links, not_found, now, views};
+use super::{auth_methods::parse_config, bound_names, issuer_keys, links, not_found, now, views};
 use crate::{
     handler::{
         body::{self, BodyError, BodyFields},
@@ -42,7 +42,7 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
         JwtError::UnknownKey | JwtError::Invalid(_) => failed(StatusCode::FORBIDDEN, &error),
     })?;
     cx.access.name_object(format_args!("subject {:?} of auth method {name:?}", claims.subject));
-    let token = apply_binding_rules(&state, &method, &claims, datacenter.name())?;
+    let token = apply_binding_rules(&state, &method, &config, &claims, datacenter.name())?;
     let created = now();
     let description = match meta.is_empty() {
         true => "token created via login".to_owned(),
@@ -70,6 +70,7 @@ pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {
 fn apply_binding_rules(
     state: &CatalogState,
     method: &AuthMethod,
+    config: &JwtConfig,
     claims: &Claims,
     datacenter: &str,
 ) -> Result<AclToken, ApiError> {
@@ -82,8 +83,9 @@ fn apply_binding_rules(
             false
         });
         if matches {
-            apply_binding_rule(state, rule, claims, datacenter, &mut token)
-                .map_err(|problem| ApiError::new(StatusCode::FORBIDDEN, problem))?;
+            apply_binding_rule(state, rule, config, claims, datacenter, &mut token).map_err(|problem| {
+                ApiError::new(StatusCode::FORBIDDEN, format!("binding rule {}: {problem}", rule.id))
+            })?;
         }
     }
     let AclToken { policies, roles, services, nodes, templates, .. } = &token;
@@ -96,42 +98,35 @@ fn apply_binding_rules(
 fn apply_binding_rule(
     state: &CatalogState,
     rule: &BindingRule,
+    config: &JwtConfig,
     claims: &Claims,
     datacenter: &str,
     token: &mut AclToken,
 ) -> Result<(), String> {
-    let name = jwt::bind_name(&rule.bind_name, claims)?;
-    let problem = |failure: ApiError| failure.message;
+    let name = config.bind_name(&rule.bind_name, claims)?;
+    bound_names::validate(rule.kind, &name).map_err(|error| error.to_string())?;
     match rule.kind {
-        BindType::Service => {
-            let identity = ServiceIdentity { name, datacenters: Vec::new() };
-            links::validate_service_identity(&identity, "token").map_err(problem)?;
-            if !token.services.contains(&identity) {
-                token.services.push(identity);
-            }
-        }
-        BindType::Node => {
-            let identity = NodeIdentity { name, datacenter: datacenter.to_owned() };
-            links::validate_node_identity(&identity, "token").map_err(problem)?;
-            if !token.nodes.contains(&identity) {
-                token.nodes.push(identity);
-            }
-        }
-        BindType::Role => token.roles.extend(state.role_named(&name).value.map(|role| role.id)),
-        BindType::Policy => token.policies.extend(state.policy_named(&name).value.map(|policy| policy.id)),
+        BindType::Service => add_new(&mut token.services, Some(ServiceIdentity { name, datacenters: Vec::new() })),
+        BindType::Node => add_new(&mut token.nodes, Some(NodeIdentity { name, datacenter: datacenter.to_owned() })),
+        BindType::Role => add_new(&mut token.roles, bound_names::find_role(state, &name)),
+        BindType::Policy => add_new(&mut token.policies, bound_names::find_policy(state, &name)),
         BindType::TemplatedPolicy => {
-            let templated = AclTemplatedPolicy {
-                template: name,
-                name: jwt::bind_name(&rule.bind_vars_name, claims)?,
-                datacenters: Vec::new(),
-            };
-            links::validate_templated_policy(&templated).map_err(problem)?;
-            if !token.templates.contains(&templated) {
-                token.templates.push(templated);
+            let variable = config.bind_name(&rule.bind_vars_name, claims)?;
+            if !variable.is_empty() {
+                // It names a service or a node. The template decides whether it needs one.
+                bound_names::validate(BindType::Node, &variable).map_err(|error| error.to_string())?;
             }
+            let templated = AclTemplatedPolicy { template: name, name: variable, datacenters: Vec::new() };
+            links::validate_templated_policy(&templated).map_err(|failure| failure.message)?;
+            add_new(&mut token.templates, Some(templated));
         }
     }
     Ok(())
+}
+
+fn add_new<T: PartialEq>(list: &mut Vec<T>, item: Option<T>) {
+    let new = item.filter(|item| !list.contains(item));
+    list.extend(new);
 }
 
 /// `POST /v1/acl/logout` deletes the caller's token, if a login created it.

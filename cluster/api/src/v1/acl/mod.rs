@@ -7,6 +7,7 @@
 //! ```
 
 mod auth_methods;
+mod bound_names;
 mod builtin_templates;
 mod explain;
 mod issuer_keys;
