@@ -12,6 +12,7 @@ use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use usher_catalog::{
+    SubscriptionKey, SubscriptionSnapshot, Topic,
     acl::{AclChange, AclToken, Secret},
     authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
@@ -30,6 +31,8 @@ const TOKENS: &str = "acl-tokens.json";
 const RESET: &str = "acl-bootstrap-reset";
 /// Maximum age of a token's permissions on a client agent whose down policy is not `extend-cache`.
 const MAX_ACL_AGE: Duration = Duration::from_secs(30);
+/// Longest wait for a new token to reach this agent. The caller gets the token in any case.
+const MAX_TOKEN_DELAY: Duration = Duration::from_secs(3);
 
 /// Time to resolve a token, in milliseconds.
 static RESOLVING: LazyLock<Histogram> = LazyLock::new(|| histogram!("acl.ResolveToken"));
@@ -154,6 +157,36 @@ impl Agent {
             histogram.record(start.elapsed().as_secs_f64() * 1e3);
         }
         authorizer
+    }
+
+    /// Waits while this agent would refuse a token that was just created, for a few seconds at most. A client
+    /// agent does so only if it has cached the secret as unknown: otherwise it asks its server at the first use.
+    pub fn wait_for_token<'a>(&'a self, secret: &'a Secret) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let catalog = &self.inner.node.catalog;
+            let key = SubscriptionKey::Rights(secret.clone());
+            let is_unknown = || match self.is_server() {
+                true => catalog.load().token_by_secret(secret).is_none(),
+                false => catalog.load().held_snapshot(&key) == Some(SubscriptionSnapshot::Rights(None)),
+            };
+            let mut changes = catalog.watch(Topic::AclToken(secret.digest()));
+            let arrival = async {
+                while is_unknown() {
+                    changes.changed().await;
+                }
+            };
+            if tokio::time::timeout(MAX_TOKEN_DELAY, arrival).await.is_err() {
+                tracing::warn!(target: "agent.acl", "A new token has not reached this agent yet, and is refused until it does");
+            }
+        })
+    }
+
+    /// Whether tokens that are not local reach this agent. A server outside the primary datacenter needs a replication
+    /// token for that.
+    pub fn receives_global_tokens(&self) -> bool {
+        let NodeContext { options, acl_resolver, .. } = &*self.inner.node;
+        let needs_replication = options.server && options.acl.is_secondary(&options.datacenter);
+        !needs_replication || !acl_resolver.agent_tokens().replication.is_empty()
     }
 
     /// Replaces one of the agent's own tokens.

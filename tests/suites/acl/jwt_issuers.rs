@@ -21,13 +21,13 @@ use usher_tests::{
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 
 /// A key of the issuer.
-struct IssuerKey {
+pub(super) struct IssuerKey {
     id: &'static str,
-    pair: KeyPair,
+    pub(super) pair: KeyPair,
 }
 
 impl IssuerKey {
-    fn new(id: &'static str) -> Self {
+    pub(super) fn new(id: &'static str) -> Self {
         Self { id, pair: KeyPair::generate_for(&PKCS_ED25519).unwrap() }
     }
 
@@ -36,7 +36,7 @@ impl IssuerKey {
         json!({"kty": "OKP", "crv": "Ed25519", "use": "sig", "kid": self.id, "x": BASE64.encode(self.pair.public_key_raw())})
     }
 
-    fn sign(&self, issuer: &str) -> String {
+    pub(super) fn sign(&self, issuer: &str) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let head = json!({"alg": "EdDSA", "kid": self.id});
         let claims = json!({"iss": issuer, "sub": "pipeline-7", "iat": now, "exp": now + 600, "project": "shop"});

@@ -7,4 +7,6 @@ mod catalog_permissions;
 mod command_permissions;
 mod jwt_issuers;
 #[cfg(target_os = "linux")]
+mod new_tokens;
+#[cfg(target_os = "linux")]
 mod whole_cluster;

@@ -9,6 +9,7 @@
 mod audit;
 mod cache_miss;
 mod forwarded;
+mod new_token;
 mod request_body;
 mod request_head;
 mod request_log;
@@ -311,6 +312,7 @@ async fn handle<B: RequestBody>(
     let started = Instant::now();
     // Boxed: the rare paths must not enlarge the future of every blocking query.
     let result = match forwarded {
+        Some(forwarded) if new_token::may_create_token(route) => Box::pin(change_acl(api, route, forwarded, cx)).await,
         Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
         None => run_handler(api, route, cx).await,
     };
@@ -322,6 +324,21 @@ async fn handle<B: RequestBody>(
 fn max_body_size(limit: BodyLimit, options: &Options) -> usize {
     let own = limit.max_bytes(options);
     if limit == BodyLimit::Transaction { own.max(options.kv_max_value_size) } else { own }
+}
+
+/// Runs a request that changes access control. If it creates a token, that works here once the caller has it.
+async fn change_acl(
+    api: &Arc<ApiState>,
+    route: &'static Route,
+    forwarded: ForwardedRequest,
+    cx: RequestContext,
+) -> Result<Reply, ApiError> {
+    let is_remote = api.agent.is_remote_datacenter(cx.params.datacenter());
+    let reply = forward_or_run(api, route, forwarded, cx).await?;
+    if let Some(secret) = new_token::expected_secret(&api.agent, &reply, is_remote) {
+        api.agent.wait_for_token(&secret).await;
+    }
+    Ok(reply)
 }
 
 /// Runs the request on the agent that can answer it.
