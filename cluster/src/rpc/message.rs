@@ -64,7 +64,7 @@ impl SubscriptionUpdate {
     }
 }
 
-/// A subscription. Agents of the release before send the bare key if they have no tokens.
+/// A subscription. Agents of early releases send the bare key if they have no tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SubscribeRequest {
     /// Name of the datacenter; empty for the server's own.
