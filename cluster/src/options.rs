@@ -35,6 +35,8 @@ pub struct Options {
     pub server: bool,
     /// Number of servers that bootstrap the cluster: 1 bootstraps alone, 0 waits to be added to one.
     pub bootstrap_expect: u32,
+    /// Whether a new cluster takes over the client agents of a former one only after a snapshot is restored.
+    pub await_restore: bool,
     /// The pool of this datacenter.
     pub lan: PoolOptions,
     /// The pool between datacenters; servers only.
@@ -134,6 +136,7 @@ impl Default for Options {
             data_dir: None,
             server: false,
             bootstrap_expect: 0,
+            await_restore: false,
             lan: PoolOptions::default(),
             wan: PoolOptions::default(),
             encrypt: None,

@@ -132,9 +132,7 @@ impl CatalogState {
         if let Some(own) = &knowledge.own_node {
             let is_alone = knowledge.is_cut_off || is_too_old;
             own.services.iter().for_each(|service| state.add_own_instance(own, service, is_alone, &mut corrections));
-            if is_alone {
-                state.add_own_node(own);
-            }
+            state.add_own_node(own, is_alone);
         }
         Self { corrections: Some(Arc::new(corrections)), ..state }
     }
@@ -236,14 +234,16 @@ impl CatalogState {
         corrections.overruled.insert(name);
     }
 
-    /// Adds this host's name and reverse name, unless the copy has them.
-    fn add_own_node(&mut self, own: &Arc<NodeEntry>) {
+    /// Adds this host's name and reverse name, unless the copy has them. What it has not loaded is left to the servers,
+    /// unless the agent `is_alone`.
+    fn add_own_node(&mut self, own: &Arc<NodeEntry>, is_alone: bool) {
         let name = folded_name(&own.node.name);
-        if !self.is_node_loaded(&name) {
+        // A cluster that has not accepted this agent hides the node from it.
+        if !self.nodes.contains_key(&name) && (is_alone || self.is_node_loaded(&name)) {
             self.subscribed_mut().nodes.insert(name.clone(), SubscriptionMeta::default());
             self.nodes.insert(name, own.clone());
         }
-        if let Some(address) = own.address.ip().filter(|address| !self.is_address_loaded(*address)) {
+        if let Some(address) = own.address.ip().filter(|address| is_alone && !self.is_address_loaded(*address)) {
             let names = Arc::new(AddressNames::new(vec![own.node.name.clone()], Vec::new()));
             self.subscribed_mut().addresses.insert(address, (SubscriptionMeta::default(), names));
         }

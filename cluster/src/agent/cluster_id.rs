@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Raft does not depend on the id. It is neither in the log nor in snapshots, so it cannot travel from one cluster into
-//! another. Client agents use servers of versions without ids only while no server of their own cluster is alive.
+//! another. A cluster that waits for a restore has no id yet, which keeps the client agents of the former one away from it.
+//! `acceptance` takes a client agent to another cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,18 +17,22 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::{
     Gossip,
     membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
 };
-use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use usher_platform::{
     clock,
+    conditions::ConditionKind,
     datadir::{read_optional, write_atomically},
 };
 use usher_raft::{Consensus, RaftStatus};
 use uuid::{Builder, Uuid};
+
+use super::acceptance::ClusterAcceptance;
+use crate::context::NodeContext;
 
 /// File in the data directory that keeps the id.
 const FILE: &str = "cluster-id";
@@ -52,6 +57,8 @@ pub(super) struct ClusterIdTracker {
     /// Until when a client agent keeps its cluster id although no server of that cluster is a member. Set when the
     /// first server of any cluster appears; ends at once when one of its own cluster does.
     grace_until: Option<Instant>,
+    /// Whether the log says that the cluster waits for a restore.
+    is_awaiting_restore: bool,
 }
 
 impl ClusterIdTracker {
@@ -61,7 +68,7 @@ impl ClusterIdTracker {
         let path = data_dir.map(|path| path.join(FILE));
         let stored = path.as_ref().filter(|_| !is_new).and_then(|path| read_optional::<Uuid>(path));
         let id = stored.map(|id| id.to_string());
-        Self { path, id, tags, last_report: None, grace_until: None }
+        Self { path, id, tags, last_report: None, grace_until: None, is_awaiting_restore: false }
     }
 
     /// All gossip tags of this agent, with the cluster id.
@@ -71,42 +78,53 @@ impl ClusterIdTracker {
     }
 
     /// Publishes the gossip members without servers of other clusters, until the future is dropped. Servers pass their
-    /// `consensus`. Calls `on_other_cluster` when this agent goes over to another cluster, before its members are
-    /// published.
+    /// `consensus`, and client agents their `acceptance`.
     pub(super) async fn run(
         mut self,
+        node: Arc<NodeContext>,
         gossip: Gossip,
         consensus: Option<Consensus>,
+        acceptance: Option<ClusterAcceptance>,
         published: watch::Sender<Arc<MemberList>>,
-        conditions: ConditionRegistry,
-        on_other_cluster: impl Fn() + Send,
     ) {
         metrics::gauge!(GAUGE).set(0.0);
         let mut members = gossip.watch_members();
         let mut is_leader = false;
+        // Ends when the chosen cluster has accepted this agent. Until then the file has the cluster of its cache.
+        let mut accepting: Option<BoxFuture<'static, ()>> = None;
         loop {
             let current = members.borrow_and_update().clone();
             let status = consensus.as_ref().map(Consensus::status);
             let id = match (&consensus, &status) {
                 (Some(consensus), _) if consensus.is_pristine() => None,
-                (_, Some(status)) => server_cluster_id(self.id.as_deref(), status, current.servers()),
+                (_, Some(status)) => {
+                    let id = server_cluster_id(self.id.as_deref(), status, current.servers());
+                    let is_creator = id.is_none() && status.is_leader;
+                    let must_wait = self.awaits_restore(&node, is_creator);
+                    id.or_else(|| (is_creator && !must_wait).then(new_cluster_id))
+                }
                 (_, None) if self.may_miss_own_servers(current.servers(), Instant::now()) => self.id.clone(),
                 (_, None) => client_cluster_id(self.id.as_deref(), current.servers()),
             };
             if id != self.id {
-                let is_other = self.id.is_some() && id.is_some();
+                let is_other = self.id.is_some();
                 #[cfg(feature = "simulation")]
                 let is_other = is_other && !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced();
-                self.persist_id(id).await;
-                if is_other {
-                    on_other_cluster();
+                self.id = id;
+                // The id is that of a member, so no server of this cluster has to be waited for.
+                self.grace_until = Some(Instant::now());
+                // Before the members are published, so that no data of the other cluster arrives earlier.
+                let other = self.id.clone().filter(|_| is_other);
+                accepting = acceptance.as_ref().zip(other).map(|(acceptance, id)| acceptance.begin(id));
+                if accepting.is_none() {
+                    self.persist_id(is_other).await;
                 }
                 gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
             self.report_other_clusters(current.servers(), Instant::now());
             let foreign: Vec<&str> = others(self.id.as_deref(), current.servers()).into_values().flatten().collect();
             let detail = (!foreign.is_empty()).then(|| format!("its servers are {}", foreign.join(", ")));
-            conditions.set(ConditionKind::ForeignCluster, "", detail.filter(|_| consensus.is_some()));
+            node.conditions.set(ConditionKind::ForeignCluster, "", detail.filter(|_| consensus.is_some()));
             let visible = own_members(self.id.as_deref(), status.as_ref(), current);
             published.send_if_modified(|before| {
                 let differs = !Arc::ptr_eq(before, &visible) && *before != visible;
@@ -123,6 +141,10 @@ impl ClusterIdTracker {
             tokio::select! {
                 changed = members.changed() => if changed.is_err() { return },
                 now = leadership => is_leader = now,
+                Some(()) = OptionFuture::from(accepting.as_mut()) => {
+                    accepting = None;
+                    self.persist_id(true).await;
+                }
                 () = tokio::time::sleep(pause) => {}
                 () = tokio::time::sleep_until(self.grace_until.unwrap_or_else(Instant::now)), if self.is_waiting() => {}
             }
@@ -146,15 +168,28 @@ impl ClusterIdTracker {
         now < *self.grace_until.get_or_insert(now + PATIENCE)
     }
 
-    /// Changes the id, and writes it to disk.
-    async fn persist_id(&mut self, id: Option<String>) {
-        if let (Some(before), Some(now)) = (&self.id, &id) {
+    /// Whether this server would create the id (`is_creator`), but has to wait for a restore. Reports that.
+    fn awaits_restore(&mut self, node: &NodeContext, is_creator: bool) -> bool {
+        let is_waiting = is_creator && node.options.await_restore && node.catalog.load().min_client_index() == 0;
+        let detail = "client agents answer from their caches until a snapshot is restored";
+        node.conditions.set(ConditionKind::AwaitingRestore, "", is_waiting.then(|| detail.to_owned()));
+        if !std::mem::replace(&mut self.is_awaiting_restore, is_waiting) && is_waiting {
             tracing::warn!(
                 target: "agent",
-                "This agent has changed to cluster {now}, because no server of cluster {before} is a member any more"
+                "This cluster is waiting for `usher snapshot restore` (await_restore): {detail}"
             );
         }
-        self.id = id;
+        is_waiting
+    }
+
+    /// Writes the id to disk. `had_other`: the agent has belonged to another cluster.
+    async fn persist_id(&self, had_other: bool) {
+        if let Some(id) = self.id.as_ref().filter(|_| had_other) {
+            tracing::warn!(
+                target: "agent",
+                "This agent has changed to cluster {id}, because no server of its former one is a member any more"
+            );
+        }
         let (Some(path), id) = (self.path.clone(), self.id.clone()) else { return };
         let result = usher_platform::blocking::run(move || match id {
             Some(id) => write_atomically(&path, id.as_bytes()),
@@ -186,7 +221,8 @@ impl ClusterIdTracker {
             return;
         }
         metrics::gauge!(GAUGE).set(ids.len() as f64);
-        for (id, servers) in others {
+        // The other cluster may be the successor of a lost one, and its data directories must stay then.
+        for (id, servers) in others.into_iter().filter(|_| is_own_alive) {
             tracing::warn!(
                 target: "agent",
                 "There is another cluster among the members: this agent belongs to {}, but {} to {id}. Their catalogs \
@@ -197,9 +233,8 @@ impl ClusterIdTracker {
                 servers.join(", ")
             );
         }
-        if let Some(own) = own.filter(|_| !is_own_alive) {
-            let lost: Vec<&str> =
-                members.iter().filter(|it| cluster_of(it) == Some(own)).map(|it| it.name.as_str()).collect();
+        let lost: Vec<&str> = members.iter().filter(|it| cluster_of(it) == own).map(|it| it.name.as_str()).collect();
+        if let Some(own) = own.filter(|_| !is_own_alive && !lost.is_empty()) {
             tracing::warn!(
                 target: "agent",
                 "No server of this agent's cluster {own} is alive. If they are permanently gone, remove them (`usher \
@@ -228,7 +263,7 @@ fn has_left(member: &Member) -> bool {
 }
 
 /// Cluster id of a server that is in a cluster: its leader's. A leader without an id takes that of another server in
-/// its configuration, else creates one.
+/// its configuration; `None` if it has to create one.
 fn server_cluster_id(known: Option<&str>, status: &RaftStatus, members: &[Member]) -> Option<String> {
     let cluster_id_of = |node: &str| members.iter().find(|it| it.id().eq_ignore_ascii_case(node)).and_then(cluster_of);
     let mut others = status.peers.iter().filter(|peer| !(peer.leader && status.is_leader));
@@ -236,7 +271,7 @@ fn server_cluster_id(known: Option<&str>, status: &RaftStatus, members: &[Member
         true => known.or_else(|| others.find_map(|peer| cluster_id_of(&peer.node_id))),
         false => others.find(|peer| peer.leader).and_then(|leader| cluster_id_of(&leader.node_id)).or(known),
     };
-    id.map(str::to_owned).or_else(|| status.is_leader.then(new_cluster_id))
+    id.map(str::to_owned)
 }
 
 /// Cluster id of a client agent: the known one while a server of that cluster may be a member, alive or failed; else
@@ -269,9 +304,8 @@ fn others<'a>(own: Option<&str>, members: &'a [Member]) -> BTreeMap<&'a str, Vec
 /// The members without servers of other clusters.
 ///
 /// On a server (with `status`) every member of its Raft configuration stays, whatever its tag says. A server without a
-/// tag runs a version without ids, or it is new and will be added to the oldest cluster, even while that cannot be
-/// reached: it may come back. On a client agent servers without a tag stay only while no server of its own cluster is
-/// alive.
+/// tag is new, and will be added to the oldest cluster, even while that cannot be
+/// reached: it may come back. A client agent uses no server without a tag: its catalog may be that of a new cluster.
 fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<MemberList>) -> Arc<MemberList> {
     let Some(own) = own else { return members };
     #[cfg(feature = "simulation")]
@@ -279,7 +313,6 @@ fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<Memb
         return members;
     }
     let servers = members.servers();
-    let is_own_alive = servers.iter().any(|it| is_alive(it) && cluster_of(it) == Some(own));
     let is_oldest = servers.iter().filter(|it| !has_left(it)).filter_map(cluster_of).all(|id| id >= own);
     let belongs = |member: &Member| match (cluster_of(member), status) {
         (id, Some(status)) => {
@@ -288,7 +321,7 @@ fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<Memb
                 || status.peers.iter().any(|peer| peer.node_id.eq_ignore_ascii_case(member.id()))
         }
         (Some(id), None) => id == own,
-        (None, None) => !is_own_alive || !member.is_server(),
+        (None, None) => !member.is_server(),
     };
     if servers.iter().all(belongs) {
         return members;
@@ -350,18 +383,20 @@ mod tests {
         let pool = [alive("s1", "a"), alive("s2", ""), alive("s9", "b")];
         assert_eq!(follower(None, "s1", &pool).as_deref(), Some("a"));
         assert_eq!(follower(Some("b"), "s1", &pool).as_deref(), Some("a"), "the leader is right");
-        assert_eq!(follower(Some("a"), "s2", &pool).as_deref(), Some("a"), "it leads, and is of a version without ids");
+        assert_eq!(follower(Some("a"), "s2", &pool).as_deref(), Some("a"), "its leader has no id");
         assert_eq!(follower(None, "", &pool), None, "nobody leads");
     }
 
     #[test]
     fn a_leader_creates_an_id_only_where_there_is_none() {
-        let leader =
-            |known, members: &[Member]| server_cluster_id(known, &status(&["s1", "s2"], "s1", true), members).unwrap();
-        assert_eq!(leader(Some("a"), &[alive("s1", "a"), alive("s2", "b")]), "a");
-        assert_eq!(leader(None, &[alive("s1", ""), alive("s2", "a"), alive("s9", "b")]), "a", "a former leader's");
-        let first = leader(None, &[alive("s1", ""), alive("s9", "b")]);
-        assert!(Uuid::try_parse(&first).is_ok() && first.len() == 36, "{first}");
+        let leader = |known, members: &[Member]| server_cluster_id(known, &status(&["s1", "s2"], "s1", true), members);
+        assert_eq!(leader(Some("a"), &[alive("s1", "a"), alive("s2", "b")]).unwrap(), "a");
+        assert_eq!(
+            leader(None, &[alive("s1", ""), alive("s2", "a"), alive("s9", "b")]).unwrap(),
+            "a",
+            "a former leader's"
+        );
+        assert_eq!(leader(None, &[alive("s1", ""), alive("s9", "b")]), None);
     }
 
     #[test]
@@ -412,7 +447,7 @@ mod tests {
             own_members(own, status, Arc::new(pool.iter().cloned().collect())).to_vec()
         };
         assert_eq!(names(&visible(Some("a"), None)), ["c1", "s1"], "who tells nothing may be of any");
-        assert_eq!(names(&visible(Some("x"), None)), ["c1", "s4"], "but is asked where nobody else can be");
+        assert_eq!(names(&visible(Some("x"), None)), ["c1"], "also where nobody else can be asked");
         assert_eq!(visible(None, None), pool);
         let leader = status(&["s1", "s2"], "s1", true);
         assert_eq!(
@@ -441,11 +476,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let stored = || ClusterIdTracker::new(Some(folder.path()), BTreeMap::new(), false).id;
         let id = new_cluster_id();
-        ClusterIdTracker::new(Some(folder.path()), BTreeMap::new(), false).persist_id(Some(id.clone())).await;
+        let tracker =
+            |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(folder.path()), BTreeMap::new(), false) };
+        tracker(Some(id.clone())).persist_id(false).await;
         assert_eq!(stored(), Some(id));
         std::fs::write(folder.path().join(FILE), "\u{0}garbage").unwrap();
         assert_eq!(stored(), None);
-        ClusterIdTracker::new(Some(folder.path()), BTreeMap::new(), false).persist_id(None).await;
+        tracker(None).persist_id(false).await;
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }

@@ -12,6 +12,7 @@
 //! Methods for other crates return boxed futures. An `async fn` is compiled again in every crate that awaits it,
 //! together with everything it awaits itself: here that is all of Raft.
 
+mod acceptance;
 pub mod acl;
 mod auto_join;
 mod bootstrap;

@@ -112,12 +112,6 @@ impl ClientRole {
         }
     }
 
-    /// Resets all known log indexes when the agent switches to another cluster, because indexes of different Raft logs
-    /// are not comparable.
-    pub(crate) fn begin_history(&self) {
-        self.cache.begin_history();
-    }
-
     /// Waits until the local catalog shows this agent's own node as of log entry `at_least`.
     pub(super) async fn refresh_own_node(&self, at_least: u64) -> Result<(), ClusterError> {
         // A write waits for this before it is sent.

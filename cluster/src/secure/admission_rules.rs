@@ -50,6 +50,13 @@ pub(crate) fn needs_ticket(node: &str) -> String {
     format!("start it with a ticket for its name in USHER_JOIN or secure_join_file: `usher secure ticket -node={node}`")
 }
 
+/// The reason to refuse a token of a host if the cluster may be the successor of a lost one, whose snapshot has the token.
+pub(crate) fn awaited_restore(state: &CatalogState) -> Option<&'static str> {
+    let reason =
+        "this cluster knows no hosts. If its servers were rebuilt, restore their snapshot (usher snapshot restore)";
+    (state.min_client_index() == 0 && state.rotations().replaced.is_empty() && !state.has_hosts()).then_some(reason)
+}
+
 /// Checks a request to join, and finds the changes it takes. `member` is the status of the member with the host's name.
 pub(crate) fn admit(
     state: &CatalogState,
@@ -77,7 +84,10 @@ pub(crate) fn admit(
         return revoked();
     }
     if token == ticket {
-        let gone = || format!("the token of {node} was replaced or deleted. To let it return, {}", needs_ticket(node));
+        let gone = || match awaited_restore(state) {
+            Some(reason) => format!("{reason}. Otherwise {node} needs a new token: {}", needs_ticket(node)),
+            None => format!("the token of {node} was replaced or deleted. To let it return, {}", needs_ticket(node)),
+        };
         let pass =
             proof.as_ref().filter(|proof| proof.as_ticket().is_some_and(|it| it.is_for_return)).ok_or_else(gone)?;
         // An agent of 98b75a7 gets its secret back if that has ended only because the host had left.

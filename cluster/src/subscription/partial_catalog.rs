@@ -44,6 +44,8 @@ pub(super) enum ApplyResult {
     Applied,
     /// The published data is newer.
     Stale,
+    /// The published data is of the former cluster, and stays until the servers' cluster has accepted this agent.
+    Kept,
     Unsubscribed,
 }
 
@@ -57,6 +59,8 @@ pub(super) struct PartialCatalog {
     acl_resolver: Arc<AclResolver>,
     /// Whether servers may relay data from others: equal content may then have different indexes.
     is_relayed: bool,
+    /// Whether the data of a former cluster stays. It has the index 0.
+    keeps_former_data: watch::Sender<bool>,
     content: Mutex<SubscribedContent>,
 }
 
@@ -115,6 +119,7 @@ impl PartialCatalog {
             own_node: SubscriptionKey::node(own_node),
             acl_resolver,
             is_relayed,
+            keeps_former_data: watch::Sender::new(false),
             content: Mutex::new(content),
         }
     }
@@ -165,6 +170,11 @@ impl PartialCatalog {
             return ApplyResult::Applied;
         }
         let Some(subscription) = subscriptions.get_mut(&key) else { return ApplyResult::Unsubscribed };
+        // The agent compares its registrations with its own node, which therefore has to come from a server.
+        let is_former = state.subscription_index(&key) == Some(0) && !subscription.absent && key != self.own_node;
+        if is_former && self.keeps_former_data() {
+            return ApplyResult::Kept;
+        }
         let mut changes = ChangeSet::default();
         if !state.apply_subscription(&key, applied_index, data, force, &mut changes) {
             return ApplyResult::Stale;
@@ -226,15 +236,33 @@ impl PartialCatalog {
         }
     }
 
-    /// Forgets all indexes. The data stays until other data arrives, whatever its index.
-    pub(super) fn forget_indexes(&self) {
+    /// Forgets all indexes, and keeps the data until [`Self::release_former_data`].
+    pub(super) fn keep_former_data(&self) {
         let mut content = self.content.lock();
+        self.keeps_former_data.send_replace(true);
         let mut state = CatalogState::new_subscribed();
-        for key in content.subscriptions.keys().filter(|key| content.state.subscription_index(key).is_some()) {
-            state.apply_subscription(key, 0, content.state.subscription_snapshot(key), true, &mut ChangeSet::default());
+        for key in content.subscriptions.keys() {
+            if let Some(data) = content.state.held_snapshot(key) {
+                state.apply_subscription(key, 0, data, true, &mut ChangeSet::default());
+            }
         }
         content.state = state;
         self.catalog.publish(content.state.clone(), ChangeSet::everything());
+    }
+
+    /// Lets updates replace the data of the former cluster.
+    pub(super) fn release_former_data(&self) {
+        self.keeps_former_data.send_replace(false);
+    }
+
+    pub(super) fn keeps_former_data(&self) -> bool {
+        *self.keeps_former_data.borrow()
+    }
+
+    /// Waits until updates replace the data of the former cluster.
+    pub(super) async fn wait_for_release(&self) {
+        // The sender is in `self`.
+        let _released = self.keeps_former_data.subscribe().wait_for(|keeps| !keeps).await.is_ok();
     }
 
     /// State of a subscription, if there is one.

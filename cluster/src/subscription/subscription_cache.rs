@@ -8,7 +8,7 @@
 //! Readers use the published catalog, and come here only for data that it lacks. If the server is lost its data stays:
 //! stale answers are better than none, and [`SubscriptionSource::age`] has their age.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
@@ -19,7 +19,7 @@ use usher_catalog::{
 use usher_platform::{supervisor::restarting, tasks::TaskSet};
 
 use super::{
-    SubscriberTokens, SubscriptionContext, SubscriptionKey,
+    SubscriberTokens, SubscriptionContext, SubscriptionKey, SubscriptionUpdate,
     partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, names_of_all},
     saved_rights::SavedRights,
     server_monitor,
@@ -115,10 +115,34 @@ impl SubscriptionCache {
     }
 
     /// Forgets the indexes of the servers known so far, as those of another cluster take their place. The data stays
-    /// until theirs arrives, whatever its index.
+    /// until [`Self::accept_history`].
     pub(crate) fn begin_history(&self) {
-        self.context.catalog.forget_indexes();
+        self.context.catalog.keep_former_data();
         self.context.writes.begin_next();
+    }
+
+    /// Lets the data of the new servers replace that of the former ones, whatever its index.
+    pub(crate) fn accept_history(&self) {
+        self.context.catalog.release_former_data();
+    }
+
+    /// Whether the data is that of a former cluster, and stays.
+    pub(crate) fn keeps_former_data(&self) -> bool {
+        self.context.catalog.keeps_former_data()
+    }
+
+    /// Reads the data of `key` from a server, without caching it.
+    pub(crate) async fn fetch_uncached(
+        &self,
+        server: SocketAddr,
+        key: SubscriptionKey,
+    ) -> Result<SubscriptionUpdate, ClusterError> {
+        self.context.servers.upstream.fetch(server, key, 0, FETCH_DEADLINE).await
+    }
+
+    /// The shortest pause before another request to servers that have failed `since` then.
+    pub(crate) fn outage_pause(&self, since: Instant) -> Duration {
+        self.context.servers.outage_pause(Some(since))
     }
 
     /// Time since the parts that this agent always has were last known to be current; `None` before it has any.
@@ -225,6 +249,11 @@ impl SubscriptionSource for SubscriptionCache {
         async move {
             let SubscriptionContext { catalog, servers, .. } = &*self.context;
             if let Some(pin) = catalog.published().load().pin_subscription(&key) {
+                return Ok(pin);
+            }
+            if catalog.keeps_former_data()
+                && let Ok(pin) = self.pin_saved_rights(&key)
+            {
                 return Ok(pin);
             }
             let is_cut_off = catalog.published().doubt().is_some_and(|doubt| doubt.knowledge.is_cut_off);

@@ -31,6 +31,8 @@ enum SubscriptionEnd {
     Due,
     /// The server's data is older than the agent's.
     Lagging,
+    /// The server's cluster has not accepted the agent yet.
+    NotAccepted,
     NoServer,
     /// The connection was lost or refused, after at least one update (`had_update`) or none.
     Lost {
@@ -85,6 +87,11 @@ impl SubscriptionTask {
                 }
                 SubscriptionEnd::NoServer => self.older_since = None,
                 SubscriptionEnd::Lagging => {}
+                SubscriptionEnd::NotAccepted => {
+                    self.mark_stale(Duration::ZERO);
+                    self.context.catalog.wait_for_release().await;
+                    pauses.reset();
+                }
             }
             self.mark_stale(Duration::ZERO);
             let mut pause = pauses.next(rand::random()).max(self.context.servers.outage_pause(failing_since));
@@ -140,6 +147,7 @@ impl SubscriptionTask {
             let has_other_tokens = relay_tokens != self.relay_tokens;
             match catalog.apply(update, has_other_tokens || self.history_is_lost()) {
                 ApplyResult::Unsubscribed => return SubscriptionEnd::Unsubscribed,
+                ApplyResult::Kept => return SubscriptionEnd::NotAccepted,
                 ApplyResult::Applied => {
                     had_update = true;
                     self.relay_tokens.clone_from(&relay_tokens);
@@ -187,7 +195,7 @@ impl SubscriptionTask {
             ApplyResult::Unsubscribed => return SubscriptionEnd::Unsubscribed,
             // The age of the data counts from here.
             ApplyResult::Applied if has_leader => self.mark_current(),
-            ApplyResult::Applied | ApplyResult::Stale => {}
+            ApplyResult::Applied | ApplyResult::Stale | ApplyResult::Kept => {}
         }
         self.end_lost(server, false, Some(ClusterError::Busy))
     }

@@ -97,6 +97,8 @@ settings! {
         help: "Number of servers that bootstrap the cluster once all of them are present. With 0 the server waits until a cluster adds it." }
     bootstrap: bool { flags: &["bootstrap"],
         help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
+    await_restore: bool => AgentOptions.await_restore { flags: &["await-restore"],
+        help: "On the servers of a new cluster: leave the client agents of the lost one to their caches until a snapshot is restored." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
         help: "Agents to join. Attempts continue until one is reached, and resume while a server or the leader is missing." }
     retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],

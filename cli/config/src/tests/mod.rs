@@ -32,6 +32,7 @@ const OURS: &[&str] = &[
     "audit.reads",
     "auto_encrypt.ca_key_file",
     "auto_encrypt.require_token",
+    "await_restore",
     "dns_config.cert_file",
     "dns_config.compat",
     "dns_config.cookie_secret",

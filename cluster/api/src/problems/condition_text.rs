@@ -16,6 +16,7 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         AddressLost => (Critical, "The agent's address is gone", "Restore it, or change bind_addr and advertise_addr."),
         AddressUnreachable => (Critical, "No member reaches the agent", "Check advertise_addr and the firewall."),
         AuditLogFailing => (Critical, "Audit events are dropped", "Make the audit log writable."),
+        AwaitingRestore => (Critical, "The cluster is waiting for a snapshot", "Run usher snapshot restore."),
         CertificateInvalid => (Warning, "A certificate has expired or cannot be loaded", "Replace its files."),
         DiskError => (Critical, "A write to the data directory has failed", "Check the disk and its permissions."),
         DiskFull => (Critical, "The disk is full", "Free space in the data directory's file system."),

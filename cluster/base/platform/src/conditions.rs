@@ -44,6 +44,7 @@ condition_kinds! {
     AddressLost = "address-lost", AT_ONCE;
     AddressUnreachable = "address-unreachable", AT_ONCE;
     AuditLogFailing = "audit-log-failing", LASTING;
+    AwaitingRestore = "awaiting-restore", AT_ONCE;
     CertificateInvalid = "certificate-invalid", AT_ONCE;
     DiskError = "disk-error", AT_ONCE;
     DiskFull = "disk-full", AT_ONCE;

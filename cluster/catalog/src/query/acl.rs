@@ -33,6 +33,11 @@ impl CatalogState {
         self.acl.by_secret(secret).map(|entry| entry.token.clone())
     }
 
+    /// Whether any host has a token of its own, or was revoked.
+    pub fn has_hosts(&self) -> bool {
+        self.acl.tokens.values().any(|entry| entry.token.host().or(entry.token.revoked_host()).is_some())
+    }
+
     /// The tokens of a host, the tickets for its name, and its revocation.
     pub fn tokens_about_host(&self, node: &str) -> Vec<Arc<AclToken>> {
         self.acl.about_host(node)

@@ -135,13 +135,20 @@ impl ClientContact {
         }
         if logged.is_none_or(|logged| now - logged >= WARNING_INTERVAL) {
             *logged = Some(now);
+            self.warn_of_half_dead();
+        }
+        agent.lan.set_tag(CUT_OFF, Some("1".to_owned()));
+    }
+
+    fn warn_of_half_dead(&self) {
+        // A new cluster may refuse this agent, which `acceptance` reports.
+        if !self.client.cache.keeps_former_data() {
             tracing::warn!(
                 target: "agent", error = self.client.describe_outage(),
                 "This agent reaches no server, although gossip does: check firewalls and TLS for the server port. DNS \
                  answers from the last known state, and changes on this host are sent later"
             );
         }
-        agent.lan.set_tag(CUT_OFF, Some("1".to_owned()));
     }
 
     pub(super) async fn save_if_due(&mut self) {

@@ -132,7 +132,12 @@ impl HostAdmission for ServerAdmission {
                 .await
                 .map_err(|error| ClusterError::Refused(format!("the certificate cannot be checked: {error}")))?;
             let revoked = "the certificate is revoked: its host needs a ticket to join again (usher secure ticket)";
-            if is_known() { Ok(()) } else { Err(ClusterError::refused(revoked)) }
+            if is_known() {
+                return Ok(());
+            }
+            Err(ClusterError::refused(
+                admission_rules::awaited_restore(&self.server.node.catalog.load()).unwrap_or(revoked),
+            ))
         }
         .boxed()
     }

@@ -76,7 +76,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         }
     };
     let approval = Arc::new(ServerApproval::new(&role));
-    let (lan, wan, events) = pools::start(&node, &keyrings, (lan, wan), &role, &approval, published_members);
+    let (lan, wan, events) = pools::start(&node, &keyrings, (lan, wan), &role, &local, &approval, published_members);
 
     let history = (node.options.server && node.options.history).then(History::new);
     if let Some(history) = history.clone() {

@@ -12,14 +12,15 @@ use usher_catalog::Catalog;
 use usher_gossip::{
     Gossip, Keyring, LeaveGuard, NameRegistry, PoolAdmission, SecurityReporter, membership::MemberList,
 };
+use usher_local::LocalRegistry;
 use usher_model::SERF_HEALTH;
 use usher_platform::supervisor;
 use usher_raft::Consensus;
 
 use crate::{
     agent::{
-        AgentStartError, Options, cluster_id::ClusterIdTracker, events::EventService, identity, listen::PoolSockets,
-        server_approval::ServerApproval,
+        AgentStartError, Options, acceptance::ClusterAcceptance, cluster_id::ClusterIdTracker, events::EventService,
+        identity, listen::PoolSockets, server_approval::ServerApproval,
     },
     context::NodeContext,
     role::AgentRole,
@@ -53,6 +54,7 @@ pub(super) fn start(
     keyrings: &PoolKeyrings,
     (lan, wan): (PoolSockets, Option<PoolSockets>),
     role: &AgentRole,
+    local: &Arc<LocalRegistry>,
     approval: &Arc<ServerApproval>,
     published: watch::Sender<Arc<MemberList>>,
 ) -> (Gossip, Option<Gossip>, Arc<EventService>) {
@@ -68,13 +70,12 @@ pub(super) fn start(
         tasks.spawn_until(stop, supervisor::essential("wan-servers", node.router.clone().track_wan_pool(wan.clone())));
     }
     published.send_replace(lan.members());
-    let servers = role.client().cloned();
-    let on_other_cluster = move || servers.iter().for_each(|servers| servers.begin_history());
+    let acceptance = role.client().map(|client| ClusterAcceptance { client: client.clone(), local: local.clone() });
     tasks.spawn_until(
         stop,
         supervisor::essential(
             "cluster-id",
-            cluster_id.run(lan.clone(), consensus, published, node.conditions.clone(), on_other_cluster),
+            cluster_id.run(role.node().clone(), lan.clone(), consensus, acceptance, published),
         ),
     );
     (lan, wan, events)

@@ -549,12 +549,16 @@ async fn the_indexes_of_a_former_cluster_are_forgotten() {
     }
     client.cluster.prefer(address(2));
     client.cache.begin_history();
-    assert_eq!(client.instances("web"), Some(1), "the data stays until there is other");
+    assert_eq!(client.instances("web"), Some(1), "the data stays while there is no other");
     client.cache.record_write(begun, written + 1);
     let refreshed = client.cache.refresh_own_node(written);
     tokio::time::timeout(Duration::from_secs(2), refreshed).await.expect("soon").unwrap();
-    client.wait_for_instances("web", Some(2)).await;
     assert!(client.catalog.state().node_entry("own").is_none());
+    tokio::time::sleep(Duration::from_secs(90)).await;
+    assert_eq!(client.instances("web"), Some(1), "and until the cluster has accepted the agent");
+    assert!(client.cache.age(&SubscriptionKey::service("web")) >= Some(Duration::from_secs(80)));
+    client.cache.accept_history();
+    client.wait_for_instances("web", Some(2)).await;
     assert_eq!(client.catalog.state().applied_index(), 2);
     client.end().await;
 }

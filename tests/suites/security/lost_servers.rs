@@ -1,0 +1,398 @@
+//! All servers are lost and rebuilt, by the steps in `docs/recovery.md`. Client agents lose no DNS answer and no heartbeat.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
+
+use serde_json::{Value, json};
+use usher_tests::{
+    cluster::{ClusterHost, HostRole, TestCluster},
+    dns,
+    http::{HttpClient, Request},
+    poll::{MAX_WAIT, SetOnDrop, eventually, within},
+    process::Signal,
+};
+
+const ROOT: &str = "11111111-1111-1111-1111-111111111111";
+const ACCEPTED: &str = "This agent has changed to cluster";
+const NOT_ACCEPTED: &str = "This agent keeps its cache and its permissions";
+/// Of c1; of c2, from before and after the snapshot; of no agent.
+const SERVICES: [&str; 4] = ["own", "other", "late", "external"];
+
+#[derive(Clone, Copy, PartialEq)]
+enum Security {
+    Plain,
+    AccessControl,
+    Secured,
+}
+
+/// A cluster with the client agents c1 and c2, and its backup.
+struct Recovery {
+    cluster: TestCluster,
+    security: Security,
+    /// The token of the operator, and that of an application on c1.
+    root: String,
+    application: String,
+    backup: tempfile::TempDir,
+}
+
+impl Recovery {
+    fn start(security: Security, servers: usize) -> Self {
+        let settings = match security {
+            Security::Plain => json!({}),
+            Security::AccessControl => json!({"acl": {"enabled": true, "default_policy": "deny"}}),
+            Security::Secured => json!({"secure": true}),
+        };
+        let mut cluster = TestCluster::loopback().with(settings);
+        let backup = tempfile::tempdir().unwrap();
+        for number in 1..=servers {
+            let role = HostRole::Server { bootstrap_expect: servers.try_into().unwrap() };
+            let mut settings = server_settings(security);
+            if security == Security::Secured && number > 1 {
+                let join = cluster["s1"].data_dir().join("secure/join-servers");
+                let file = backup.path().join("join-servers");
+                eventually("the join string", || fs::copy(&join, &file));
+                settings["secure_join_file"] = json!(file);
+            }
+            cluster.add(&format!("s{number}"), role, settings);
+        }
+        let root = match security {
+            Security::Secured => {
+                eventually("the token", || fs::read_to_string(cluster["s1"].data_dir().join("secure/token")))
+            }
+            _ => ROOT.to_owned(),
+        };
+        let mut this = Self { cluster, security, root, application: String::new(), backup };
+        this.wait_for_writes("s1");
+        for name in ["c1", "c2"] {
+            let settings = this.client_settings(name);
+            this.cluster.add(name, HostRole::Client, settings);
+        }
+        if security != Security::Plain {
+            this.application = this.create_token(&json!({"ServiceIdentities": [{"ServiceName": "own"}]}));
+        }
+        let check = json!({"TTL": "10m", "Status": "passing"});
+        this.put("c1", "/v1/agent/service/register", &json!({"Name": "own", "Port": 80, "Check": check}));
+        this.put("c2", "/v1/agent/service/register", &json!({"Name": "other", "Port": 80}));
+        let external = json!({"Node": "db", "Address": "192.0.2.7", "Service": {"Service": "external"}});
+        this.put("s1", "/v1/catalog/register", &external);
+        this.save_backup();
+        this.put("c2", "/v1/agent/service/register", &json!({"Name": "late", "Port": 80}));
+        eventually("c1 serves its clients", || this.probe().round());
+        this
+    }
+
+    fn client_settings(&self, name: &str) -> Value {
+        match self.security {
+            Security::Plain => json!({}),
+            Security::AccessControl => {
+                let identities = json!([{"NodeName": name, "Datacenter": "dc1"}]);
+                let agent = self.create_token(&json!({"NodeIdentities": identities}));
+                let dns = self.create_token(&json!({"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}));
+                json!({"acl": {"tokens": {"agent": agent, "dns": dns}}})
+            }
+            Security::Secured => {
+                let file = self.backup.path().join(name);
+                fs::write(&file, self.run("s1", &["secure", "ticket"], &[])).unwrap();
+                json!({"secure_join_file": file})
+            }
+        }
+    }
+
+    fn put(&self, host: &str, path: &str, body: &Value) {
+        eventually(path, || self.cluster[host].try_put(&format!("{path}?token={}", self.root), body));
+    }
+
+    fn wait_for_writes(&self, server: &str) {
+        self.put(server, "/v1/kv/key", &json!("value"));
+    }
+
+    fn create_token(&self, token: &Value) -> String {
+        let created = self.cluster["s1"].send("PUT", &format!("/v1/acl/token?token={}", self.root), token);
+        created["SecretID"].as_str().unwrap().to_owned()
+    }
+
+    fn run(&self, host: &str, command: &[&str], arguments: &[&str]) -> String {
+        self.cluster[host].cli_ok(&[command, &[&format!("-token={}", self.root)], arguments].concat())
+    }
+
+    fn snapshot(&self) -> String {
+        self.backup.path().join("backup.snap").display().to_string()
+    }
+
+    fn save_backup(&self) {
+        self.run("s1", &["snapshot", "save"], &[&self.snapshot()]);
+        if self.security == Security::Secured {
+            copy_directory(&self.cluster["s1"].data_dir().join("secure"), &self.backup.path().join("secure"));
+        }
+    }
+
+    fn lose_servers(&mut self) {
+        for name in self.cluster.running_servers() {
+            self.cluster[name.as_str()].kill();
+            self.cluster[name.as_str()].wipe();
+        }
+    }
+
+    fn wait_until_loss_is_noticed(&self) {
+        eventually("the cache is stale", || {
+            let metrics =
+                self.cluster["c1"].try_get(&format!("/v1/agent/metrics?format=prometheus&token={}", self.root))?.text();
+            let age = metrics.lines().find_map(|line| line.strip_prefix("consul_usher_catalog_stale_seconds "));
+            if age.is_some_and(|age| age != "0") { Ok(()) } else { Err(format!("{age:?}")) }
+        });
+    }
+
+    /// Starts servers with empty disks, and waits until they accept writes.
+    fn start_servers(&mut self, names: &[&str], settings: &Value) {
+        for name in names {
+            if self.security == Security::Secured {
+                self.put_back_secrets(name);
+            }
+            self.cluster[*name].change_settings(settings.clone());
+            self.cluster[*name].start();
+        }
+        self.wait_for_writes(names[0]);
+    }
+
+    /// The hosts of a test have different data directories, which the configuration names.
+    fn put_back_secrets(&self, server: &str) {
+        let [saved, own] = ["s1", server].map(|name| self.cluster[name].data_dir().join("secure"));
+        copy_directory(&self.backup.path().join("secure"), &own);
+        let config = fs::read_to_string(own.join("agent.json")).unwrap();
+        fs::write(own.join("agent.json"), config.replace(saved.to_str().unwrap(), own.to_str().unwrap())).unwrap();
+    }
+
+    fn restore(&self, server: &str) {
+        self.run(server, &["snapshot", "restore"], &[&self.snapshot()]);
+    }
+
+    /// Waits until the server has seen both client agents, which have then seen it, too.
+    fn wait_for_clients(&self, server: &str) {
+        eventually("the client agents join", || {
+            let nodes = self.cluster[server].try_json(&format!("/v1/catalog/nodes?token={}", self.root))?;
+            let is_there = |name| nodes.as_array().unwrap().iter().any(|node| node["Node"] == name);
+            if is_there("c1") && is_there("c2") { Ok(()) } else { Err(nodes.to_string()) }
+        });
+    }
+
+    /// Waits until c1 has the data of the new cluster.
+    fn wait_until_recovered(&self) {
+        self.cluster["c1"].wait_for_output(ACCEPTED);
+        self.put("c2", "/v1/agent/service/register", &json!({"Name": "new", "Port": 80}));
+        self.cluster["c1"].wait_for_answer("new.service.consul A", &[&self.cluster.address("c2").to_string()]);
+    }
+
+    fn probe(&self) -> Probe {
+        let host = &self.cluster["c1"];
+        Probe { http: host.http(), dns: host.dns_address(), token: self.application.clone() }
+    }
+
+    /// Runs the steps while an application queries DNS and sends heartbeats at c1. None of them may fail.
+    fn assert_costs_nothing(&mut self, steps: impl FnOnce(&mut Self)) {
+        let (probe, is_over) = (self.probe(), AtomicBool::new(false));
+        thread::scope(|scope| {
+            let _end = SetOnDrop(&is_over);
+            scope.spawn(|| {
+                let until_over = || {
+                    probe.round().unwrap();
+                    is_over.load(Ordering::Relaxed).then_some(()).ok_or("the steps have not ended")
+                };
+                within(4 * MAX_WAIT, until_over).unwrap();
+            });
+            steps(self);
+        });
+        let log = self.cluster["c1"].log();
+        for advice in ["is revoked", "was replaced or deleted", "check firewalls", "remove its data directory"] {
+            assert!(!log.contains(advice), "{advice}: {log}");
+        }
+    }
+}
+
+/// The requests of an application.
+struct Probe {
+    http: HttpClient,
+    dns: SocketAddr,
+    token: String,
+}
+
+impl Probe {
+    fn round(&self) -> Result<(), String> {
+        let services = SERVICES.map(|name| format!("{name}.service.consul A"));
+        for query in services.iter().map(String::as_str).chain(["c1.node.consul A", "c2.node.consul A"]) {
+            let response = dns::ask_at(self.dns, query, &dns::QuestionOptions::default(), MAX_WAIT)
+                .map_err(|error| format!("{query}: {error:#}"))?;
+            if response.answers.len() != 1 {
+                return Err(format!("{query}: {response}"));
+            }
+        }
+        let heartbeat = Request::new("PUT", &format!("/v1/agent/check/pass/service:own?token={}", self.token));
+        let response = self.http.send(&heartbeat).map_err(|error| format!("heartbeat: {error}"))?;
+        if response.status == 200 { Ok(()) } else { Err(format!("heartbeat: {}", response.text())) }
+    }
+}
+
+fn server_settings(security: Security) -> Value {
+    match security {
+        Security::AccessControl => json!({"acl": {"tokens": {"initial_management": ROOT}}}),
+        _ => json!({}),
+    }
+}
+
+fn copy_directory(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for name in fs::read_dir(from).unwrap().map(|entry| entry.unwrap().file_name()) {
+        fs::copy(from.join(&name), to.join(&name)).unwrap();
+    }
+}
+
+fn is_awaiting_restore(server: &ClusterHost) -> bool {
+    server.log().contains("This cluster is waiting for `usher snapshot restore`")
+}
+
+/// The steps of the manual, for servers that keep their names.
+fn recover_by_the_manual(security: Security, servers: &[&str]) {
+    Recovery::start(security, servers.len()).assert_costs_nothing(|recovery| {
+        recovery.lose_servers();
+        recovery.start_servers(servers, &json!({"await_restore": true}));
+        recovery.wait_for_clients("s1");
+        eventually("the leader waits", || {
+            servers.iter().any(|it| is_awaiting_restore(&recovery.cluster[*it])).then_some(()).ok_or(())
+        });
+        let is_tagged = |member: &Value| member["Tags"]["role"] == "consul" && member["Tags"]["cluster"].is_string();
+        let members = recovery.cluster["s1"].json(&format!("/v1/agent/members?token={}", recovery.root));
+        assert!(!members.as_array().unwrap().iter().any(is_tagged), "{members}");
+        recovery.restore("s1");
+        recovery.wait_until_recovered();
+    });
+}
+
+#[test]
+fn a_plain_cluster_recovers_by_the_manual() {
+    recover_by_the_manual(Security::Plain, &["s1", "s2", "s3"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_cluster_with_access_control_recovers_by_the_manual() {
+    recover_by_the_manual(Security::AccessControl, &["s1"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_secured_cluster_recovers_by_the_manual() {
+    recover_by_the_manual(Security::Secured, &["s1", "s2", "s3"]);
+}
+
+fn recover_under_another_name(security: Security) {
+    Recovery::start(security, 1).assert_costs_nothing(|recovery| {
+        recovery.lose_servers();
+        recovery.cluster.prepare("successor", HostRole::Server { bootstrap_expect: 1 }, server_settings(security));
+        recovery.start_servers(&["successor"], &json!({"await_restore": true}));
+        recovery.wait_for_clients("successor");
+        recovery.restore("successor");
+        recovery.cluster["c1"].wait_for_output("No server of this agent's cluster");
+        recovery.run("successor", &["force-leave"], &["s1"]);
+        recovery.wait_until_recovered();
+    });
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_plain_cluster_recovers_under_other_names() {
+    recover_under_another_name(Security::Plain);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_secured_cluster_recovers_under_other_names() {
+    recover_under_another_name(Security::Secured);
+}
+
+/// Without `await_restore` the client agents meet a cluster that does not know their tokens.
+fn recover_without_the_setting(security: Security) {
+    let mut recovery = Recovery::start(security, 1);
+    recovery.assert_costs_nothing(|recovery| {
+        recovery.lose_servers();
+        recovery.wait_until_loss_is_noticed();
+        recovery.start_servers(&["s1"], &json!({}));
+        let warning = recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
+        assert!(warning.contains("usher snapshot restore"), "{warning}");
+    });
+    // It keeps both across a restart.
+    recovery.cluster["c1"].stop(Signal::TERM);
+    recovery.cluster["c1"].start();
+    eventually("c1 serves its clients", || recovery.probe().round());
+    recovery.assert_costs_nothing(|recovery| {
+        recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
+        recovery.restore("s1");
+        recovery.wait_until_recovered();
+    });
+}
+
+#[test]
+#[ignore = "needs time"]
+fn an_agent_keeps_its_permissions_until_its_token_is_known() {
+    recover_without_the_setting(Security::AccessControl);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_secured_agent_keeps_its_permissions_until_its_token_is_known() {
+    recover_without_the_setting(Security::Secured);
+}
+
+/// c1 is down while its tokens are deleted, so its cache has them when it meets the restored cluster.
+#[test]
+#[ignore = "needs time"]
+fn tokens_that_the_snapshot_lacks_lose_their_permissions() {
+    let mut recovery = Recovery::start(Security::AccessControl, 1);
+    recovery.cluster["c1"].stop(Signal::TERM);
+    let tokens = recovery.cluster["s1"].json(&format!("/v1/acl/tokens?token={ROOT}"));
+    let is_of_c1 =
+        |token: &&Value| token["NodeIdentities"][0]["NodeName"] == "c1" || token["ServiceIdentities"][0].is_object();
+    for token in tokens.as_array().unwrap().iter().filter(is_of_c1) {
+        let target = format!("/v1/acl/token/{}?token={ROOT}", token["AccessorID"].as_str().unwrap());
+        recovery.cluster["s1"].send("DELETE", &target, &Value::Null);
+    }
+    recovery.save_backup();
+    recovery.lose_servers();
+    recovery.cluster["c1"].start();
+    eventually("c1 serves its clients", || recovery.probe().round());
+    recovery.start_servers(&["s1"], &json!({"await_restore": true}));
+    recovery.restore("s1");
+    eventually("the heartbeat is refused", || match recovery.probe().round() {
+        Err(refusal) if refusal.contains("ACL not found") => Ok(()),
+        other => Err(other),
+    });
+}
+
+/// Without a snapshot, c1 gets a token or a ticket of the new cluster. Its application's token is not valid there.
+#[test]
+#[ignore = "needs time"]
+fn a_cluster_without_a_snapshot_accepts_an_agent_with_a_new_token() {
+    for security in [Security::AccessControl, Security::Secured] {
+        let mut recovery = Recovery::start(security, 1);
+        recovery.lose_servers();
+        recovery.start_servers(&["s1"], &json!({}));
+        recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
+        if security == Security::Secured {
+            let ticket = recovery.run("s1", &["secure", "ticket"], &["-node=c1"]);
+            fs::write(recovery.backup.path().join("c1"), ticket).unwrap();
+            recovery.cluster["c1"].stop(Signal::TERM);
+            recovery.cluster["c1"].start();
+        } else {
+            recovery.run("c1", &["acl", "set-agent-token"], &["agent", ROOT]);
+        }
+        recovery.cluster["c1"].wait_for_output(ACCEPTED);
+        let target = format!("/v1/agent/check/pass/service:own?token={}", recovery.application);
+        eventually("the heartbeat is refused", || match recovery.cluster["c1"].try_put(&target, &Value::Null) {
+            Err(refusal) if refusal.contains("ACL not found") => Ok(()),
+            other => Err(other),
+        });
+    }
+}
