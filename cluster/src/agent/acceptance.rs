@@ -63,6 +63,12 @@ impl ClusterAcceptance {
         .boxed()
     }
 
+    /// Ends the protection, since the cluster of the cache is back. It may have revoked the agent's token meanwhile.
+    pub(super) fn return_to_former_cluster(&self) {
+        self.client.cache.begin_history();
+        self.client.cache.accept_history();
+    }
+
     async fn wait_until_accepted(&self, id: &str) {
         let began = Instant::now();
         let mut next_warning = began + WARNING_DELAY;

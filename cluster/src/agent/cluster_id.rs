@@ -92,6 +92,7 @@ impl ClusterIdTracker {
         let mut is_leader = false;
         // Ends when the chosen cluster has accepted this agent. Until then the file has the cluster of its cache.
         let mut accepting: Option<BoxFuture<'static, ()>> = None;
+        let mut stored_id = self.id.clone();
         loop {
             let current = members.borrow_and_update().clone();
             let status = consensus.as_ref().map(Consensus::status);
@@ -107,17 +108,22 @@ impl ClusterIdTracker {
                 (_, None) => client_cluster_id(self.id.as_deref(), current.servers()),
             };
             if id != self.id {
-                let is_other = self.id.is_some();
-                #[cfg(feature = "simulation")]
-                let is_other = is_other && !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced();
                 self.id = id;
                 // The id is that of a member, so no server of this cluster has to be waited for.
                 self.grace_until = Some(Instant::now());
+                let other = self.id.clone().filter(|id| stored_id.as_ref().is_some_and(|stored| stored != id));
+                #[cfg(feature = "simulation")]
+                let other = other.filter(|_| !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced());
                 // Before the members are published, so that no data of the other cluster arrives earlier.
-                let other = self.id.clone().filter(|_| is_other);
-                accepting = acceptance.as_ref().zip(other).map(|(acceptance, id)| acceptance.begin(id));
-                if accepting.is_none() {
-                    self.persist_id(is_other).await;
+                match (&acceptance, other) {
+                    (Some(acceptance), Some(other)) => accepting = Some(acceptance.begin(other)),
+                    (_, other) => {
+                        if let Some((acceptance, _abandoned)) = acceptance.as_ref().zip(accepting.take()) {
+                            acceptance.return_to_former_cluster();
+                        }
+                        stored_id.clone_from(&self.id);
+                        self.persist_id(other.is_some()).await;
+                    }
                 }
                 gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
@@ -143,6 +149,7 @@ impl ClusterIdTracker {
                 now = leadership => is_leader = now,
                 Some(()) = OptionFuture::from(accepting.as_mut()) => {
                     accepting = None;
+                    stored_id.clone_from(&self.id);
                     self.persist_id(true).await;
                 }
                 () = tokio::time::sleep(pause) => {}

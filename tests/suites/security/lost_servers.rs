@@ -346,10 +346,8 @@ fn a_secured_agent_keeps_its_permissions_until_its_token_is_known() {
     recover_without_the_setting(Security::Secured);
 }
 
-/// c1 is down while its tokens are deleted, so its cache has them when it meets the restored cluster.
-#[test]
-#[ignore = "needs time"]
-fn tokens_that_the_snapshot_lacks_lose_their_permissions() {
+/// A cluster that has deleted the tokens of c1 and its application while c1 is down, so its cache still has them.
+fn start_with_unnoticed_revocation() -> Recovery {
     let mut recovery = Recovery::start(Security::AccessControl, 1);
     recovery.cluster["c1"].stop(Signal::TERM);
     let tokens = recovery.cluster["s1"].json(&format!("/v1/acl/tokens?token={ROOT}"));
@@ -359,16 +357,46 @@ fn tokens_that_the_snapshot_lacks_lose_their_permissions() {
         let target = format!("/v1/acl/token/{}?token={ROOT}", token["AccessorID"].as_str().unwrap());
         recovery.cluster["s1"].send("DELETE", &target, &Value::Null);
     }
+    recovery
+}
+
+fn wait_until_heartbeat_is_refused(recovery: &Recovery) {
+    let target = format!("/v1/agent/check/pass/service:own?token={}", recovery.application);
+    eventually("the heartbeat is refused", || match recovery.cluster["c1"].try_put(&target, &Value::Null) {
+        Err(refusal) if refusal.contains("ACL not found") => Ok(()),
+        other => Err(other),
+    });
+}
+
+#[test]
+#[ignore = "needs time"]
+fn tokens_that_the_snapshot_lacks_lose_their_permissions() {
+    let mut recovery = start_with_unnoticed_revocation();
     recovery.save_backup();
     recovery.lose_servers();
     recovery.cluster["c1"].start();
     eventually("c1 serves its clients", || recovery.probe().round());
     recovery.start_servers(&["s1"], &json!({"await_restore": true}));
     recovery.restore("s1");
-    eventually("the heartbeat is refused", || match recovery.probe().round() {
-        Err(refusal) if refusal.contains("ACL not found") => Ok(()),
-        other => Err(other),
-    });
+    wait_until_heartbeat_is_refused(&recovery);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn revoked_tokens_lose_their_permissions_when_their_cluster_returns() {
+    let mut recovery = start_with_unnoticed_revocation();
+    let (data, aside) = (recovery.cluster["s1"].data_dir(), recovery.cluster["s1"].folder().join("aside"));
+    recovery.cluster["s1"].kill();
+    fs::rename(&data, &aside).unwrap();
+    recovery.start_servers(&["s1"], &json!({}));
+    recovery.cluster["c1"].start();
+    recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
+    recovery.probe().round().unwrap();
+    recovery.cluster["s1"].kill();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&aside, &data).unwrap();
+    recovery.cluster["s1"].start();
+    wait_until_heartbeat_is_refused(&recovery);
 }
 
 /// Without a snapshot, c1 gets a token or a ticket of the new cluster. Its application's token is not valid there.
@@ -389,10 +417,6 @@ fn a_cluster_without_a_snapshot_accepts_an_agent_with_a_new_token() {
             recovery.run("c1", &["acl", "set-agent-token"], &["agent", ROOT]);
         }
         recovery.cluster["c1"].wait_for_output(ACCEPTED);
-        let target = format!("/v1/agent/check/pass/service:own?token={}", recovery.application);
-        eventually("the heartbeat is refused", || match recovery.cluster["c1"].try_put(&target, &Value::Null) {
-            Err(refusal) if refusal.contains("ACL not found") => Ok(()),
-            other => Err(other),
-        });
+        wait_until_heartbeat_is_refused(&recovery);
     }
 }
