@@ -32,7 +32,7 @@ mod startup_hints;
 use std::{io::Write as _, net::IpAddr, process::ExitCode, sync::Arc};
 
 use usher_client::settings::process_environment;
-use usher_config::{self as config, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
+use usher_config::{self as config, AddressSettings, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
 use usher_net::tls::TlsError;
 use usher_platform::{
     supervisor::{self, FatalPanic},
@@ -44,6 +44,7 @@ use usher_telemetry::{
 };
 
 use self::{
+    host_address::HostAddresses,
     listeners::BindError,
     running_agent::{AgentEnd, RunningAgent},
     secure_setup::SecuredAgent,
@@ -139,11 +140,11 @@ pub fn run(flags: AgentFlags) -> ExitCode {
 fn run_to_end(mut flags: AgentFlags) -> u8 {
     supervisor::install();
     flags.variables = AgentVariables::read(process_environment);
-    let (config, secured) = match load_config(&mut flags) {
+    let (config, secured, mut addresses) = match load_config(&mut flags) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&error),
     };
-    let config = match host_address::wait_for_address(&flags, config) {
+    let config = match wait_for_address(&mut flags, config, &mut addresses) {
         Ok(Some(config)) => config,
         Ok(None) => return 0,
         Err(error) => return fail(&error),
@@ -170,6 +171,7 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
     let secure = secured.map(|secured| secured.options);
     let result = run_with(
         RunningAgent::start(flags, config.clone(), secure, log.clone(), audit_gaps.clone()),
+        addresses,
         &log,
         &audit_gaps,
     );
@@ -196,8 +198,8 @@ fn restart_at(address: IpAddr) -> u8 {
     1
 }
 
-/// Loads the configuration, with the part that secures the agent.
-fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>), AgentError> {
+/// Loads the configuration, with the part that secures the agent and the addresses of its last start.
+fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>, HostAddresses), AgentError> {
     let mut files = ConfigFiles::of(flags)?;
     let mut merged = config::merge(flags, &files)?;
     let secured_by = secure_setup::prepare(&merged, flags.dev)?;
@@ -208,7 +210,26 @@ fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>),
         merged = config::merge(flags, &files)?;
         flags.config_files.insert(0, file);
     }
-    Ok((config::build(merged, flags)?, secured_by))
+    let addresses = HostAddresses::recall(AddressSettings::of(&merged, flags.dev)?);
+    flags.addresses = addresses.own();
+    Ok((config::build(merged, flags)?, secured_by, addresses))
+}
+
+/// Waits until the host has an address with which the agent can start, and returns the configuration with it. `None` after
+/// a signal.
+fn wait_for_address(
+    flags: &mut AgentFlags,
+    config: Config,
+    addresses: &mut HostAddresses,
+) -> Result<Option<Config>, AgentError> {
+    if addresses.obstacle().is_none() {
+        return Ok(Some(config));
+    }
+    if !addresses.wait_for_start()? {
+        return Ok(None);
+    }
+    flags.addresses = addresses.own();
+    Ok(Some(config::load(flags)?))
 }
 
 /// Changes to the user that the environment asks for, and returns it. A container that forbids this keeps working as root.
@@ -252,6 +273,7 @@ fn open_log(config: &Config, audit_gaps: &Arc<AuditGaps>) -> Result<LogHub, Agen
 
 fn run_with(
     start: impl Future<Output = Result<RunningAgent, AgentError>>,
+    addresses: HostAddresses,
     log: &LogHub,
     audit_gaps: &AuditGaps,
 ) -> Result<AgentEnd, AgentError> {
@@ -261,7 +283,7 @@ fn run_with(
             biased;
             // No orderly shutdown follows, since that may wait for the task that has panicked.
             panic = supervisor::wait_for_fatal_panic() => Err(panic.into()),
-            ended = async { Ok(start.await?.until_end().await) } => ended,
+            ended = async { Ok(start.await?.until_end(addresses).await) } => ended,
         }
     });
     let _unwritten_events = log.audit_log().and_then(|audit| {

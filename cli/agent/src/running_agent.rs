@@ -35,8 +35,8 @@ use usher_telemetry::{
 
 use super::{
     AgentError, ReloadError, auto_reload, banner, certificates::AgentCertificates, dns_updates,
-    file_stamps::FileStamps, forwards::AgentForwards, free_memory, host_address, listeners, pid_file::PidFile,
-    print_error, process_conditions, signals, socket_handover, startup_hints,
+    file_stamps::FileStamps, forwards::AgentForwards, free_memory, host_address::HostAddresses, listeners,
+    pid_file::PidFile, print_error, process_conditions, signals, socket_handover, startup_hints,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
@@ -230,8 +230,8 @@ impl RunningAgent {
     }
 
     /// Runs until the agent has to end, and stops every part.
-    pub(crate) async fn until_end(mut self) -> AgentEnd {
-        let end = self.handle_events().await;
+    pub(crate) async fn until_end(mut self, addresses: HostAddresses) -> AgentEnd {
+        let end = self.handle_events(addresses).await;
         self.stop().await;
         if let AgentEnd::Exit(code) = end {
             info!(target: "agent", code, "Exit code");
@@ -239,9 +239,8 @@ impl RunningAgent {
         end
     }
 
-    async fn handle_events(&mut self) -> AgentEnd {
-        let mut new_address =
-            pin!(host_address::watch(self.flags.clone(), &self.config, self.agent.conditions().clone()));
+    async fn handle_events(&mut self, addresses: HostAddresses) -> AgentEnd {
+        let mut new_address = pin!(addresses.watch(self.flags.clone(), self.agent.clone()));
         loop {
             let agent = self.agent.clone();
             tokio::select! {

@@ -9,7 +9,7 @@ use usher_cluster::agent::Options;
 use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
 use super::{
-    Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
+    AgentFlags, Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
     address::{self, HostInterface},
     audit, cluster, definitions, dns, forward, health, http, identity, invalid,
     keys::{LOG_ROTATE_AGE, Ports, Settings, part_options},
@@ -23,7 +23,8 @@ const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 const COORDINATE_PERIOD_DEV: Duration = Duration::from_millis(100);
 
 /// Builds the configuration from the merged settings.
-pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> Result<Config, ConfigError> {
+pub(crate) fn build(merged: MergedConfig, flags: &AgentFlags, host: &[HostInterface]) -> Result<Config, ConfigError> {
+    let dev = flags.dev;
     let MergedConfig { mut value, services, checks, mut warnings, refused_definitions, contents, .. } = merged;
     let mut settings = parse_settings(&mut value, host)?;
     system::check_settings(&settings)?;
@@ -39,7 +40,7 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> 
     value.insert("node_name".to_owned(), settings.node_name.as_str().into());
     identity::check_node_meta(&settings.node_meta)?;
     let (bootstrap, bootstrap_expect) = bootstrap(&settings, dev, &mut warnings)?;
-    let addresses = ListenAddresses::build(&settings, host, &mut warnings)?;
+    let addresses = ListenAddresses::build(&settings, host, flags.addresses, &mut warnings)?;
     warn_unused_ports(&settings.ports, dev, &mut warnings);
     dns::warn_of_conflicts(&settings, &mut warnings);
     let parsed = Options { services: services.into(), checks, ..part_options(&value, Options::default())? };
@@ -66,7 +67,6 @@ pub(crate) fn build(merged: MergedConfig, dev: bool, host: &[HostInterface]) -> 
         dev,
         bootstrap,
         has_default_node_name,
-        awaits_address: addresses.awaits_address,
         forward: forward::forward_settings(
             &settings,
             part_options(&value, Default::default())?,

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::{
     key::{KeyTable, SettingKey, ValueType},
     keys::AGENT_TABLE,
+    own_addresses::OwnAddresses,
     variables::AgentVariables,
 };
 
@@ -30,6 +31,8 @@ pub struct AgentFlags {
     pub values: Map<String, Value>,
     /// Settings from the environment, which the agent adds at its start.
     pub variables: AgentVariables,
+    /// The addresses on which the agent has decided at its start.
+    pub addresses: OwnAddresses,
 }
 
 /// Flag that sets a setting.

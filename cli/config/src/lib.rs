@@ -30,6 +30,7 @@ mod http;
 mod identity;
 mod keys;
 mod listen;
+mod own_addresses;
 pub mod reload;
 mod repeated_keys;
 mod secure;
@@ -67,6 +68,7 @@ pub use self::{
     files::{ConfigFiles, config_files},
     flags::AgentFlags,
     forward::ForwardSettings,
+    own_addresses::{AddressRole, AddressSettings, OwnAddresses},
     secure::{SecureSettings, secure_settings},
     sources::{MergedConfig, ServiceFiles, SourceContent, load_services, merge},
     variables::AgentVariables,
@@ -176,8 +178,6 @@ pub struct Config {
     pub contents: Vec<SourceContent>,
     /// The merged settings by canonical name, without services and checks.
     values: Map<String, Value>,
-    /// Whether the agent is to join others, and the host has no address yet at which they could reach it.
-    pub awaits_address: bool,
     /// The host's interfaces, from which addresses were resolved.
     interfaces: Vec<address::HostInterface>,
 }
@@ -238,14 +238,6 @@ pub struct ProcessSettings {
     pub leave_drain: Duration,
 }
 
-impl Config {
-    /// Whether other hosts may reach the advertised address: it is no loopback, link-local or bridge address of this host.
-    pub fn advertises_routable_address(&self) -> bool {
-        let mut advertised = self.interfaces.iter().filter(|each| each.address.addr() == self.agent.advertise);
-        !self.awaits_address && !advertised.any(address::is_host_local)
-    }
-}
-
 /// Omits all fields, because some contain secrets.
 impl fmt::Debug for Config {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -261,7 +253,7 @@ pub fn load(flags: &AgentFlags) -> Result<Config, ConfigError> {
 
 /// Validates merged settings as a whole.
 pub fn build(merged: MergedConfig, flags: &AgentFlags) -> Result<Config, ConfigError> {
-    build::build(merged, flags.dev, &usher_platform::net::interfaces())
+    build::build(merged, flags, &usher_platform::net::interfaces())
 }
 
 /// Like [`load`], for files that need not be the whole configuration of an agent. If they have only services and checks,
@@ -296,5 +288,5 @@ fn load_strict(flags: &AgentFlags) -> Result<Config, ConfigError> {
 /// Loads the configuration for a host with the interfaces `host`.
 #[cfg(test)]
 fn load_with_interfaces(flags: &AgentFlags, host: &[address::HostInterface]) -> Result<Config, ConfigError> {
-    build::build(merge(flags, &ConfigFiles::of(flags)?)?, flags.dev, host)
+    build::build(merge(flags, &ConfigFiles::of(flags)?)?, flags, host)
 }

@@ -6,9 +6,10 @@ use std::{
 };
 
 use usher_forward::ListenAddress;
+use usher_platform::net::own_address::AddressChoice;
 
 use super::{
-    Config, ConfigError, HttpListenAddr, SocketPermissions, Warning,
+    Config, ConfigError, HttpListenAddr, OwnAddresses, SocketPermissions, Warning,
     address::{self, AddressError, ClientAddress, HostInterface},
     identity, invalid,
     keys::{Settings, UnixSockets},
@@ -25,8 +26,6 @@ pub(crate) struct ListenAddresses {
     pub(crate) serf_lan: IpAddr,
     pub(crate) serf_wan: IpAddr,
     pub(crate) advertise: IpAddr,
-    /// Whether the host has no address yet with which to join. `advertise` is then a placeholder.
-    pub(crate) awaits_address: bool,
     pub(crate) advertise_wan: IpAddr,
     pub(crate) client: Vec<IpAddr>,
     pub(crate) dns_ips: Vec<IpAddr>,
@@ -39,20 +38,32 @@ impl ListenAddresses {
     pub(crate) fn build(
         settings: &Settings,
         host: &[HostInterface],
+        own: OwnAddresses,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
-        let bind = require_one_ip("bind_addr", &settings.bind_addr, host)?;
+        let selection = AddressSelection {
+            bind_addr: &settings.bind_addr,
+            advertise_addr: settings.advertise_addr.as_deref().filter(|text| !text.is_empty()),
+            join_targets: &[settings.retry_join.as_slice(), &settings.start_join].concat(),
+        };
+        let bind = match own.bind.filter(|_| is_selected(Some(selection.bind_addr))) {
+            Some(own) => own,
+            None => selection.bind(host)?,
+        };
         let serf_lan = optional_ip("serf_lan", settings.serf_lan.as_deref(), host, warnings)?.unwrap_or(bind);
         let serf_wan = optional_ip("serf_wan", settings.serf_wan.as_deref(), host, warnings)?.unwrap_or(bind);
-        let advertise = match optional_ip("advertise_addr", settings.advertise_addr.as_deref(), host, warnings)? {
-            Some(given) => Some(given),
-            None if bind.is_unspecified() => {
-                detect_address(bind, settings, host).map_err(|error| invalid(error.to_string()))?
+        let advertise = match own.advertise.filter(|_| is_selected(selection.advertise_addr)) {
+            Some(own) => {
+                let mut of_choice = Vec::new();
+                if selection.advertise(host, &mut of_choice).is_ok_and(|it| it.is_some_and(|it| it.address == own)) {
+                    warnings.append(&mut of_choice);
+                }
+                own
             }
-            None => Some(bind),
+            None if selection.advertise_addr.is_none() && !bind.is_unspecified() => bind,
+            // An agent waits until it has an address, but its configuration is valid without one.
+            None => selection.advertise(host, warnings)?.map_or(Ipv4Addr::LOCALHOST.into(), |choice| choice.address),
         };
-        let awaits_address = advertise.is_none();
-        let advertise = advertise.unwrap_or(Ipv4Addr::LOCALHOST.into());
         if advertise.is_unspecified() {
             return Err(invalid("Advertise address cannot be 0.0.0.0, :: or [::]"));
         }
@@ -86,7 +97,6 @@ impl ListenAddresses {
             serf_lan,
             serf_wan,
             advertise,
-            awaits_address,
             advertise_wan,
             http: http_listen_addrs(http, enabled_port(settings.ports.http)),
             https: http_listen_addrs(https, enabled_port(settings.ports.https)),
@@ -97,12 +107,40 @@ impl ListenAddresses {
     }
 }
 
-/// The address to advertise if none is configured; `None` if the agent has to wait for one.
-fn detect_address(bind: IpAddr, settings: &Settings, host: &[HostInterface]) -> Result<Option<IpAddr>, AddressError> {
-    let targets: Vec<&String> = settings.retry_join.iter().chain(&settings.start_join).collect();
-    match targets.is_empty() {
-        true => address::default_advertise_address(bind, host).map(Some),
-        false => address::address_for_joining(bind, host, &targets),
+/// Whether the host's interfaces decide about the address of this setting.
+pub(crate) fn is_selected(setting: Option<&str>) -> bool {
+    setting.is_none_or(address::is_template)
+}
+
+/// The settings that select the addresses to bind and to advertise.
+pub(crate) struct AddressSelection<'a> {
+    pub(crate) bind_addr: &'a str,
+    pub(crate) advertise_addr: Option<&'a str>,
+    /// Without templates.
+    pub(crate) join_targets: &'a [String],
+}
+
+impl AddressSelection<'_> {
+    pub(crate) fn bind(&self, host: &[HostInterface]) -> Result<IpAddr, ConfigError> {
+        require_one_ip("bind_addr", self.bind_addr, host)
+    }
+
+    /// `None` if the agent has to wait for an address.
+    pub(crate) fn advertise(
+        &self,
+        host: &[HostInterface],
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Option<AddressChoice>, ConfigError> {
+        if let Some(address) = optional_ip("advertise_addr", self.advertise_addr, host, warnings)? {
+            return Ok(Some(AddressChoice { address, is_fallback: false }));
+        }
+        let detected = match self.bind(host)? {
+            bind if !bind.is_unspecified() => Ok(Some(bind)),
+            bind if self.join_targets.is_empty() => address::default_advertise_address(bind, host).map(Some),
+            bind => address::address_for_joining(bind, host, self.join_targets),
+        };
+        let detected = detected.map_err(|error| invalid(error.to_string()))?;
+        Ok(detected.map(|address| AddressChoice { address, is_fallback: self.advertise_addr.is_some() }))
     }
 }
 

@@ -46,7 +46,7 @@ impl Config {
         let services = wanted.agent.services.to_vec();
         let checks = wanted.agent.checks;
         let merged = MergedConfig { value, services, checks, ..MergedConfig::default() };
-        let next = Self { warnings: wanted.warnings, ..build::build(merged, self.dev, &self.interfaces)? };
+        let next = Self { warnings: wanted.warnings, ..build::build(merged, flags, &self.interfaces)? };
         dns::check_emptied_zones(&self.dns.policy.zones, &next.dns.policy.zones)?;
         let mut changes = Vec::new();
         collect_changes(AGENT_TABLE, "", [&self.values, &next.values, &wanted.values], &mut changes);

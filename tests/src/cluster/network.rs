@@ -145,6 +145,19 @@ impl NamespaceNetwork {
         Ok(())
     }
 
+    /// Runs `ip` with these arguments on the host whose first address is `address`.
+    pub fn ip(&self, address: Ipv4Addr, arguments: &str) {
+        let words: Vec<&str> = ["-n", self.namespace(address)].into_iter().chain(arguments.split(' ')).collect();
+        run("ip", &words).unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// Sets a parameter of a host's network stack, by its path below `/proc/sys`.
+    pub fn set_sysctl(&self, address: Ipv4Addr, path: &str, value: &str) {
+        let write = format!("echo {value} > /proc/sys/{path}");
+        run("ip", &["netns", "exec", self.namespace(address), "sh", "-c", &write])
+            .unwrap_or_else(|error| panic!("{error}"));
+    }
+
     /// Puts a host behind NAT: other hosts see and reach it only at `outer`.
     pub fn translate(&self, address: Ipv4Addr, outer: Ipv4Addr) {
         let (namespace, gateway) = (self.namespace(address), self.gateway());

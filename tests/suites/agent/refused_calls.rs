@@ -36,6 +36,8 @@ use crate::dns::encrypted_clients::{Doq, Files, Secure, question};
 const REFUSALS: [c_int; 4] = [ENOSYS, EPERM, EINVAL, EOPNOTSUPP];
 const SIOCGSTAMPNS: c_int = 0x8907;
 const UDP_SEGMENT: c_int = 103;
+/// The type of the socket for the changes of interfaces. That of `getifaddrs` is raw.
+const NETLINK_EVENTS: c_int = libc::SOCK_DGRAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
 /// Several times the capacity of a forward's pipe.
 const TRANSFER_BYTES: usize = 2 << 20;
 
@@ -93,6 +95,7 @@ refusal_cases! {
     so_reuseaddr: "SO_REUSEADDR", SYS_setsockopt, option(SOL_SOCKET, libc::SO_REUSEADDR), EINVAL, answers_dns;
     ip_pktinfo_for_dns: "IP_PKTINFO for DNS", SYS_setsockopt, option(IPPROTO_IP, libc::IP_PKTINFO), EPERM, answers_dns;
     getifaddrs: "getifaddrs", libc::SYS_socket, [(0, libc::AF_NETLINK)], EPERM, answers_dns_by_hickory;
+    netlink_groups: "netlink groups", libc::SYS_socket, [(0, libc::AF_NETLINK), (1, NETLINK_EVENTS)], EPERM, follows_its_address;
     #[ignore = "needs a kernel with batched UDP, which gVisor lacks"]
     udp_segment: "UDP_SEGMENT", SYS_getsockopt, option(SOL_UDP, UDP_SEGMENT), EOPNOTSUPP, answers_dns;
     #[ignore = "needs a kernel with batched UDP, which gVisor lacks"]
@@ -189,6 +192,12 @@ fn answers_dns(case: &RefusalCase, call: RefusedCall) {
 
 fn answers_dns_by_hickory(case: &RefusalCase, call: RefusedCall) {
     assert_answers(case, AgentBuilder::dev().refuse(call).config(json!({"dns_config": {"udp_backend": "hickory"}})));
+}
+
+fn follows_its_address(case: &RefusalCase, call: RefusedCall) {
+    let folder = tempfile::tempdir().unwrap();
+    let selected = json!({"bind_addr": "{{ GetInterfaceIP \"^lo$\" }}"});
+    assert_answers(case, AgentBuilder::server(folder.path()).refuse(call).config(selected));
 }
 
 fn answers_quic(case: &RefusalCase, call: RefusedCall) {

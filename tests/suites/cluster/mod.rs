@@ -4,6 +4,7 @@
 
 mod auto_join;
 mod bootstrap;
+mod changed_addresses;
 mod changed_hosts;
 mod clients;
 mod clones;

@@ -14,9 +14,9 @@ use std::{
 
 use ipnet::IpNet;
 pub(crate) use usher_platform::net::HostInterface;
-use usher_platform::net::InterfaceFlags;
+use usher_platform::net::{InterfaceFlags, is_private};
 
-pub(crate) use self::reachable::{address_for_joining, is_host_local};
+pub(crate) use self::reachable::address_for_joining;
 use super::{ConfigError, invalid};
 
 /// Address of a client listener.
@@ -141,17 +141,6 @@ fn with_interfaces(addresses: &[IpAddr], host: &[HostInterface]) -> String {
         format!("{address} ({interface})")
     };
     addresses.iter().map(of).collect::<Vec<_>>().join(", ")
-}
-
-/// Whether an address is private: RFC 1918, RFC 6598, or unique local for IPv6.
-fn is_private(address: &IpAddr) -> bool {
-    match address {
-        IpAddr::V4(v4) => {
-            let [a, b, ..] = v4.octets();
-            v4.is_private() || (a == 100 && (64..128).contains(&b))
-        }
-        IpAddr::V6(v6) => v6.is_unique_local(),
-    }
 }
 
 fn is_public(address: &IpAddr) -> bool {

@@ -54,6 +54,7 @@ optional_calls! {
     SO_RCVBUF = "SO_RCVBUF", "UDP sockets have the default receive buffer";
     SO_SNDBUF = "SO_SNDBUF", "UDP sockets have the default send buffer";
     GETIFADDRS = "getifaddrs", "the addresses of this host must be configured";
+    NETLINK_GROUPS = "netlink groups", "the agent polls the addresses of this host";
     FALLOCATE = "fallocate", "disk space for the Raft log is not reserved";
     RENAME_EXCHANGE = "renameat2", "files are swapped through a hard link";
     FADVISE = "fadvise64", "write-back starts only when a file is synced";

@@ -38,6 +38,8 @@ use crate::fs::{self as system, IfExists, PRIVATE};
 const MAX_UNSYNCED_FILES: usize = 64;
 /// A UUID with a line end is much shorter. Longer files are not read whole.
 const MAX_NODE_ID_BYTES: u64 = 256;
+/// Usher's directory in a data directory of Consul.
+const IMPORTED_DIRECTORY: &str = "usher";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The data directory, or a file in it, cannot be used. Nothing was overwritten.
@@ -87,6 +89,11 @@ impl DataDir {
         write_atomically(&path, id.as_bytes()).map_err(|source| data_dir_error(&path, source.to_string()))?;
         Ok(id)
     }
+}
+
+/// The directory that has the agent's files: `data_dir`, or the one to which they were imported if that is Consul's.
+pub fn own_directory(data_dir: &Path) -> PathBuf {
+    Some(data_dir.join(IMPORTED_DIRECTORY)).filter(|imported| imported.is_dir()).unwrap_or_else(|| data_dir.to_owned())
 }
 
 /// Creates a directory and its missing parents, accessible by the owner only, and syncs their names to disk. An

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{Ipv4Addr, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, UdpSocket},
     time::Duration,
 };
 
@@ -45,6 +45,24 @@ pub fn report_icmp_errors(_: &UdpSocket) -> io::Result<()> {
 }
 
 pub fn discard_icmp_errors(_: &Socket) {}
+
+/// The system sends no events here: callers poll.
+pub(super) enum InterfaceEvents {}
+
+impl InterfaceEvents {
+    pub(super) fn subscribe() -> Option<Self> {
+        None
+    }
+
+    pub(super) async fn wait(&self, _gathering_time: Duration) -> io::Result<()> {
+        match *self {}
+    }
+}
+
+/// Not known here.
+pub(super) fn tentative_addresses() -> Vec<(Ipv6Addr, String)> {
+    Vec::new()
+}
 
 /// Connecting a UDP socket sends nothing, and selects the address of the route.
 pub(super) fn default_interface(all: &[HostInterface]) -> Option<String> {

@@ -4,17 +4,23 @@ use std::{
     fs,
     io::{self, PipeReader, PipeWriter, Read as _},
     mem::MaybeUninit,
-    net::UdpSocket,
-    os::fd::AsRawFd as _,
+    net::{Ipv6Addr, UdpSocket},
+    os::fd::{AsRawFd as _, OwnedFd},
     time::Duration,
 };
 
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::{
+    errno::Errno,
+    sys::socket::{
+        self as system, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, setsockopt, sockopt,
+    },
+};
 use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 use socket2::Socket;
+use tokio::io::{Interest, unix::AsyncFd};
 
 use super::interface::HostInterface;
-use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, PIPE, SPLICE, TCP_INFO};
+use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, NETLINK_GROUPS, PIPE, SPLICE, TCP_INFO};
 
 const MOVE: SpliceFlags = SpliceFlags::MOVE.union(SpliceFlags::NONBLOCK);
 /// Maximum bytes of one `splice` into a socket. Beyond this size, gVisor (2022-12) repeats the start of the pipe's content
@@ -85,6 +91,53 @@ pub fn discard_icmp_errors(socket: &Socket) {
     while socket.recv_with_flags(&mut [MaybeUninit::uninit()], libc::MSG_ERRQUEUE).is_ok() {}
 }
 
+/// The kernel's messages about links and addresses (rtnetlink(7)). Their content is not read.
+pub(super) struct InterfaceEvents(AsyncFd<OwnedFd>);
+
+impl InterfaceEvents {
+    /// `None` if the host refuses.
+    pub(super) fn subscribe() -> Option<Self> {
+        const GROUPS: u32 = (libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR).cast_unsigned();
+        let open = || {
+            let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+            let socket = system::socket(AddressFamily::Netlink, SockType::Datagram, flags, SockProtocol::NetlinkRoute)?;
+            system::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, GROUPS))?;
+            // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged until it is dropped.
+            unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }.map_err(io::Error::from)
+        };
+        NETLINK_GROUPS.best_effort(open()).map(Self)
+    }
+
+    /// Waits for a message, and discards it with those that follow within `gathering_time`.
+    pub(super) async fn wait(&self, gathering_time: Duration) -> io::Result<()> {
+        let mut ready = self.0.readable().await?;
+        tokio::time::sleep(gathering_time).await;
+        ready.clear_ready();
+        loop {
+            match system::recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()) {
+                // `ENOBUFS` stands for messages that had no room.
+                Ok(_) | Err(Errno::ENOBUFS) => {}
+                Err(Errno::EAGAIN) => return Ok(()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}
+
+/// The IPv6 addresses that cannot be used yet, with their interfaces. A kernel without IPv6 lacks the file.
+pub(super) fn tentative_addresses() -> Vec<(Ipv6Addr, String)> {
+    fs::read_to_string("/proc/net/if_inet6").unwrap_or_default().lines().filter_map(tentative_address).collect()
+}
+
+fn tentative_address(line: &str) -> Option<(Ipv6Addr, String)> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let [address, _index, _prefix, _scope, flags, name] = fields.as_slice() else { return None };
+    let (address, flags) = (u128::from_str_radix(address, 16).ok()?, u32::from_str_radix(flags, 16).ok()?);
+    // An optimistic address is in use during the detection (RFC 4429).
+    let is_tentative = flags & (libc::IFA_F_TENTATIVE | libc::IFA_F_OPTIMISTIC) == libc::IFA_F_TENTATIVE;
+    is_tentative.then(|| (address.into(), (*name).to_owned()))
+}
+
 pub(super) fn default_interface(_: &[HostInterface]) -> Option<String> {
     default_route(&fs::read_to_string("/proc/net/route").ok()?)
 }
@@ -143,6 +196,14 @@ mod tests {
             thread::sleep(Duration::from_millis(20));
         }
         assert_eq!(unanswered_time(&to_slow), None);
+    }
+
+    #[test]
+    fn tentative_addresses_are_told_by_their_flags() {
+        for (flags, is_tentative) in [("80", false), ("c0", true), ("c8", true), ("44", false)] {
+            let found = tentative_address(&format!("fd000000000000000000000000000007 02 40 00 {flags}     eth0"));
+            assert_eq!(found, is_tentative.then(|| ("fd00::7".parse().unwrap(), "eth0".to_owned())), "{flags}");
+        }
     }
 
     #[test]

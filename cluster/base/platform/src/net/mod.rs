@@ -1,5 +1,5 @@
 //! Sockets: those between agents and for clients, unix sockets, the destinations of datagrams, pipes in the kernel, the
-//! host's interfaces, and host names.
+//! host's interfaces and the agent's own address among them, and host names.
 
 mod between_agents;
 mod client_stream;
@@ -10,11 +10,13 @@ mod destinations;
 #[cfg(not(linux))]
 mod fallback;
 mod interface;
+mod interface_changes;
 mod linger;
 #[cfg(linux)]
 mod linux;
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 mod one_destination;
+pub mod own_address;
 mod resolve_error;
 pub mod resolver;
 mod shared_ports;
@@ -30,13 +32,13 @@ use socket2::{Domain, Socket, Type};
 #[cfg(any(target_os = "linux", target_vendor = "apple"))]
 pub use self::destinations::ReplyingSocket;
 #[cfg(not(linux))]
-use self::fallback::default_interface;
-#[cfg(not(linux))]
 pub use self::fallback::{KernelPipe, discard_icmp_errors, report_icmp_errors, unanswered_time};
-#[cfg(linux)]
-use self::linux::default_interface;
+#[cfg(not(linux))]
+use self::fallback::{default_interface, tentative_addresses};
 #[cfg(linux)]
 pub use self::linux::{KernelPipe, discard_icmp_errors, report_icmp_errors, unanswered_time};
+#[cfg(linux)]
+use self::linux::{default_interface, tentative_addresses};
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 pub use self::one_destination::ReplyingSocket;
 #[cfg(unix)]
@@ -48,7 +50,8 @@ pub use self::{
     client_stream::{ClientStream, ClientTcpStream},
     connect::{ConnectFailure, connect_first, connect_host, connect_tcp},
     datagrams::{allow_large_datagrams, receive_datagram},
-    interface::{HostInterface, InterfaceFlags},
+    interface::{HostInterface, InterfaceFlags, is_private},
+    interface_changes::InterfaceChanges,
     linger::reset_on_close,
     shared_ports::{check_tcp_port, check_udp_port},
     system::{interface_index, local},
@@ -117,7 +120,13 @@ fn socket_of_family(address: SocketAddr, kind: Type) -> io::Result<Socket> {
 pub fn interfaces() -> Vec<HostInterface> {
     let (names, mut all) = crate::optional_call::GETIFADDRS.best_effort(system::interfaces()).unwrap_or_default();
     let default = default_interface(&all);
-    all.iter_mut().for_each(|each| each.default = default.as_ref() == Some(&each.name));
+    let tentative = tentative_addresses();
+    for each in &mut all {
+        each.default = default.as_ref() == Some(&each.name);
+        let is_tentative =
+            tentative.iter().any(|(address, name)| each.address.addr() == *address && each.name == *name);
+        each.flags.set(InterfaceFlags::TENTATIVE, is_tentative);
+    }
     all.sort_by_key(|each| (names.iter().position(|name| *name == each.name), each.address.addr().is_ipv6()));
     all
 }

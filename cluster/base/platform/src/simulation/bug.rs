@@ -89,6 +89,8 @@ bugs! {
     UnannouncedStops,
     /// A refused connection proves that an agent is gone.
     RefusalsAreBelieved,
+    /// An agent whose address is away takes any other one of its host at once, and stays there.
+    AnyAddressIsTaken,
 }
 
 impl Bug {

@@ -1,0 +1,168 @@
+//! Follows the addresses of this host: the agent waits for one before it starts, and restarts when it has to move.
+//!
+//! `usher_platform::net::own_address` decides. This module gives it the interfaces, the time and the stored address.
+
+mod address_files;
+mod followed_address;
+
+use std::{net::IpAddr, time::Duration};
+
+use tokio::time::{Instant, sleep};
+use tracing::{error, info, warn};
+use usher_cluster::agent::Agent;
+use usher_config::{AddressRole, AddressSettings, AgentFlags, OwnAddresses};
+use usher_platform::{
+    conditions::ConditionKind,
+    net::{HostInterface, InterfaceChanges, interfaces, own_address::AddressDecision},
+};
+
+use self::{address_files::AddressFiles, followed_address::FollowedAddress};
+use super::{AgentError, ReloadError, print_error, signals};
+
+/// Interval at which an agent without its address looks for one.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which an agent that cannot start says so.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The addresses that an agent binds and advertises.
+#[derive(Clone)]
+pub(crate) struct HostAddresses {
+    settings: AddressSettings,
+    followed: Vec<FollowedAddress>,
+    started: Instant,
+}
+
+impl HostAddresses {
+    /// Decides on the addresses for a start, by those of the last one.
+    pub(crate) fn recall(settings: AddressSettings) -> Self {
+        let host = interfaces();
+        let followed = settings.roles(&host).into_iter().map(|role| FollowedAddress::recall(role, &settings)).collect();
+        let mut addresses = Self { settings, followed, started: Instant::now() };
+        addresses.observe_before_start(&host);
+        addresses
+    }
+
+    /// The addresses with which to build the configuration.
+    pub(crate) fn own(&self) -> OwnAddresses {
+        let of = |role| self.followed.iter().find(|it| it.role == role).and_then(FollowedAddress::address);
+        OwnAddresses { bind: of(AddressRole::Bind), advertise: of(AddressRole::Advertise) }
+    }
+
+    /// What the agent has to wait for before it can start.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.followed.iter().find_map(FollowedAddress::obstacle)
+    }
+
+    /// Waits until the agent can start. `false` after a signal.
+    pub(crate) fn wait_for_start(&mut self) -> Result<bool, AgentError> {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let mut signals = signals::listen()?;
+            let mut printed: Option<(String, Instant)> = None;
+            while let Some(obstacle) = self.obstacle() {
+                if printed.as_ref().is_none_or(|(text, at)| *text != obstacle || at.elapsed() >= REMINDER_INTERVAL) {
+                    print_error(&obstacle);
+                    printed = Some((obstacle, Instant::now()));
+                }
+                tokio::select! {
+                    _ = signals::next_termination(&mut signals) => return Ok(false),
+                    () = sleep(POLL_INTERVAL) => self.observe_before_start(&interfaces()),
+                }
+            }
+            Ok(true)
+        })
+    }
+
+    /// Follows the addresses of a running agent, and resolves with a new one at which it has to restart.
+    pub(crate) async fn watch(mut self, flags: AgentFlags, agent: Agent) -> IpAddr {
+        let mut files = AddressFiles::new(agent.options().data_dir.clone());
+        files.store(&self.followed).await;
+        self.followed.retain(FollowedAddress::may_change);
+        if self.followed.is_empty() {
+            return std::future::pending().await;
+        }
+        let mut changes = InterfaceChanges::subscribe();
+        let mut reported = Vec::new();
+        loop {
+            let host = interfaces();
+            // The list is empty if the system cannot tell.
+            if !host.is_empty() {
+                let (new_address, problems) = self.observe_while_running(&host, &flags).await;
+                files.store(&self.followed).await;
+                if let Some(address) = new_address {
+                    return address;
+                }
+                report(&agent, &reported, &problems);
+                reported = problems;
+            }
+            if host.is_empty() || reported.iter().any(|it| matches!(it, AddressProblem::Lost(_))) {
+                sleep(POLL_INTERVAL).await;
+            } else {
+                changes.next().await;
+            }
+        }
+    }
+
+    fn observe_before_start(&mut self, host: &[HostInterface]) {
+        for followed in &mut self.followed {
+            followed.begin(&self.settings, host);
+            followed.observe(&self.settings, host, self.started.elapsed());
+        }
+    }
+
+    /// Returns the address at which the agent has to restart, if any, and what the operator has to know.
+    async fn observe_while_running(
+        &mut self,
+        host: &[HostInterface],
+        flags: &AgentFlags,
+    ) -> (Option<IpAddr>, Vec<AddressProblem>) {
+        let mut next = self.clone();
+        let mut new_address = None;
+        for followed in &mut next.followed {
+            if let AddressDecision::Move(address) = followed.observe(&self.settings, host, self.started.elapsed()) {
+                new_address = Some(address);
+            }
+        }
+        if let Some(address) = new_address
+            && let Err(error) = validate(AgentFlags { addresses: next.own(), ..flags.clone() }).await
+        {
+            let detail = format!("Cannot restart at {address} until the configuration is valid: {error}");
+            return (None, vec![AddressProblem::Lost(detail)]);
+        }
+        *self = next;
+        (new_address, self.followed.iter().filter_map(FollowedAddress::problem).collect())
+    }
+}
+
+/// Something about an address that the operator has to know, with its description.
+#[derive(Debug, PartialEq, Eq)]
+enum AddressProblem {
+    Lost(String),
+    /// The agent works, at another address than a first start would select.
+    NotSelected(String),
+}
+
+/// Checks that a restart would succeed: the files may have changed since the start.
+async fn validate(flags: AgentFlags) -> Result<(), ReloadError> {
+    tokio::task::spawn_blocking(move || usher_config::load(&flags)).await??;
+    Ok(())
+}
+
+/// Logs the new problems, and sets the condition.
+fn report(agent: &Agent, before: &[AddressProblem], problems: &[AddressProblem]) {
+    for problem in problems.iter().filter(|problem| !before.contains(problem)) {
+        match problem {
+            AddressProblem::Lost(detail) => error!(target: "agent", "{detail}"),
+            AddressProblem::NotSelected(detail) => warn!(target: "agent", "{detail}"),
+        }
+    }
+    let [was_lost, lost] = [before, problems].map(|problems| {
+        problems.iter().find_map(|problem| match problem {
+            AddressProblem::Lost(detail) => Some(detail.clone()),
+            AddressProblem::NotSelected(_) => None,
+        })
+    });
+    if was_lost.is_some() && lost.is_none() {
+        info!(target: "agent", "The agent's address is assigned to this host again");
+    }
+    agent.conditions().set(ConditionKind::AddressLost, "", lost);
+}
