@@ -1,5 +1,5 @@
-//! Cluster id: tells apart two clusters whose members share one gossip pool. That happens when a server bootstraps a
-//! second cluster beside a live one, or when two pools are joined.
+//! Cluster id: tells apart two clusters whose members share one gossip pool. That happens when lost servers are
+//! rebuilt, or when an operator joins two pools.
 //!
 //! ```text
 //!   the leader creates an id ─► gossip tag ─► the other servers of its Raft configuration adopt and store it
@@ -311,8 +311,8 @@ fn others<'a>(own: Option<&str>, members: &'a [Member]) -> BTreeMap<&'a str, Vec
 /// The members without servers of other clusters.
 ///
 /// On a server (with `status`) every member of its Raft configuration stays, whatever its tag says. A server without a
-/// tag is new, and will be added to the oldest cluster, even while that cannot be
-/// reached: it may come back. A client agent uses no server without a tag: its catalog may be that of a new cluster.
+/// tag is new, and will be added to the oldest cluster, even while that cannot be reached: it may come back. A client agent
+/// uses no server without a tag: its catalog may be that of a new cluster.
 fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<MemberList>) -> Arc<MemberList> {
     let Some(own) = own else { return members };
     #[cfg(feature = "simulation")]
