@@ -125,15 +125,14 @@ impl Consensus {
         Answers(join_all(answers).await)
     }
 
-    /// The running holder of this server's Raft id. Only the word of a listed server counts, and only if its configuration is
-    /// not older than the one here.
+    /// The running holder of this server's Raft id, by a configuration that is not older than the one here. A holder believes
+    /// only the servers that it lists: others may be a copy of the whole cluster.
     fn find_rival<'a>(&self, answers: &'a Answers) -> Option<&'a RaftNode> {
+        let is_holder = self.addresses.check_own_holder().is_ok();
         let is_credible = |(raft_id, answer): &(u64, &IntroductionAnswer)| {
-            answer.configuration_index >= self.addresses.configuration_index()
-                && self
-                    .addresses
-                    .settled_entry(*raft_id)
-                    .is_some_and(|it| Holder::of(&it) == Holder::of(&answer.server))
+            let listed = self.addresses.settled_entry(*raft_id);
+            let is_listed = listed.is_some_and(|listed| Holder::of(&listed) == Holder::of(&answer.server));
+            answer.configuration_index >= self.addresses.configuration_index() && (is_listed || !is_holder)
         };
         answers.received().filter(is_credible).find_map(|(_, answer)| answer.rival.as_ref())
     }
