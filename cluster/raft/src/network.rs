@@ -38,11 +38,10 @@ use usher_platform::backoff;
 use super::{
     codec::CodecError,
     election_pace::ElectionPace,
-    holder::Recipient,
     server_lookup::ServerLookup,
     snapshot::SnapshotData,
     snapshot_transfer,
-    types::{RaftNode, TypeConfig},
+    types::{RaftNode, Recipient, TypeConfig},
     wire::{self, AppendSpan},
 };
 

@@ -12,8 +12,8 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    holder::{Holder, Recipient, renaming::Renaming},
-    types::{RaftNode, StoredMembership},
+    holder::{Holder, renaming::Renaming},
+    types::{RaftNode, Recipient, StoredMembership},
 };
 
 /// The servers as one of them knows them. Clones share it.

@@ -36,10 +36,9 @@ use usher_platform::{
 use super::{
     Raft,
     codec::{self, RecordKind, StoredVote},
-    holder::Recipient,
     server_lookup::ServerLookup,
     snapshot::{SnapshotData, SnapshotStore},
-    types::{SnapshotMeta, TypeConfig, Vote},
+    types::{Recipient, SnapshotMeta, TypeConfig, Vote},
     wire::{self, ANSWER, ANSWER_LIMIT, END, FAILED, OFFER, SNAPSHOT_CHUNK, SnapshotOffer, SnapshotOfferAnswer},
 };
 

@@ -25,6 +25,9 @@ pub(super) type Membership = openraft::Membership<u64, RaftNode>;
 pub(super) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(super) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
+/// Checksum of a server's node name and node id, with which a request is addressed (see `holder`).
+pub(super) type Recipient = u32;
+
 /// A command as the payload of a log entry. Command and encoded entry are shared: the entry is written, sent and
 /// applied without being encoded or decoded again.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -17,8 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     codec::{self, CodecError, RecordKind, SnapshotHeader, StoredLogId, StoredVote},
-    holder::Recipient,
-    types::{LogId, TypeConfig, Vote},
+    types::{LogId, Recipient, TypeConfig, Vote},
 };
 
 /// Frame kind: AppendEntries, with entries or as a heartbeat.

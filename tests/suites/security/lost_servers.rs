@@ -50,7 +50,7 @@ impl Recovery {
         let mut cluster = TestCluster::loopback().with(settings);
         let backup = tempfile::tempdir().unwrap();
         for number in 1..=servers {
-            let role = HostRole::Server { bootstrap_expect: servers.try_into().unwrap() };
+            let role = HostRole::Server { bootstrap_expect: servers };
             let mut settings = server_settings(security);
             if security == Security::Secured && number > 1 {
                 let join = cluster["s1"].data_dir().join("secure/join-servers");

@@ -23,7 +23,7 @@ pub(super) mod renaming;
 
 use serde::{Deserialize, Serialize};
 
-use super::types::RaftNode;
+use super::types::{RaftNode, Recipient};
 
 /// Node name and node id, in lower case. A server keeps them when it moves to another address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,9 +31,6 @@ pub(super) struct Holder {
     name: String,
     node_id: String,
 }
-
-/// Checksum of a [`Holder`], with which a request is addressed.
-pub(super) type Recipient = u32;
 
 impl Holder {
     pub(super) fn of(server: &RaftNode) -> Self {

@@ -280,8 +280,8 @@ impl PoolJoin {
         );
     }
 
-    /// Joins the agent at a server's former address, unless it has a name that no known server had. One with other gossip keys
-    /// tells no name, and is joined only if the keys were changed meanwhile.
+    /// Joins the agent at a server's former address, unless it has a name that no known server had. One with other gossip
+    /// keys tells no name, and is joined only if the keys were changed meanwhile.
     async fn join_by_name(&self, known: &KnownPeers, address: SocketAddr) -> Result<(), JoinError> {
         match self.gossip.name_at(address).await {
             Ok(name) if known.servers.iter().any(|server| server.name == name) => {
