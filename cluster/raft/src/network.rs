@@ -159,6 +159,9 @@ impl PeerClient {
     /// Asks for a vote or a pre-vote, unless this server's own would not count.
     async fn request_vote(&self, kind: u8, request: &VoteRequest<TypeConfig>) -> RpcResult<VoteResponse<TypeConfig>> {
         self.addresses.check_own_holder().map_err(|error| NetworkError::new(&error))?;
+        if self.addresses.is_behind_renaming(request.last_log_id) {
+            return Err(NetworkError::from_string("another renamed server has a more recent log").into());
+        }
         let answer = self.call(kind, wire::encode_vote(request, self.recipient()?)).await?;
         wire::decode_vote_answer(&answer).map_err(|error| damaged(&error))
     }

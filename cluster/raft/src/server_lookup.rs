@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::{
     holder::{Holder, renaming::Renaming},
-    types::{RaftNode, Recipient, StoredMembership},
+    types::{LogId, RaftNode, Recipient, StoredMembership, term_of},
 };
 
 /// The servers as one of them knows them. Clones share it.
@@ -127,6 +127,12 @@ impl ServerLookup {
     /// Refuses to act under a Raft id that this server's configuration gives to another holder.
     pub(super) fn check_own_holder(&self) -> Result<(), NotHolder> {
         self.check_recipient(self.recipient(self.raft_id).map_err(|HolderChanging| NotHolder)?)
+    }
+
+    /// Whether a log that ends with `last` lacks entries that another server of the confirmed renaming has.
+    pub(super) fn is_behind_renaming(&self, last: Option<LogId>) -> bool {
+        let log_end = last.map_or((0, 0), |last| (term_of(&last), last.index));
+        self.state.lock().renaming.as_ref().is_some_and(|it| it.is_confirmed && log_end < it.log_end)
     }
 
     /// Log index of the committed configuration.
@@ -306,10 +312,13 @@ mod tests {
         let lookup = ServerLookup::new(1, server("a2", "a2"));
         lookup.set_configured(configuration(1, ["a", "b"]), configuration(1, ["a", "b"]));
         let servers = BTreeMap::from([(1, server("a2", "a2")), (2, server("b2", "b2"))]);
-        lookup.update_renaming(|_| Some(Renaming { servers, configuration_index: 1, is_confirmed: false }));
+        lookup.update_renaming(|_| {
+            Some(Renaming { servers, configuration_index: 1, log_end: (1, 9), is_confirmed: false })
+        });
         assert_eq!((lookup.check_own_holder(), lookup.recipient(2)), (Err(NotHolder), addressed_to("b")));
         lookup.update_renaming(|accepted| accepted.map(|it| Renaming { is_confirmed: true, ..it }));
         assert_eq!((lookup.check_own_holder(), lookup.recipient(2)), (Ok(()), addressed_to("b2")));
+        assert_eq!([8, 9].map(|index| lookup.is_behind_renaming(Some(log_id(1, index)))), [true, false]);
         lookup.set_configured(configuration(2, ["a2", "b2"]), configuration(1, ["a", "b"]));
         assert_eq!((lookup.uncommitted_renames().len(), lookup.recipient(2)), (2, addressed_to("b2")));
         lookup.set_configured(configuration(3, ["a2", "b3"]), configuration(3, ["a2", "b3"]));

@@ -141,6 +141,7 @@ impl Consensus {
         let responses = answers.received().map(|(raft_id, answer)| VoterResponse {
             raft_id,
             server: &answer.server,
+            log_end: answer.log_end,
             renaming: answer.renaming.as_ref(),
         });
         decide(&VoterCensus {
@@ -148,6 +149,7 @@ impl Consensus {
             own: self.addresses.own(),
             voters: &self.addresses.voters(),
             configuration_index: self.addresses.configuration_index(),
+            log_end: self.log_end(),
             responses: responses.collect(),
         })
     }

@@ -12,11 +12,14 @@ use usher_net::transport::{
     link::{LinkConfig, LinkError, RpcLink},
 };
 
-use super::{Holder, renaming::Renaming};
+use super::{
+    Holder,
+    renaming::{LogEnd, Renaming},
+};
 use crate::{
     Consensus, RaftPeer, ServerIdentity,
     codec::{self, CodecError, RecordKind},
-    types::RaftNode,
+    types::{RaftNode, term_of},
     wire,
 };
 
@@ -46,6 +49,7 @@ pub(crate) struct IntroductionAnswer {
     pub(super) server: RaftNode,
     /// Log index of its committed configuration.
     pub(super) configuration_index: u64,
+    pub(super) log_end: LogEnd,
     /// The running server that this configuration lists under the caller's Raft id, if that is not the caller.
     pub(super) rival: Option<RaftNode>,
     pub(super) renaming: Option<Renaming>,
@@ -103,8 +107,18 @@ impl Consensus {
             rival = Some(listed);
         }
         let server = self.addresses.own().clone();
-        let answer = IntroductionAnswer { server, configuration_index, rival, renaming: self.addresses.renaming() };
+        let answer = IntroductionAnswer {
+            server,
+            configuration_index,
+            log_end: self.log_end(),
+            rival,
+            renaming: self.addresses.renaming(),
+        };
         Ok(codec::encode(RecordKind::IntroductionAnswer, &answer)?.into())
+    }
+
+    pub(super) fn log_end(&self) -> LogEnd {
+        self.log.cache().last().map_or((0, 0), |last| (term_of(&last), last.index))
     }
 
     /// Whether the holder that is `listed` under a Raft id runs, and is not `claimant` at another of its addresses.

@@ -15,12 +15,17 @@ use serde::{Deserialize, Serialize};
 use super::Holder;
 use crate::types::RaftNode;
 
+/// Term and index of the last entry of a log.
+pub(crate) type LogEnd = (u64, u64);
+
 /// A proposal of holders.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Renaming {
     pub(crate) servers: BTreeMap<u64, RaftNode>,
     /// Log index of the committed configuration that it replaces. Servers with a later one ignore it.
     pub(crate) configuration_index: u64,
+    /// The end of the most recent of their logs. No server with an older one campaigns: a majority may include stale copies.
+    pub(crate) log_end: LogEnd,
     pub(crate) is_confirmed: bool,
 }
 
@@ -31,6 +36,7 @@ pub(crate) struct VoterCensus<'a> {
     /// The voters, as the committed configuration lists them.
     pub(crate) voters: &'a BTreeMap<u64, RaftNode>,
     pub(crate) configuration_index: u64,
+    pub(crate) log_end: LogEnd,
     pub(crate) responses: Vec<VoterResponse<'a>>,
 }
 
@@ -38,6 +44,7 @@ pub(crate) struct VoterCensus<'a> {
 pub(crate) struct VoterResponse<'a> {
     pub(crate) raft_id: u64,
     pub(crate) server: &'a RaftNode,
+    pub(crate) log_end: LogEnd,
     pub(crate) renaming: Option<&'a Renaming>,
 }
 
@@ -112,7 +119,10 @@ impl VoterCensus<'_> {
 
     fn responding(&self) -> Renaming {
         let servers = self.voters.iter().filter_map(|(id, listed)| Some((*id, self.claimant(*id, listed)?.clone())));
-        Renaming { servers: servers.collect(), configuration_index: self.configuration_index, is_confirmed: false }
+        let servers: BTreeMap<u64, RaftNode> = servers.collect();
+        let named = self.responses.iter().filter(|it| servers.get(&it.raft_id) == Some(it.server));
+        let log_end = named.map(|it| it.log_end).fold(self.log_end, Ord::max);
+        Renaming { servers, configuration_index: self.configuration_index, log_end, is_confirmed: false }
     }
 
     /// The listed holder if it responds, else the only server that does under this id.
@@ -158,11 +168,19 @@ mod tests {
             let responses = others.iter().map(|(raft_id, server)| VoterResponse {
                 raft_id: *raft_id,
                 server,
+                log_end: (1, *raft_id),
                 renaming: self.accepted.get(server.name.as_str()),
             });
             let (raft_id, own) = server(name);
             let responses = responses.collect();
-            look(VoterCensus { raft_id, own: &own, voters: &self.voters, configuration_index: index, responses })
+            look(VoterCensus {
+                raft_id,
+                own: &own,
+                voters: &self.voters,
+                configuration_index: index,
+                log_end: (1, raft_id),
+                responses,
+            })
         }
 
         /// Lets `name` ask the servers `reached`. Returns whether it has a confirmed renaming.
@@ -208,6 +226,13 @@ mod tests {
         servers.ask("c3", "a2 b2");
         servers.ask("b2", "c3");
         assert_eq!(servers.settle("a2 b2 c2") + servers.settle("a2 b2 c3"), 0, "each has accepted one proposal");
+    }
+
+    #[test]
+    fn all_learn_the_end_of_the_most_recent_log() {
+        let mut servers = Servers::of("a b c");
+        servers.settle("a2 b2 c2");
+        assert!(servers.accepted.values().map(|it| it.log_end).eq([(1, server("c").0); 3]));
     }
 
     #[test]
