@@ -81,7 +81,7 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
     let report = health.observe(&input);
     log_health_changes(context.health_report.0.load().as_deref(), &report);
     context.health_report.0.store(Some(Arc::new(report)));
-    health.next_step(&input, |member| attempts.may_identify(member.address, input.now))
+    health.next_step(&input, |member| attempts.may_identify(member, input.now))
 }
 
 /// Logs the servers whose health has changed.
@@ -123,7 +123,7 @@ fn clients_of(context: &LeaderContext) -> Vec<String> {
 async fn apply_step(context: &LeaderContext, step: AutopilotStep, attempts: &mut IdentifyAttempts) -> bool {
     let result = match &step {
         AutopilotStep::Identify(server) => {
-            attempts.note(server.address, Instant::now());
+            attempts.note(server, Instant::now());
             admit_server(context, server).await
         }
         AutopilotStep::Promote(raft_id) => context.consensus.promote(*raft_id).await.map_err(DutyError::from),
@@ -265,18 +265,20 @@ fn is_listed_as(known: &RaftPeer, found: &ServerIdentity) -> bool {
     known.node_id == found.node_id && known.node_name == found.name && known.address == found.address
 }
 
-/// Time of the last attempt to identify each server, to limit repeated attempts.
+/// Time of the last attempt to identify each server, by address and name, to limit repeated attempts.
 #[derive(Debug, Default)]
-struct IdentifyAttempts(HashMap<SocketAddr, Instant>);
+struct IdentifyAttempts(HashMap<(SocketAddr, String), Instant>);
 
 impl IdentifyAttempts {
-    fn may_identify(&self, address: SocketAddr, now: Instant) -> bool {
-        self.0.get(&address).is_none_or(|last| now.duration_since(*last) >= IDENTIFY_AGAIN)
+    fn may_identify(&self, server: &ServerMember, now: Instant) -> bool {
+        self.0
+            .get(&(server.address, server.name.clone()))
+            .is_none_or(|last| now.duration_since(*last) >= IDENTIFY_AGAIN)
     }
 
     /// Records an attempt, and drops expired ones to bound the map.
-    fn note(&mut self, address: SocketAddr, now: Instant) {
+    fn note(&mut self, server: &ServerMember, now: Instant) {
         self.0.retain(|_, last| now.duration_since(*last) < IDENTIFY_AGAIN);
-        self.0.insert(address, now);
+        self.0.insert((server.address, server.name.clone()), now);
     }
 }
