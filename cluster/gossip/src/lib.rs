@@ -184,7 +184,7 @@ pub struct Options {
 pub enum ProbeResult {
     /// The member lives.
     Answered,
-    /// Another member responds at its address.
+    /// Another member responds at its address, or the same one for another cluster.
     Replaced,
     /// The request is refused: the member is not running, or a firewall rejects the connection.
     Refused,
@@ -385,9 +385,19 @@ impl Gossip {
     /// Asks a member over TCP who it is, whatever its status.
     pub fn probe<'a>(&'a self, member: &'a Member, deadline: Duration) -> BoxFuture<'a, ProbeResult> {
         Box::pin(async move {
-            let address = SocketAddr::new(member.address, member.port);
-            match self.shared.transport.exchange(address, &ExchangeRequest::Identify, deadline).await {
-                Ok(ExchangeReply::Identity { name, id }) if name == member.name && id == member.id() => {
+            let address = member.gossip_address();
+            let transport = &self.shared.transport;
+            let read_cluster = ExchangeRequest::ReadTag(CLUSTER_TAG.to_owned());
+            let (identity, cluster) = tokio::join!(
+                transport.exchange(address, &ExchangeRequest::Identify, deadline),
+                transport.exchange(address, &read_cluster, deadline),
+            );
+            let has_moved = match (cluster, member.tags.get(CLUSTER_TAG)) {
+                (Ok(ExchangeReply::Tag(now)), Some(before)) => !now.is_empty() && now != before,
+                _ => false,
+            };
+            match identity {
+                Ok(ExchangeReply::Identity { name, id }) if name == member.name && id == member.id() && !has_moved => {
                     ProbeResult::Answered
                 }
                 Ok(_) => ProbeResult::Replaced,

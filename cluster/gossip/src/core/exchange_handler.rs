@@ -77,6 +77,10 @@ impl GossipCore {
             ExchangeRequest::CompareDigest(digest) => {
                 RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
             }
+            // Its former cluster would keep it in the catalog.
+            ExchangeRequest::Identify if self.awaits_first_join() => {
+                RequestOutcome::Reply(ExchangeReply::Refused("it waits for the agents of its retry_join".to_owned()))
+            }
             ExchangeRequest::Identify => RequestOutcome::Reply(self.identity_reply()),
             ExchangeRequest::ReadTag(key) => {
                 let value = self.table.lock().own().tags().get(&key).unwrap_or_default().to_owned();

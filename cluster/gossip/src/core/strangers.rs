@@ -54,6 +54,11 @@ impl GossipCore {
         self.table.lock().entry(member.address()).is_some_and(|entry| entry.record.started == member.started)
     }
 
+    /// Whether this member waits for a configuration that it has never joined.
+    pub(super) fn awaits_first_join(&self) -> bool {
+        self.settings.has_new_join_entries && self.is_alone()
+    }
+
     fn is_alone(&self) -> bool {
         self.members.len() <= 1
     }
@@ -64,7 +69,7 @@ impl GossipCore {
         decide(&AdmittingMember {
             affiliation: Affiliation::new(&own, live_servers),
             has_join_entries: !self.settings.admission.join_entries.is_empty(),
-            awaits_first_join: self.settings.has_new_join_entries && self.is_alone(),
+            awaits_first_join: self.awaits_first_join(),
         })
     }
 }
