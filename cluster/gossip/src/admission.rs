@@ -3,7 +3,7 @@
 //! | the stranger comes | admitted |
 //! |---|---|
 //! | by an operator's `join` | always |
-//! | by its configuration | unless each side has live servers, and they are of different clusters |
+//! | by its configuration | unless it brings live servers of another cluster; a server that does is admitted where all servers are lost |
 //! | because it remembers this address | if it is of this cluster, or of none |
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
@@ -44,16 +44,16 @@ impl fmt::Debug for PoolAdmission {
 pub(super) struct Affiliation<'a> {
     clusters: BTreeSet<&'a str>,
     has_live_server: bool,
+    is_server: bool,
 }
 
 impl<'a> Affiliation<'a> {
     pub(super) fn new(member: &'a Member, live_servers: impl Iterator<Item = &'a Member>) -> Self {
         let cluster_of = |member: &'a Member| member.tags.get(CLUSTER_TAG).filter(|id| !id.is_empty());
         let clusters: BTreeSet<&str> = live_servers.filter_map(cluster_of).collect();
-        match clusters.is_empty() {
-            true => Self { clusters: cluster_of(member).into_iter().collect(), has_live_server: false },
-            false => Self { clusters, has_live_server: true },
-        }
+        let has_live_server = !clusters.is_empty();
+        let clusters = if has_live_server { clusters } else { cluster_of(member).into_iter().collect() };
+        Self { clusters, has_live_server, is_server: member.is_server() }
     }
 }
 
@@ -75,7 +75,10 @@ impl AdmittingMember<'_> {
         let is_shared = !own.clusters.is_disjoint(&stranger.clusters);
         match reason {
             JoinReason::Operator => true,
-            JoinReason::Configured => is_shared || !own.has_live_server || !stranger.has_live_server,
+            JoinReason::Configured if is_shared || !stranger.has_live_server => true,
+            JoinReason::Configured if own.clusters.is_empty() || self.awaits_first_join => true,
+            // The successor of lost servers.
+            JoinReason::Configured => stranger.is_server && !own.has_live_server,
             JoinReason::Remembered if self.awaits_first_join => false,
             JoinReason::Remembered => is_shared || stranger.clusters.is_empty() || self.is_unclaimed(),
         }
@@ -91,10 +94,10 @@ impl AdmittingMember<'_> {
 mod tests {
     use super::{JoinReason::*, *};
 
-    /// A capital letter is a cluster with a live server, a small one a tag alone.
+    /// A capital letter is a cluster with a live server, a small one a tag alone. `!` marks a server.
     fn affiliation(text: &str) -> Affiliation<'static> {
         let clusters = ["a", "b"].into_iter().filter(|id| text.to_lowercase().contains(id)).collect();
-        Affiliation { clusters, has_live_server: text != text.to_lowercase() }
+        Affiliation { clusters, has_live_server: text != text.to_lowercase(), is_server: text.contains('!') }
     }
 
     #[test]
@@ -106,7 +109,9 @@ mod tests {
             ("A", "", true, true),
             ("A", "B", false, false),
             ("A", "b", true, false),
-            ("a", "B", true, false),
+            ("A", "B!", false, false),
+            ("a", "B", false, false),
+            ("a", "B!", true, false),
             ("", "B", true, false),
             ("", "", true, true),
         ] {

@@ -1,9 +1,9 @@
 //! Joins the pool of the member at an address.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use tokio::{sync::oneshot, time::sleep};
+use tokio::sync::oneshot;
 
 use crate::{
     Gossip, JoinReason, consul_detection,
@@ -12,9 +12,6 @@ use crate::{
     membership::CLUSTER_TAG,
     stream::ExchangeError,
 };
-
-/// Time by which configured agents of this member's own cluster are joined before those of another one.
-const OWN_CLUSTER_LEAD: Duration = Duration::from_secs(1);
 
 /// Reason why a join failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +22,9 @@ pub enum JoinError {
     /// member's name or id at another address (the text names both addresses).
     #[error("Failed to join {address}: {reason}")]
     Refused { address: SocketAddr, reason: String },
+    /// See [`Gossip::join_own_cluster`].
+    #[error("Failed to join {address}: it belongs to another cluster")]
+    OtherCluster { address: SocketAddr },
 }
 
 impl Gossip {
@@ -36,22 +36,43 @@ impl Gossip {
     /// Joins the pool of the member at `address` by push/pull over TCP. When this returns, the members of that pool are
     /// known here.
     pub fn join_for(&self, reason: JoinReason, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
+        Box::pin(async move { self.join_in_turn(reason, address, self.read_cluster_at(address).await?).await })
+    }
+
+    /// Joins a configured address, unless that would take this client agent out of its cluster.
+    pub fn join_own_cluster(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
         Box::pin(async move {
-            let Some(cluster) = self.read_cluster_at(address).await? else {
-                return self.exchange_states(reason, address).await;
-            };
-            let is_other = self.tags.borrow().get(CLUSTER_TAG).is_some_and(|own| *own != cluster);
-            if reason == JoinReason::Configured && is_other && !cluster.is_empty() {
-                sleep(OWN_CLUSTER_LEAD).await;
+            let cluster = self.read_cluster_at(address).await?;
+            if cluster.as_deref().is_some_and(|cluster| self.would_change_to(cluster)) {
+                return Err(JoinError::OtherCluster { address });
             }
-            // Each request has the servers that the one before has brought, or this member would link two clusters.
-            let _turn = self.join_turn.lock().await;
-            // Before this member announces itself, so that the pool hears of one record instead of two.
-            if !self.is_server && !cluster.is_empty() {
-                self.tags.send_modify(|tags| _ = tags.entry(CLUSTER_TAG.to_owned()).or_insert(cluster));
-            }
-            self.exchange_states(reason, address).await
+            self.join_in_turn(JoinReason::Configured, address, cluster).await
         })
+    }
+
+    fn would_change_to(&self, cluster: &str) -> bool {
+        let members = self.members();
+        let is_meant_to_move = self.has_new_join_entries && members.len() <= 1;
+        let is_in_pool = members.servers().iter().any(|server| server.tags.get(CLUSTER_TAG) == Some(cluster));
+        let is_other = !cluster.is_empty() && self.tags.borrow().get(CLUSTER_TAG).is_some_and(|own| own != cluster);
+        is_other && !self.is_server && !is_meant_to_move && !is_in_pool
+    }
+
+    /// `cluster` is the result of [`Self::read_cluster_at`]. A member that tells none may hang, and gets no turn.
+    async fn join_in_turn(
+        &self,
+        reason: JoinReason,
+        address: SocketAddr,
+        cluster: Option<String>,
+    ) -> Result<(), JoinError> {
+        let Some(cluster) = cluster else { return self.exchange_states(reason, address).await };
+        // Each request has the servers that the one before has brought, or this member would link two clusters.
+        let _turn = self.join_turn.lock().await;
+        // Before this member announces itself, so that the pool hears of one record instead of two.
+        if !self.is_server && !cluster.is_empty() {
+            self.tags.send_modify(|tags| _ = tags.entry(CLUSTER_TAG.to_owned()).or_insert(cluster));
+        }
+        self.exchange_states(reason, address).await
     }
 
     /// The name of the member at `address`.

@@ -222,6 +222,7 @@ pub struct Gossip {
     former_servers: Arc<[SocketAddr]>,
     known_peers: Arc<parking_lot::Mutex<KnownPeers>>,
     had_left: bool,
+    has_new_join_entries: bool,
     /// Held during a join.
     join_turn: Arc<tokio::sync::Mutex<()>>,
     /// See [`Gossip::plan_return`].
@@ -273,6 +274,7 @@ impl Gossip {
             former_servers: recollection.server_addresses().into(),
             known_peers: Arc::new(recollection.peers(options.advertise).into()),
             had_left: recollection.stored.left,
+            has_new_join_entries: recollection.has_new_join_entries,
             join_turn: Arc::default(),
             returns: Arc::default(),
         };

@@ -47,7 +47,7 @@ pub enum TargetError {
 impl TargetError {
     /// Whether there is an agent that does not admit this one, which needs an operator.
     pub(super) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Join(JoinError::Refused { .. }))
+        matches!(self, Self::Join(JoinError::Refused { .. } | JoinError::OtherCluster { .. }))
     }
 }
 
@@ -105,10 +105,12 @@ async fn join_address(gossip: &Gossip, reason: JoinReason, port: u16, address: &
         Err(error) => return vec![Err(error)],
     };
     let join_one = |candidate| async move {
-        match reason != JoinReason::Operator && gossip.members().has_alive_at(candidate) {
-            true => Ok(()),
-            false => gossip.join_for(reason, candidate).await.map_err(TargetError::from),
+        match reason {
+            JoinReason::Operator => gossip.join(candidate).await?,
+            _ if gossip.members().has_alive_at(candidate) => {}
+            _ => gossip.join_own_cluster(candidate).await?,
         }
+        Ok(())
     };
     join_all(candidates.into_iter().map(join_one)).await
 }

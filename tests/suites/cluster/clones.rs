@@ -7,6 +7,7 @@ use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     file_tree::copy_tree,
     poll::eventually,
+    process::Signal,
 };
 
 /// A cluster that promotes new servers to voters soon.
@@ -170,6 +171,24 @@ fn servers_may_return_under_new_names() {
     all_there(&cluster, &acknowledged);
     cluster["new-s2"].kill();
     write(&cluster["new-s3"], "after");
+}
+
+/// The copy of an only server cannot be told from a move. Its original says that it has lost its place.
+#[test]
+#[ignore = "needs time"]
+fn an_only_server_reports_that_its_copy_has_taken_its_members() {
+    let mut cluster = TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    cluster["s1"].stop(Signal::TERM);
+    let from = cluster["s1"].data_dir();
+    let client = cluster.address("c1").to_string();
+    let copy = cluster.prepare("copy", HostRole::Server { bootstrap_expect: 1 }, json!({"retry_join": [client]}));
+    copy_tree(&from, &copy.data_dir());
+    copy.start();
+    cluster.wait_until_formed();
+    cluster["s1"].change_settings(json!({"retry_join": null}));
+    cluster["s1"].start();
+    wait_for_status(&cluster["s1"], "is in use");
 }
 
 /// Their originals might run elsewhere, and be a quorum.

@@ -65,14 +65,22 @@ fn a_host_that_was_killed_joins_only_the_cluster_of_its_new_configuration() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_configuration_with_an_address_of_another_cluster_links_nothing() {
     let mut cluster = two_clusters();
     cluster["host"].kill();
     let settings = joining(&cluster, &["b", "a"]);
     cluster["host"].change_settings(settings);
     cluster["host"].start();
-    cluster["host"].wait_for_output("'b' belongs to another cluster");
+    cluster["host"].wait_for_output("it belongs to another cluster");
     assert_eq!(member_names(&cluster["host"]), ["a", "host"]);
+
+    // Nor while its own server is down.
+    cluster["a"].kill();
+    cluster["host"].wait_for_output("No configured agent can be joined");
+    assert_eq!(member_names(&cluster["b"]), ["b"]);
+    cluster["a"].start();
+    eventually("a write", || cluster["host"].try_put("/v1/kv/back", &json!("x")));
 
     cluster["b"].kill();
     let settings = joining(&cluster, &["a"]);

@@ -25,7 +25,9 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         DnssecUnsigned => (Warning, "DNS answers are not signed", "Check usher dnssec status and the agent's token."),
         ForeignCluster => (Warning, "Another cluster is among the members", "See the log for the steps to take."),
         ForwardDown => (Critical, "A forwarded port is not open", "Free the port, and run usher reload."),
-        JoinRefused => (Warning, "The agents of retry_join refuse this one", "See the log for their reason."),
+        JoinRefused => {
+            (Warning, "Other agents refuse this one", "Check its retry_join, gossip key, node name and node ID.")
+        }
         LeaderUnreachable => (Critical, "Requests do not reach the leader", "Check the firewall of the server port."),
         LeasesHeld => (Critical, "No lease expires, since nearly all renewals have stopped", "Check the network."),
         ListenerDown => (Critical, "A DNS listener has stopped serving", "Restart the agent."),

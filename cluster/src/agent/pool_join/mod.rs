@@ -25,7 +25,7 @@ use self::missing::Missing;
 use super::{
     Inner,
     auto_join::JoinTargets,
-    join::{JoinFailure, JoinOutcome},
+    join::{JoinFailure, JoinOutcome, TargetError},
 };
 
 /// Interval at which the leader is looked for. Changes of members count at once.
@@ -40,6 +40,9 @@ const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
 const CONFIGURATION_LEAD: Duration = Duration::from_millis(500);
 /// Delay between the attempts of one round of known peers. The first usually ends the round.
 const STAGGER: Duration = Duration::from_millis(100);
+
+/// Subject of the condition that an agent raises while it is alone, and its known peers refuse it.
+const KNOWN_PEERS: &str = "known peers";
 
 /// All attempts at the start have failed, and the agent has to exit.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +93,9 @@ impl PoolJoin {
         let mut members = self.gossip.watch_members();
         let mut lan = self.agent.lan.watch_members();
         loop {
+            if self.pool == GossipPool::Lan && members.borrow().len() > 1 {
+                self.agent.node.conditions.clear(ConditionKind::JoinRefused, KNOWN_PEERS);
+            }
             let missing = self.find_missing();
             self.missing.send_if_modified(|before| std::mem::replace(before, missing) != *before);
             let changed = tokio::select! {
@@ -228,7 +234,10 @@ impl PoolJoin {
 
     /// Tries each configured agent once, and raises or clears the pool's condition.
     async fn try_configured(&self) -> JoinOutcome {
-        let outcome = self.targets.join(&self.gossip).await;
+        let mut outcome = self.targets.join(&self.gossip).await;
+        if self.find_missing().contains(&Missing::Servers) {
+            self.join_successor(&mut outcome).await;
+        }
         let (kind, error) = match self.pool {
             GossipPool::Lan => (ConditionKind::JoinRefused, outcome.errors.iter().find(|error| error.is_refusal())),
             GossipPool::Wan => {
@@ -238,6 +247,31 @@ impl PoolJoin {
         };
         self.agent.node.conditions.set(kind, "", error.map(ToString::to_string));
         outcome
+    }
+
+    /// Joins the configured agents of another cluster, which may have replaced this agent's. While the configuration still
+    /// leads to its own servers, they may return, and only a server with one of their names does.
+    async fn join_successor(&self, outcome: &mut JoinOutcome) {
+        let known = self.gossip.known_peers();
+        let may_return = outcome.errors.iter().any(|error| match error {
+            TargetError::Join(JoinError::Unreachable { address, .. }) => {
+                known.servers.iter().any(|server| server.address == *address)
+            }
+            TargetError::Resolve { .. } | TargetError::Provider { .. } => !known.servers.is_empty(),
+            _ => false,
+        });
+        for error in std::mem::take(&mut outcome.errors) {
+            let joined = match error {
+                TargetError::Join(JoinError::OtherCluster { address }) if may_return => {
+                    self.join_by_name(&known, address).await.is_ok()
+                }
+                TargetError::Join(JoinError::OtherCluster { address }) => {
+                    self.gossip.join_for(JoinReason::Configured, address).await.is_ok()
+                }
+                _ => false,
+            };
+            if joined { outcome.joined += 1 } else { outcome.errors.push(error) }
+        }
     }
 
     async fn join_known(&self) -> Infallible {
@@ -256,8 +290,10 @@ impl PoolJoin {
 
     async fn try_known_in_lan(&self) {
         let known = self.gossip.known_peers();
-        self.try_each(known.addresses().collect(), |address| self.gossip.join_for(JoinReason::Remembered, address))
-            .await;
+        let join = |address| self.gossip.join_for(JoinReason::Remembered, address);
+        let refusal = self.try_each(known.addresses().collect(), join).await;
+        let refusal = refusal.filter(|_| self.gossip.members().len() <= 1);
+        self.agent.node.conditions.set(ConditionKind::JoinRefused, KNOWN_PEERS, refusal.map(|it| it.to_string()));
         // Servers that were rebuilt under their names are another cluster. Without a configuration they are the only way.
         if self.targets.is_empty() && !self.agent.node.options.server && self.find_missing().contains(&Missing::Servers)
         {
@@ -293,27 +329,29 @@ impl PoolJoin {
         }
     }
 
-    /// Tries the addresses that no live member has, each a moment after the one before.
+    /// Tries the addresses that no live member has, each a moment after the one before. Returns the first refusal.
     async fn try_each<F: Future<Output = Result<(), JoinError>>>(
         &self,
         mut addresses: Vec<SocketAddr>,
         join: impl Fn(SocketAddr) -> F,
-    ) {
+    ) -> Option<JoinError> {
         let is_absent = |address: SocketAddr| !self.gossip.members().has_alive_at(address);
         addresses.retain(|address| is_absent(*address));
         let join = &join;
         let attempts = (0..).zip(addresses).map(|(position, address)| async move {
             sleep(STAGGER * position).await;
             if !is_absent(address) {
-                return;
+                return None;
             }
-            match join(address).await {
+            let result = join(address).await;
+            match &result {
                 Ok(()) => tracing::info!(target: "agent", "Joined {address}, which this agent knew before"),
                 Err(error) => {
                     tracing::debug!(target: "agent", %error, "Cannot join an agent that this one knew before")
                 }
             }
+            result.err()
         });
-        join_all(attempts).await;
+        join_all(attempts).await.into_iter().flatten().find(|error| matches!(error, JoinError::Refused { .. }))
     }
 }
