@@ -85,6 +85,8 @@ pub(super) enum HostCommand {
     RotateKey,
     /// Its agent puts its own service into maintenance, or takes it out.
     Maintenance(bool),
+    /// Its agent accepts the servers that have new names.
+    AcceptRenamed,
 }
 
 thread_local! {

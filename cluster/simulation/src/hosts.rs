@@ -143,7 +143,7 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup:
                     agent.local().set_maintenance(Some(&id), enable, "", MANAGEMENT).await.unwrap();
                 });
             }
-            None => {}
+            Some(HostCommand::AcceptRenamed) | None => {}
         }
     }
 }

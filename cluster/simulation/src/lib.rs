@@ -18,6 +18,7 @@
 //!   a registration.
 //! - `outages`: a run in which hosts lose their servers, and have to go on answering.
 //! - `routine`: a run with restarts, scale-ins, new addresses and restores, also during an outage.
+//! - `splits`: a run with copies of servers, lost addresses, a second cluster, slow disks and long cuts.
 //! - `secrets`: a run with tickets, rotations, revocations and restores.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
@@ -51,6 +52,7 @@ mod routine;
 mod run;
 mod secrets;
 mod shared_names;
+mod splits;
 #[cfg(all(test, target_os = "linux"))]
 mod tests;
 mod time;

@@ -15,7 +15,7 @@ use usher_platform::simulation::Bug;
 use crate::{
     ClusterSetup,
     cluster::{self, SimulationReport},
-    datacenters, entropy, log, outages, routine, secrets, time,
+    datacenters, entropy, log, outages, routine, secrets, splits, time,
 };
 
 /// Lines of the trace in the report of a violation.
@@ -35,6 +35,8 @@ pub enum Scenario {
     Outages,
     /// One cluster whose hosts are restarted, replaced and moved.
     Routine,
+    /// Two clusters with copies of servers, lost addresses, slow disks and long cuts.
+    Splits,
     /// Several datacenters.
     Datacenters,
     /// One secured cluster whose secrets change.
@@ -91,6 +93,7 @@ impl SimulationRun {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed))),
                 Scenario::Routine => self.judge(routine::run(&ClusterSetup::for_outages(seed))),
+                Scenario::Splits => self.judge(splits::run(seed)),
                 Scenario::Datacenters => datacenters::run(seed),
                 Scenario::Secrets => secrets::run(seed),
             }

@@ -24,6 +24,8 @@ const SECRETS_SEEDS: Range<u64> = 0..4;
 const OUTAGE_SEEDS: Range<u64> = 0..4;
 /// One for each operation.
 const ROUTINE_SEEDS: Range<u64> = 0..6;
+/// Each episode comes first in one of them.
+const SPLIT_SEEDS: Range<u64> = 0..8;
 /// Seeds of which one must find a reintroduced bug. Few bugs need more than three.
 const FINDERS: Range<u64> = 0..40;
 /// Variable with the arguments of the simulation that a child process runs, one on each line.
@@ -86,6 +88,35 @@ fn a_firewall_that_empties_dns_is_found() {
 }
 
 #[test]
+fn a_cluster_stays_one_and_heals_without_an_operator() {
+    first_seed_passes(Scenario::Splits, SPLIT_SEEDS);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_server_that_is_stranded_in_another_network_is_found() {
+    finds_by(Scenario::Splits, Bug::AnyAddressIsTaken, &["healing: "]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_copy_that_completes_a_second_quorum_is_found() {
+    finds_by(Scenario::Splits, Bug::CopiesCount, &["one quorum: "]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_moved_host_that_merges_two_clusters_is_found() {
+    finds_by(Scenario::Splits, Bug::FormerPeersAreJoined, &["apart: "]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn an_election_that_slow_disks_prevent_is_found() {
+    finds_by(Scenario::Splits, Bug::SlowVotesAreLost, &["healing: writing after the last fault"]);
+}
+
+#[test]
 fn no_secret_comes_back_and_no_host_is_locked_out() {
     first_seed_passes(Scenario::Secrets, SECRETS_SEEDS);
 }
@@ -111,6 +142,7 @@ fn further_seeds_pass() {
         (Scenario::Outages, OUTAGE_SEEDS),
         (Scenario::Routine, ROUTINE_SEEDS),
         (Scenario::Secrets, SECRETS_SEEDS),
+        (Scenario::Splits, SPLIT_SEEDS),
     ] {
         all_pass(seeds.start + 1..seeds.end, |seed| SimulationRun::new(scenario, seed));
     }
