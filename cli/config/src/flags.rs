@@ -8,9 +8,9 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use serde_json::{Map, Value};
 
 use super::{
+    address::OwnAddresses,
     key::{KeyTable, SettingKey, ValueType},
     keys::AGENT_TABLE,
-    own_addresses::OwnAddresses,
     variables::AgentVariables,
 };
 

@@ -63,12 +63,12 @@ use usher_telemetry::logging;
 #[cfg(test)]
 pub(crate) use self::keys::AGENT_TABLE;
 pub use self::{
-    address::AddressError,
+    address::{AddressError, OwnAddresses},
     dns::EncryptedDns,
     files::{ConfigFiles, config_files},
     flags::AgentFlags,
     forward::ForwardSettings,
-    own_addresses::{AddressRole, AddressSettings, OwnAddresses},
+    own_addresses::{AddressRole, AddressSettings},
     secure::{SecureSettings, secure_settings},
     sources::{MergedConfig, ServiceFiles, SourceContent, load_services, merge},
     variables::AgentVariables,

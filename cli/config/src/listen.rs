@@ -9,8 +9,8 @@ use usher_forward::ListenAddress;
 use usher_platform::net::own_address::AddressChoice;
 
 use super::{
-    Config, ConfigError, HttpListenAddr, OwnAddresses, SocketPermissions, Warning,
-    address::{self, AddressError, ClientAddress, HostInterface},
+    Config, ConfigError, HttpListenAddr, SocketPermissions, Warning,
+    address::{self, AddressError, ClientAddress, HostInterface, OwnAddresses},
     identity, invalid,
     keys::{Settings, UnixSockets},
 };

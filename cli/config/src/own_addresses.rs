@@ -1,7 +1,7 @@
 //! The settings that select the agent's own addresses. The agent evaluates them whenever its host's interfaces change,
 //! and builds its configuration with the addresses on which it has decided. Pure.
 
-use std::{net::IpAddr, path::PathBuf};
+use std::path::PathBuf;
 
 use usher_platform::net::{HostInterface, own_address::AddressChoice};
 
@@ -16,13 +16,6 @@ use super::{
 pub enum AddressRole {
     Bind,
     Advertise,
-}
-
-/// Addresses that take the place of those that templates or the default select.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OwnAddresses {
-    pub bind: Option<IpAddr>,
-    pub advertise: Option<IpAddr>,
 }
 
 /// Settings from all sources, as far as they matter for the agent's own addresses.
@@ -86,8 +79,10 @@ impl AddressSettings {
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use super::{AddressRole::*, *};
-    use crate::{AgentFlags, ConfigFiles, address::test_interfaces, load_with_interfaces, merge};
+    use crate::{AgentFlags, ConfigFiles, OwnAddresses, address::test_interfaces, load_with_interfaces, merge};
 
     fn flags(hcl: &str) -> AgentFlags {
         AgentFlags { hcl: vec![format!("data_dir = \"/d\"\n{hcl}")], ..AgentFlags::default() }

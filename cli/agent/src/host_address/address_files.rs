@@ -9,7 +9,6 @@ use tracing::warn;
 use usher_config::AddressRole;
 use usher_platform::{blocking, datadir, net::own_address::RememberedAddress};
 
-use super::followed_address::FollowedAddress;
 use crate::print_error;
 
 const ROLES: [AddressRole; 2] = [AddressRole::Bind, AddressRole::Advertise];
@@ -47,10 +46,9 @@ impl AddressFiles {
         Self { data_dir, written: None }
     }
 
-    /// Makes the files say what `followed` remember. After a failure, the next call tries again.
-    pub(super) async fn store(&mut self, followed: &[FollowedAddress]) {
-        let text = |role| Some(followed.iter().find(|it| it.role == role)?.remembered()?.to_string());
-        let texts = ROLES.map(text);
+    /// Makes the files say what is `remembered` for each role. After a failure, the next call tries again.
+    pub(super) async fn store<'r>(&mut self, remembered: impl Fn(AddressRole) -> Option<&'r RememberedAddress>) {
+        let texts = ROLES.map(|role| remembered(role).map(ToString::to_string));
         let Some(data_dir) = self.data_dir.clone().filter(|_| self.written.as_ref() != Some(&texts)) else { return };
         let mut files = ROLES.map(|role| data_dir.join(file_name(role))).into_iter().zip(texts.clone());
         match blocking::run(move || files.try_for_each(|(path, text)| write(&path, text))).await.flatten() {

@@ -44,7 +44,7 @@ impl HostAddresses {
 
     /// The addresses with which to build the configuration.
     pub(crate) fn own(&self) -> OwnAddresses {
-        let of = |role| self.followed.iter().find(|it| it.role == role).and_then(FollowedAddress::address);
+        let of = |role| self.of(role)?.address();
         OwnAddresses { bind: of(AddressRole::Bind), advertise: of(AddressRole::Advertise) }
     }
 
@@ -75,7 +75,7 @@ impl HostAddresses {
     /// Follows the addresses of a running agent, and resolves with a new one at which it has to restart.
     pub(crate) async fn watch(mut self, flags: AgentFlags, agent: Agent) -> IpAddr {
         let mut files = AddressFiles::new(agent.options().data_dir.clone());
-        files.store(&self.followed).await;
+        files.store(|role| self.of(role)?.remembered()).await;
         self.followed.retain(FollowedAddress::may_change);
         if self.followed.is_empty() {
             return std::future::pending().await;
@@ -87,7 +87,7 @@ impl HostAddresses {
             // The list is empty if the system cannot tell.
             if !host.is_empty() {
                 let (new_address, problems) = self.observe_while_running(&host, &flags).await;
-                files.store(&self.followed).await;
+                files.store(|role| self.of(role)?.remembered()).await;
                 if let Some(address) = new_address {
                     return address;
                 }
@@ -100,6 +100,10 @@ impl HostAddresses {
                 changes.next().await;
             }
         }
+    }
+
+    fn of(&self, role: AddressRole) -> Option<&FollowedAddress> {
+        self.followed.iter().find(|it| it.role == role)
     }
 
     fn observe_before_start(&mut self, host: &[HostInterface]) {

@@ -27,6 +27,13 @@ pub(crate) enum ClientAddress {
     Unix(PathBuf),
 }
 
+/// Addresses that take the place of those that templates or the default select.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OwnAddresses {
+    pub bind: Option<IpAddr>,
+    pub advertise: Option<IpAddr>,
+}
+
 /// Error for an address in the configuration that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
