@@ -43,7 +43,8 @@ impl AddressRank {
 pub(super) enum Succession {
     /// A new address in the same network or on the same interface: a new lease, container or subnet.
     Replacement,
-    /// A second address in the same network, or one on an interface that the host did not have.
+    /// A second address in the same network, one on an interface that the host did not have, or one in a network that
+    /// the agent has used.
     Unclear,
     /// The host had its network or its interface beside that of the lost address.
     OtherNetwork,
@@ -74,6 +75,8 @@ pub struct RememberedAddress {
     rank: AddressRank,
     /// The addresses that the agent has left because they were gone, oldest first.
     former: Vec<InterfaceAddress>,
+    /// The address that the agent has last left to return to a former one. Its network has been the agent's.
+    left: Option<InterfaceAddress>,
     /// The addresses that the host has had beside the agent's.
     others: Vec<InterfaceAddress>,
 }
@@ -81,7 +84,7 @@ pub struct RememberedAddress {
 impl RememberedAddress {
     pub(super) fn new(settings: &str, own: &HostInterface, rank: AddressRank, host: &[HostInterface]) -> Self {
         let (settings, own) = (on_one_line(settings), InterfaceAddress::of(own));
-        let mut remembered = Self { settings, own, rank, former: Vec::new(), others: Vec::new() };
+        let mut remembered = Self { settings, own, rank, former: Vec::new(), left: None, others: Vec::new() };
         remembered.add_others(host, |_, _| true);
         remembered
     }
@@ -111,6 +114,9 @@ impl RememberedAddress {
             let is_second = self.others.iter().any(|other| other.address.addr() == address);
             return if is_second { Succession::Unclear } else { Succession::Replacement };
         }
+        if self.left.as_ref().is_some_and(|left| left.shares_network_with(&InterfaceAddress::of(candidate))) {
+            return Succession::Unclear;
+        }
         let is_on_own_interface = candidate.name == self.own.interface;
         let has_candidate = |other: &InterfaceAddress| {
             other.address.contains(&address) || !is_on_own_interface && other.interface == candidate.name
@@ -138,7 +144,10 @@ impl RememberedAddress {
         let old = std::mem::replace(&mut self.own, InterfaceAddress::of(new));
         match self.former.iter().position(|former| former.address.addr() == self.address()) {
             _ if rank != self.rank => self.former.clear(),
-            Some(position) => self.former.truncate(position),
+            Some(position) => {
+                self.former.truncate(position);
+                self.left = Some(old);
+            }
             None => self.former.push(old),
         }
         self.former.drain(..self.former.len().saturating_sub(MAX_FORMER));
@@ -173,8 +182,9 @@ impl fmt::Display for RememberedAddress {
         writeln!(formatter, "settings {}", self.settings)?;
         let own = (if self.rank == AddressRank::Selected { "address" } else { "fallback" }, &self.own);
         let former = self.former.iter().map(|it| ("former", it));
+        let left = self.left.iter().map(|it| ("left", it));
         let others = self.others.iter().map(|it| ("other", it));
-        let mut lines = std::iter::once(own).chain(former).chain(others);
+        let mut lines = std::iter::once(own).chain(former).chain(left).chain(others);
         lines.try_for_each(|(kind, it)| writeln!(formatter, "{kind} {} {}", it.address, it.interface))
     }
 }
@@ -193,7 +203,8 @@ impl FromStr for RememberedAddress {
 
     /// Skips the kinds of lines that later versions add.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (mut settings, mut own, mut former, mut others) = (None, None, Vec::new(), Vec::new());
+        let (mut settings, mut own, mut left) = (None, None, None);
+        let (mut former, mut others) = (Vec::new(), Vec::new());
         for (index, line) in text.lines().enumerate() {
             let (kind, value) = line.split_once(' ').unwrap_or((line, ""));
             let address = || parse_address(value).ok_or(InvalidAddressFile::Line(index + 1));
@@ -202,12 +213,13 @@ impl FromStr for RememberedAddress {
                 "address" => own = Some((address()?, AddressRank::Selected)),
                 "fallback" => own = Some((address()?, AddressRank::Fallback)),
                 "former" => former.push(address()?),
+                "left" => left = Some(address()?),
                 "other" => others.push(address()?),
                 _ => {}
             }
         }
         let (settings, (own, rank)) = settings.zip(own).ok_or(InvalidAddressFile::Incomplete)?;
-        Ok(Self { settings, own, rank, former, others })
+        Ok(Self { settings, own, rank, former, left, others })
     }
 }
 

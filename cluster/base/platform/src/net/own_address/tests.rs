@@ -116,6 +116,19 @@ fn an_unclear_candidate_is_taken_after_the_wait_and_left_when_the_address_return
 }
 
 #[test]
+fn the_address_that_was_left_for_a_former_one_is_taken_again() {
+    let new = "eth0 192.168.5.5/24";
+    let steps = [
+        (1, new, Move(ip("192.168.5.5"))),
+        (2, "eth0 192.168.5.5/24, eth0 10.0.0.7/24", Move(ip("10.0.0.7"))),
+        (3, "eth0 192.168.5.5/24, eth0 10.0.0.7/24", Keep),
+        (10, new, Wait(TooEarly(ip("192.168.5.5")))),
+        (40, new, Move(ip("192.168.5.5"))),
+    ];
+    check("eth0 10.0.0.7/24", &steps);
+}
+
+#[test]
 fn the_oldest_former_address_wins_if_it_is_on_its_interface() {
     let steps = [
         (1, "eth0 172.17.0.2/16", Move(ip("172.17.0.2"))),
