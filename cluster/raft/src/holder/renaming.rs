@@ -5,8 +5,8 @@
 //!     ─► confirmed for whoever hears that all have accepted it ─► election ─► the leader writes it to the log
 //! ```
 //!
-//! Voters propose this only if it cannot leave a second quorum beside an original that is part of it: if all of them have
-//! new names, or if they are two. Otherwise an operator has to confirm that the former holders are gone.
+//! Voters propose this only if all of them have new names, so that no original ever counts together with a copy. Otherwise
+//! an operator has to confirm that the former holders are gone.
 
 use std::collections::BTreeMap;
 
@@ -111,10 +111,8 @@ impl VoterCensus<'_> {
 
     fn propose(&self) -> Option<Renaming> {
         let renaming = self.responding();
-        let voters = self.voters.len();
         let renamed = self.count_renamed(&renaming);
-        let is_safe = renamed == voters || voters == 2;
-        (renaming.servers.len() == voters && renamed > 0 && is_safe).then_some(renaming)
+        (renamed > 0 && renamed == self.voters.len()).then_some(renaming)
     }
 
     fn responding(&self) -> Renaming {
@@ -206,7 +204,8 @@ mod tests {
             ("a b c", "a b c", 0),
             ("a b c", "a2 b2 c2 c", 0),
             ("a b c", "a2 b2 c2 c3", 0),
-            ("a b", "a b2", 2),
+            ("a b", "a2 b2", 2),
+            ("a b", "a b2", 0),
             ("a b", "a b", 0),
             ("a b c d", "a b c2 d2", 0),
         ] {
