@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use crate::membership::{CLUSTER_TAG, Member};
+use crate::membership::{CLUSTER_TAG, Member, MemberStatus};
 
 /// Reason why a member joins another one. The numbers are sent; releases up to 0.3.0 send and understand only the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,8 @@ impl fmt::Debug for PoolAdmission {
     }
 }
 
-/// The clusters that one side stands for: those of its live servers, or else the one in its own tag.
+/// The clusters that one side stands for: those of its live servers, or else of its failed ones, or else the one in its own
+/// tag. A host that was moved has its former tag for a while.
 #[derive(Debug, Default)]
 pub(super) struct Affiliation<'a> {
     clusters: BTreeSet<&'a str>,
@@ -48,11 +49,15 @@ pub(super) struct Affiliation<'a> {
 }
 
 impl<'a> Affiliation<'a> {
-    pub(super) fn new(member: &'a Member, live_servers: impl Iterator<Item = &'a Member>) -> Self {
+    pub(super) fn new(member: &'a Member, servers: &[(&'a Member, MemberStatus)]) -> Self {
         let cluster_of = |member: &'a Member| member.tags.get(CLUSTER_TAG).filter(|id| !id.is_empty());
-        let clusters: BTreeSet<&str> = live_servers.filter_map(cluster_of).collect();
-        let has_live_server = !clusters.is_empty();
-        let clusters = if has_live_server { clusters } else { cluster_of(member).into_iter().collect() };
+        let clusters_with = |status: MemberStatus| -> BTreeSet<&str> {
+            servers.iter().filter(|(_, it)| *it == status).filter_map(|(server, _)| cluster_of(server)).collect()
+        };
+        let live = clusters_with(MemberStatus::Alive);
+        let has_live_server = !live.is_empty();
+        let candidates = [live, clusters_with(MemberStatus::Failed), cluster_of(member).into_iter().collect()];
+        let clusters = candidates.into_iter().find(|clusters| !clusters.is_empty()).unwrap_or_default();
         Self { clusters, has_live_server, is_server: member.is_server() }
     }
 }

@@ -1,6 +1,6 @@
 //! Agents find their pool again after any outage, and never link it to that of another cluster.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs};
 
 use serde_json::{Value, json};
 use usher_tests::{
@@ -25,6 +25,10 @@ fn two_clusters() -> TestCluster {
     cluster["b"].wait_for_service("consul", &["b"]);
     eventually("a registration", || cluster["host"].try_put("/v1/agent/service/register", &json!({"Name": "web"})));
     cluster["a"].wait_for_service("web", &["host"]);
+    eventually("the host has stored its peers", || {
+        let stored = fs::read_to_string(cluster["host"].data_dir().join("serf/local.snapshot")).unwrap_or_default();
+        if stored.contains(&cluster.address("a").to_string()) { Ok(()) } else { Err(stored) }
+    });
     cluster
 }
 
@@ -91,6 +95,25 @@ fn a_configuration_with_an_address_of_another_cluster_links_nothing() {
         if status.contains("'a' belongs to another cluster") { Ok(()) } else { Err(status) }
     });
     assert_eq!(member_names(&cluster["a"]), ["a", "host"]);
+}
+
+/// The host still has the tag of its former cluster, whose agents look for their peers.
+#[test]
+#[ignore = "needs time"]
+fn a_moved_host_links_nothing_while_both_clusters_are_without_servers() {
+    let mut cluster = two_clusters();
+    cluster.add("other", HostRole::Client, joining(&cluster, &["a"]));
+    cluster.wait_for_members(&["other"], &[("a", "alive"), ("host", "alive"), ("other", "alive")]);
+    cluster["host"].kill();
+    let settings = joining(&cluster, &["b"]);
+    cluster["host"].change_settings(settings);
+    cluster["host"].start();
+    cluster.wait_for_members(&["host"], &[("b", "alive"), ("host", "alive")]);
+    cluster["b"].kill();
+    cluster.wait_for_members(&["host"], &[("b", "failed"), ("host", "alive")]);
+    cluster["a"].kill();
+    cluster["other"].wait_for_output("'host' belongs to another cluster");
+    assert_eq!(member_names(&cluster["host"]), ["b", "host"]);
 }
 
 /// The host has no `retry_join`, so it has only the address of its server.

@@ -10,7 +10,7 @@ use crate::{
     exchange::PushPullState,
     identity::MemberIdentity,
     membership::{CLUSTER_TAG, Member, MemberStatus},
-    record::MemberRecord,
+    record::{LeaveIntent, MemberRecord},
 };
 
 impl GossipCore {
@@ -27,12 +27,9 @@ impl GossipCore {
         {
             return None;
         }
-        let is_live = |record: &&MemberRecord| {
-            state.members.iter().any(|(it, _)| it.id().address() == record.address && it.state() != State::Down)
-        };
-        let records = state.records.iter().map(|record| &**record);
-        let servers = records.filter(|it| it.alive.is_server() && it.tags().contains_key(CLUSTER_TAG));
-        let stranger = Affiliation::new(&sender.alive, servers.filter(is_live).map(|record| &record.alive));
+        let servers = state.records.iter().filter(|it| it.alive.is_server() && it.tags().contains_key(CLUSTER_TAG));
+        let servers: Vec<_> = servers.map(|record| (&record.alive, status_in(state, record))).collect();
+        let stranger = Affiliation::new(&sender.alive, &servers);
         let is_admitted = self.as_admitting(|own| own.admits(join.unwrap_or(JoinReason::Remembered), &stranger));
         (!is_admitted).then(|| format!("'{}' belongs to another cluster", self.settings.name))
     }
@@ -65,11 +62,21 @@ impl GossipCore {
 
     fn as_admitting(&self, decide: impl FnOnce(&AdmittingMember<'_>) -> bool) -> bool {
         let own: Member = self.table.lock().own().alive.clone();
-        let live_servers = self.members.servers().iter().filter(|it| it.status == MemberStatus::Alive);
+        let servers: Vec<_> = self.members.servers().iter().map(|server| (server, server.status)).collect();
         decide(&AdmittingMember {
-            affiliation: Affiliation::new(&own, live_servers),
+            affiliation: Affiliation::new(&own, &servers),
             has_join_entries: !self.settings.admission.join_entries.is_empty(),
             awaits_first_join: self.awaits_first_join(),
         })
+    }
+}
+
+/// The status that the sender of `state` has for one of its records.
+fn status_in(state: &PushPullState, record: &MemberRecord) -> MemberStatus {
+    let is_live = state.members.iter().any(|(it, _)| it.id().address() == record.address && it.state() != State::Down);
+    match (is_live, record.leave_intent) {
+        (true, _) => MemberStatus::Alive,
+        (false, LeaveIntent::Staying) => MemberStatus::Failed,
+        (false, _) => MemberStatus::Left,
     }
 }
