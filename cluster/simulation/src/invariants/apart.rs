@@ -1,6 +1,6 @@
-//! Clusters stay apart: unless an operator joins them, no agent has a host of another cluster as a live member, and no catalog
-//! has one as a node. A host that is moved belongs to the cluster that its configuration names. The one that it comes from
-//! may remember it.
+//! Clusters stay apart: unless an operator joins them, no agent has a host of another cluster as a live member, and no
+//! catalog has one as a node. A host that is moved belongs to the cluster that its configuration names. The one that it
+//! comes from may remember it.
 
 use std::collections::BTreeMap;
 

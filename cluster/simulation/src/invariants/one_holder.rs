@@ -1,6 +1,6 @@
-//! Mutual exclusion: a lock has one holder, from the acknowledgement of its acquisition until the client begins to release it,
-//! or dies. The log index of each acquisition is above those before, so that it can serve as a fencing token (M. Burrows,
-//! "The Chubby lock service for loosely-coupled distributed systems" (2006), section 2.4).
+//! Mutual exclusion: a lock has one holder, from the acknowledgement of its acquisition until the client begins to
+//! release it, or dies. The log index of each acquisition is above those before, so that it can serve as a fencing
+//! token (M. Burrows, "The Chubby lock service for loosely-coupled distributed systems" (2006), section 2.4).
 
 use crate::faults::Host;
 

@@ -1,5 +1,6 @@
-//! The one case in which the manual asks for an operator: all servers get new names while a copy of one runs. Then two servers
-//! may claim a Raft id of which the configuration names neither, or a copy may keep the name that it was accepted with.
+//! The one case in which the manual asks for an operator: all servers get new names while a copy of one runs. Then two
+//! servers may claim a Raft id of which the configuration names neither, or a copy may keep the name that it was
+//! accepted with.
 
 use std::time::Duration;
 
