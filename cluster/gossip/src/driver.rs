@@ -66,6 +66,8 @@ pub(super) enum DriverCommand {
     GetCoordinates(oneshot::Sender<PoolCoordinates>),
     /// Return the start time of this member's process.
     GetStarted(oneshot::Sender<u64>),
+    /// Return those of the addresses whose members were removed from the pool.
+    FindPruned(Vec<SocketAddr>, oneshot::Sender<Vec<SocketAddr>>),
     Leave(Option<ServerSignature>, oneshot::Sender<()>),
     Fire(NewEvent, Option<ServerSigner>, oneshot::Sender<Result<UserEvent, EventError>>),
     ForceLeave {
@@ -189,6 +191,10 @@ impl GossipDriver {
             }
             DriverCommand::GetCoordinates(reply_sender) => {
                 let _ = reply_sender.send(self.core.coordinates());
+            }
+            DriverCommand::FindPruned(mut addresses, reply_sender) => {
+                addresses.retain(|address| self.core.is_pruned(*address));
+                let _ = reply_sender.send(addresses);
             }
             DriverCommand::GetStarted(reply_sender) => {
                 let _ = reply_sender.send(self.core.started());

@@ -46,6 +46,13 @@ impl KnownPeers {
         self.clients = clients.take(MAX_PEERS).collect();
     }
 
+    /// Forgets the servers that an operator has removed. Returns whether there was one.
+    pub(super) fn forget_servers(&mut self, is_removed: impl Fn(&KnownServer) -> bool) -> bool {
+        let before = self.servers.len();
+        self.servers.retain(|server| !is_removed(server));
+        self.servers.len() < before
+    }
+
     /// All addresses, those of servers first.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.servers.iter().map(|server| server.address).chain(self.clients.iter().copied())

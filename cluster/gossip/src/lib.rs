@@ -373,7 +373,13 @@ impl Gossip {
     ) -> Result<(), ForceLeaveError> {
         let (sender, done) = oneshot::channel();
         self.command(DriverCommand::ForceLeave { name: name.to_owned(), prune, signer, done: sender }).await;
-        done.await.map_err(|_| ForceLeaveError::Stopped)?
+        match done.await.map_err(|_| ForceLeaveError::Stopped)? {
+            // A server that was reaped is still looked for.
+            Err(ForceLeaveError::UnknownMember(_)) if self.known_peers.lock().forget_servers(|it| it.name == name) => {
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Sets an advertised tag; `None` removes it.

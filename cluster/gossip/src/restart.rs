@@ -18,7 +18,7 @@ use crate::{
     Gossip, LeaveGuard, MAX_SERVERS,
     driver::DriverCommand,
     exchange::{ExchangeReply, ExchangeRequest},
-    membership::{Member, MemberStatus, STOPPING},
+    membership::{Member, MemberList, MemberStatus, STOPPING},
     rng,
     snapshot::{MemberSnapshot, Recollection},
 };
@@ -87,6 +87,16 @@ impl Gossip {
         self.returns.store(true, Ordering::Relaxed);
     }
 
+    /// A pruned server is as absent from `members` as a reaped one, but is not looked for.
+    async fn forget_pruned_servers(&self, members: &MemberList) {
+        let absent = self.known_peers().servers.into_iter().filter(|server| members.named(&server.name).is_none());
+        let (sender, pruned) = oneshot::channel();
+        self.command(DriverCommand::FindPruned(absent.map(|server| server.address).collect(), sender)).await;
+        // There is no response once this member has stopped.
+        let pruned = pruned.await.unwrap_or_default();
+        self.known_peers.lock().forget_servers(|server| pruned.contains(&server.address));
+    }
+
     /// Keeps the known peers current. Saves them to `path` whenever they change, and once more at shutdown.
     pub(super) async fn remember_members(
         mut self,
@@ -97,14 +107,18 @@ impl Gossip {
     ) {
         let stop = self.shared.stop.clone();
         let mut written = None;
+        let mut recorded = self.known_peers();
         loop {
             let is_last = stop.is_cancelled();
             let members = self.members.borrow_and_update().clone();
             if members.len() > 1 {
-                let mut peers = self.known_peers();
-                peers.update(&members, &self.name);
+                self.known_peers.lock().update(&members, &self.name);
+            }
+            self.forget_pruned_servers(&members).await;
+            let peers = self.known_peers();
+            if members.len() > 1 || peers != recorded {
                 recollection.record(&peers, self.server_addresses());
-                *self.known_peers.lock() = peers;
+                recorded = peers;
             }
             let snapshot = MemberSnapshot {
                 started,

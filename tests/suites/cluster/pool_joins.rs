@@ -192,3 +192,36 @@ fn a_datacenter_that_was_forgotten_is_reported_and_joined_again() {
     cluster["far"].start();
     wait_for_wan(&cluster["near"], &["far.dc2", "near.dc1"]);
 }
+
+#[test]
+#[ignore = "needs time"]
+fn a_datacenter_that_was_removed_is_not_looked_for() {
+    let mut cluster = TestCluster::loopback();
+    cluster.add("near", ALONE, json!({"retry_join": null}));
+    for (name, datacenter) in [("pruned", "dc2"), ("reaped", "dc3")] {
+        let settings = json!({"datacenter": datacenter, "retry_join": null});
+        let address = cluster.add(name, ALONE, settings).address;
+        eventually("a join", || cluster["near"].try_put(&format!("/v1/agent/join/{address}?wan=1"), &Value::Null));
+    }
+    let wait_for_stored = |near: &ClusterHost, name: &str, expected: bool| {
+        eventually("the stored peers", || {
+            let stored = fs::read_to_string(near.data_dir().join("serf/remote.snapshot")).unwrap_or_default();
+            if stored.contains(name) == expected { Ok(()) } else { Err(stored) }
+        });
+    };
+    wait_for_stored(&cluster["near"], "reaped.dc3", true);
+    cluster["pruned"].kill();
+    eventually("the failure", || {
+        let members = cluster["near"].cli(&["members", "-wan"]).out();
+        if members.contains("failed") { Ok(()) } else { Err(members) }
+    });
+    eventually("a removal", || cluster["near"].try_put("/v1/agent/force-leave/pruned.dc2?wan=1&prune=1", &Value::Null));
+    wait_for_stored(&cluster["near"], "pruned.dc2", false);
+
+    // After a restart a server is known, but no member.
+    ["reaped", "near"].into_iter().for_each(|name| cluster[name].kill());
+    cluster["near"].start();
+    eventually("a removal", || cluster["near"].try_put("/v1/agent/force-leave/reaped.dc3?wan=1", &Value::Null));
+    cluster["near"].stop(Signal::TERM);
+    wait_for_stored(&cluster["near"], "reaped.dc3", false);
+}

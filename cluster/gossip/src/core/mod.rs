@@ -323,6 +323,14 @@ impl GossipCore {
         self.foca.identity().started
     }
 
+    /// Whether the member at `address` was removed, and not only reaped.
+    pub(super) fn is_pruned(&self, address: SocketAddr) -> bool {
+        let table = self.table.lock();
+        table
+            .entry(address)
+            .is_some_and(|it| it.status == MemberStatus::None && it.record.leave_intent == LeaveIntent::Pruned)
+    }
+
     /// Marks a failed member as left, or with `prune` as removed, in the whole pool. A server signs that in a cluster with
     /// access control.
     pub(super) fn force_leave(
