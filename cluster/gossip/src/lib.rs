@@ -223,6 +223,7 @@ pub struct Gossip {
     known_peers: Arc<parking_lot::Mutex<KnownPeers>>,
     had_left: bool,
     has_new_join_entries: bool,
+    was_moved: bool,
     /// Held during a join.
     join_turn: Arc<tokio::sync::Mutex<()>>,
     /// See [`Gossip::plan_return`].
@@ -275,6 +276,7 @@ impl Gossip {
             known_peers: Arc::new(recollection.peers(options.advertise).into()),
             had_left: recollection.stored.left,
             has_new_join_entries: recollection.has_new_join_entries,
+            was_moved: recollection.was_moved(),
             join_turn: Arc::default(),
             returns: Arc::default(),
         };
@@ -324,6 +326,11 @@ impl Gossip {
     /// Whether this member left the pool before its restart.
     pub fn had_left(&self) -> bool {
         self.had_left
+    }
+
+    /// Whether an operator has taken this member out of its pool, and started it with other addresses to join.
+    pub fn was_moved(&self) -> bool {
+        self.was_moved
     }
 
     /// Network coordinates of this member and of those it has probed. Empty once it has stopped.

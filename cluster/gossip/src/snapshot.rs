@@ -59,6 +59,10 @@ impl Recollection {
         Self { has_new_join_entries: is_new && !join_entries.is_empty() && !has_cluster, stored, join_entries }
     }
 
+    pub(super) fn was_moved(&self) -> bool {
+        self.has_new_join_entries && self.stored.left && !self.stored.returns
+    }
+
     /// The peers to join, for a member at the address `own`, which may have been another one's.
     pub(super) fn peers(&self, own: SocketAddr) -> KnownPeers {
         if self.has_new_join_entries {

@@ -63,8 +63,9 @@ impl ClusterAcceptance {
         .boxed()
     }
 
-    /// Ends the protection, since the cluster of the cache is back. It may have revoked the agent's token meanwhile.
-    pub(super) fn return_to_former_cluster(&self) {
+    /// Lets the servers replace the cache at once: its cluster is back, and may have revoked the agent's token meanwhile, or
+    /// an operator has moved the agent.
+    pub(super) fn release_cache(&self) {
         self.client.cache.begin_history();
         self.client.cache.accept_history();
     }

@@ -93,6 +93,9 @@ impl ClusterIdTracker {
         // Ends when the chosen cluster has accepted this agent. Until then the file has the cluster of its cache.
         let mut accepting: Option<BoxFuture<'static, ()>> = None;
         let mut stored_id = self.id.clone();
+        // A host that was moved keeps nothing of its former cluster, once it has found the first servers.
+        let mut is_moving = gossip.was_moved();
+        self.grace_until = is_moving.then(Instant::now);
         loop {
             let current = members.borrow_and_update().clone();
             let status = consensus.as_ref().map(Consensus::status);
@@ -116,10 +119,11 @@ impl ClusterIdTracker {
                 let other = other.filter(|_| !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced());
                 // Before the members are published, so that no data of the other cluster arrives earlier.
                 match (&acceptance, other) {
-                    (Some(acceptance), Some(other)) => accepting = Some(acceptance.begin(other)),
+                    (Some(acceptance), Some(other)) if !is_moving => accepting = Some(acceptance.begin(other)),
                     (_, other) => {
-                        if let Some((acceptance, _abandoned)) = acceptance.as_ref().zip(accepting.take()) {
-                            acceptance.return_to_former_cluster();
+                        let has_other_cache = accepting.take().is_some() || other.is_some();
+                        if let Some(acceptance) = acceptance.as_ref().filter(|_| has_other_cache) {
+                            acceptance.release_cache();
                         }
                         stored_id.clone_from(&self.id);
                         self.persist_id(other.is_some()).await;
@@ -127,6 +131,7 @@ impl ClusterIdTracker {
                 }
                 gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
+            is_moving &= !current.servers().iter().any(is_alive);
             self.report_other_clusters(current.servers(), Instant::now());
             let foreign: Vec<&str> = others(self.id.as_deref(), current.servers()).into_values().flatten().collect();
             let detail = (!foreign.is_empty()).then(|| format!("its servers are {}", foreign.join(", ")));

@@ -68,6 +68,33 @@ fn a_host_that_was_killed_joins_only_the_cluster_of_its_new_configuration() {
     a_host_is_moved(Signal::KILL);
 }
 
+/// The new cluster does not know the agent's token, so it never accepts the agent.
+#[test]
+#[ignore = "needs time"]
+fn a_host_that_an_operator_has_moved_keeps_no_permission_of_its_former_cluster() {
+    let [former, new] = ["11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"];
+    let acl = |token| json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": token, "agent": token}});
+    let mut cluster = TestCluster::loopback();
+    cluster.add("a", ALONE, json!({"retry_join": null, "acl": acl(former)}));
+    cluster.add("b", ALONE, json!({"retry_join": null, "acl": acl(new)}));
+    cluster.add("host", HostRole::Client, json!({"retry_join": [cluster.address("a")], "acl": acl(former)}));
+    let register = |host: &ClusterHost, token: &str| {
+        host.try_put(&format!("/v1/agent/service/register?token={token}"), &json!({"Name": "web"}))
+    };
+    eventually("a registration", || register(&cluster["host"], former));
+    cluster["host"].cli_ok(&["leave", &format!("-token={former}")]);
+    cluster["host"].wait();
+
+    let settings = joining(&cluster, &["b"]);
+    cluster["host"].change_settings(settings);
+    cluster["host"].start();
+    eventually("the new cluster's token is accepted", || register(&cluster["host"], new));
+    eventually("the former one is refused", || match register(&cluster["host"], former) {
+        Err(error) if error.contains("403") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+}
+
 #[test]
 #[ignore = "needs time"]
 fn a_configuration_with_an_address_of_another_cluster_links_nothing() {
