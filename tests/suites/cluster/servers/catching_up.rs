@@ -75,7 +75,8 @@ fn servers_that_wait_for_others_deny_nothing() {
 #[test]
 #[ignore = "needs time"]
 fn a_new_server_denies_nothing_nor_does_its_client() {
-    let mut cluster = TestCluster::loopback().with(settings()).servers(1);
+    let mut cluster = TestCluster::loopback().with(settings());
+    cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({"retry_join": null}));
     cluster.wait_until_formed();
     cluster["s1"].register_external("web");
     cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({"retry_join": null}));
