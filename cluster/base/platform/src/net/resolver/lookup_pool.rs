@@ -161,16 +161,19 @@ mod tests {
     use super::*;
 
     /// A pool whose lookups return their number as the port. Those of `slow*` names block while the gate is locked.
-    fn pool() -> (&'static LookupPool, &'static RwLock<()>) {
+    /// The receiver has the number of lookups that have begun.
+    fn pool() -> (&'static LookupPool, &'static RwLock<()>, watch::Receiver<usize>) {
         let gate: &'static RwLock<()> = Box::leak(Box::default());
         let count = AtomicU16::new(0);
+        let (sender, begun) = watch::channel(0);
         let pool = LookupPool::new(move |name| {
+            sender.send_modify(|lookups| *lookups += 1);
             let _open = name.starts_with("slow").then(|| gate.read().unwrap());
             let number = count.fetch_add(1, Ordering::Relaxed) + 1;
             if name == "missing" { Err(ResolveError::Unknown) } else { Ok(vec![([10, 0, 0, 1], number).into()]) }
         });
         // A runtime cannot be dropped in a test's runtime.
-        (Box::leak(Box::new(pool)), gate)
+        (Box::leak(Box::new(pool)), gate, begun)
     }
 
     fn age(pool: &LookupPool, name: &str, time: Duration) {
@@ -184,7 +187,7 @@ mod tests {
 
     #[test]
     fn slow_names_delay_no_other_and_callers_share_a_lookup() {
-        let (pool, gate) = pool();
+        let (pool, gate, _) = pool();
         let closed = gate.write().unwrap();
         let names: Vec<String> = (0..200).map(|number| format!("slow{}", number % 50)).collect();
         let mut slow = Box::pin(join_all(names.iter().map(|name| pool.lookup(name).boxed())));
@@ -202,16 +205,17 @@ mod tests {
 
     #[test]
     fn the_previous_addresses_are_used_during_a_slow_lookup() {
-        let (pool, gate) = pool();
+        let (pool, gate, mut begun) = pool();
         assert_eq!(block_on(pool.lookup("slow")).unwrap()[0].port(), 1);
         age(pool, "slow", FRESH_TIME);
         let closed = gate.write().unwrap();
         assert_eq!(block_on(pool.lookup("slow")).unwrap()[0].port(), 1);
+        // The duration of a lookup counts from the moment at which it gets a thread.
+        block_on(begun.wait_for(|lookups| *lookups == 2)).unwrap();
+        let running = lock(&pool.names)["slow"].running.clone().unwrap();
+        assert!(block_on(async { timeout(SLOW_TIME, running.clone().finish()).await }).is_err());
         drop(closed);
-        let running = lock(&pool.names)["slow"].running.clone();
-        if let Some(running) = running {
-            block_on(running.finish()).unwrap();
-        }
+        block_on(running.finish()).unwrap();
         assert_eq!(block_on(pool.lookup("slow")).unwrap()[0].port(), 2);
         assert!(lock(&pool.names)["slow"].finished.as_ref().unwrap().was_slow);
     }
