@@ -19,14 +19,12 @@ use rmpv::Value;
 use usher_local::{self as local, InitialRegistrations};
 use usher_model::{HealthStatus, ServiceDefinition, check::CheckSpec};
 use usher_platform::datadir::{
-    DataDirError, create_private_directory, data_dir_error, sync_directory, write_atomically,
+    DataDirError, IMPORTED_DIRECTORY, create_private_directory, data_dir_error, sync_directory, write_atomically,
 };
 
 use super::{SkippedRecords, catalog, fields::RecordFields};
 
-/// Usher's directory in Consul's data directory.
-const OWN: &str = "usher";
-/// Name of that directory while it is written.
+/// Name of [`IMPORTED_DIRECTORY`] while it is written.
 const UNFINISHED: &str = "usher.new";
 /// Files with the same format in both programs.
 const SHARED: [&str; 4] = ["node-id", "acl-tokens.json", "serf/local.keyring", "serf/remote.keyring"];
@@ -36,7 +34,7 @@ const LOGS: [&str; 2] = ["raft/raft.db", "raft/wal"];
 /// The directory in which an agent with data directory `path` keeps its data: `path` itself, or, if that is Consul's,
 /// the directory with the imported data.
 pub(crate) fn resolve_data_dir(path: &Path, is_server: bool) -> Result<PathBuf, DataDirError> {
-    let own = path.join(OWN);
+    let own = path.join(IMPORTED_DIRECTORY);
     if own.is_dir() {
         return Ok(own);
     }

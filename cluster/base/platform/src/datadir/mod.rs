@@ -39,7 +39,7 @@ const MAX_UNSYNCED_FILES: usize = 64;
 /// A UUID with a line end is much shorter. Longer files are not read whole.
 const MAX_NODE_ID_BYTES: u64 = 256;
 /// Usher's directory in a data directory of Consul.
-const IMPORTED_DIRECTORY: &str = "usher";
+pub const IMPORTED_DIRECTORY: &str = "usher";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The data directory, or a file in it, cannot be used. Nothing was overwritten.
