@@ -39,8 +39,8 @@ impl fmt::Debug for PoolAdmission {
     }
 }
 
-/// The clusters that one side stands for: those of its live servers, or else of its failed ones, or else the one in its own
-/// tag. A host that was moved has its former tag for a while.
+/// The clusters that one side stands for: those of its servers, alive or failed, or else the one in its own tag. A host
+/// that was moved has its former tag for a while.
 #[derive(Debug, Default)]
 pub(super) struct Affiliation<'a> {
     clusters: BTreeSet<&'a str>,
@@ -51,13 +51,13 @@ pub(super) struct Affiliation<'a> {
 impl<'a> Affiliation<'a> {
     pub(super) fn new(member: &'a Member, servers: &[(&'a Member, MemberStatus)]) -> Self {
         let cluster_of = |member: &'a Member| member.tags.get(CLUSTER_TAG).filter(|id| !id.is_empty());
-        let clusters_with = |status: MemberStatus| -> BTreeSet<&str> {
-            servers.iter().filter(|(_, it)| *it == status).filter_map(|(server, _)| cluster_of(server)).collect()
-        };
-        let live = clusters_with(MemberStatus::Alive);
-        let has_live_server = !live.is_empty();
-        let candidates = [live, clusters_with(MemberStatus::Failed), cluster_of(member).into_iter().collect()];
-        let clusters = candidates.into_iter().find(|clusters| !clusters.is_empty()).unwrap_or_default();
+        let present = servers.iter().filter(|(_, status)| *status != MemberStatus::Left);
+        let mut clusters: BTreeSet<&str> = present.filter_map(|(server, _)| cluster_of(server)).collect();
+        if clusters.is_empty() {
+            clusters.extend(cluster_of(member));
+        }
+        let has_live_server =
+            servers.iter().any(|(server, status)| *status == MemberStatus::Alive && cluster_of(server).is_some());
         Self { clusters, has_live_server, is_server: member.is_server() }
     }
 }
