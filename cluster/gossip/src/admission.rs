@@ -98,11 +98,39 @@ impl AdmittingMember<'_> {
 #[cfg(test)]
 mod tests {
     use super::{JoinReason::*, *};
+    use crate::membership::{
+        MemberInfo,
+        MemberStatus::{Alive, Failed, Left},
+    };
 
     /// A capital letter is a cluster with a live server, a small one a tag alone. `!` marks a server.
     fn affiliation(text: &str) -> Affiliation<'static> {
         let clusters = ["a", "b"].into_iter().filter(|id| text.to_lowercase().contains(id)).collect();
         Affiliation { clusters, has_live_server: text != text.to_lowercase(), is_server: text.contains('!') }
+    }
+
+    #[test]
+    fn a_side_stands_for_the_clusters_of_its_servers_before_its_own_tag() {
+        let [a, b] = ["a", "b"].map(|cluster| {
+            let tags = [(CLUSTER_TAG, cluster)].into_iter().collect();
+            Member::from(MemberInfo {
+                name: cluster.to_owned(),
+                address: [10, 0, 0, 1].into(),
+                port: 1,
+                tags,
+                status: Alive,
+            })
+        });
+        for (servers, clusters, has_live_server) in [
+            (vec![], "a", false),
+            (vec![(&b, Left)], "a", false),
+            (vec![(&b, Failed)], "b", false),
+            (vec![(&b, Alive)], "b", true),
+            (vec![(&a, Failed), (&b, Alive)], "ab", true),
+        ] {
+            let side = Affiliation::new(&a, &servers);
+            assert_eq!((String::from_iter(side.clusters).as_str(), side.has_live_server), (clusters, has_live_server));
+        }
     }
 
     #[test]
