@@ -183,8 +183,10 @@ impl HealthTracker {
 }
 
 impl AutopilotInput<'_> {
+    /// A renamed server is a member twice, until its former name is reaped.
     fn member_of(&self, peer: &RaftPeer) -> Option<&ServerMember> {
-        self.members.iter().find(|member| member.node_id.eq_ignore_ascii_case(&peer.node_id))
+        let with_id = self.members.iter().filter(|member| member.node_id.eq_ignore_ascii_case(&peer.node_id));
+        with_id.min_by_key(|member| (!member.is_alive(), member.name != peer.node_name))
     }
 
     fn status_of(&self, peer: &RaftPeer) -> Option<MemberStatus> {
@@ -358,6 +360,16 @@ mod tests {
         assert!(health.healthy);
         assert_eq!(health.failure_tolerance, 1);
         assert_eq!(health.servers.iter().map(|server| server.last_index).collect::<Vec<_>>(), [1000, 990, 990]);
+    }
+
+    #[test]
+    fn a_former_name_does_not_count_against_a_server() {
+        for status in [MemberStatus::Failed, MemberStatus::Left] {
+            let mut cluster = Cluster::of(5);
+            cluster.members.insert(0, ServerMember { name: "former".to_owned(), status, ..member(3) });
+            assert_eq!(cluster.step(), None);
+            assert!(HealthTracker::default().observe(&cluster.after(0)).healthy);
+        }
     }
 
     #[test]
