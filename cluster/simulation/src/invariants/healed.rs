@@ -1,7 +1,8 @@
 //! When the faults end, each cluster heals without an operator: it has one leader, all its servers as voters, all its hosts
 //! as members at addresses that reach each other, and the service of each of them, and of no other, as a healthy instance.
 //!
-//! Of a server and its copies exactly one takes part. It may be a copy, if that has replaced an original that was away.
+//! Of a server and its copies exactly one takes part. It may be a copy, if that has replaced an original that was away. The
+//! others have stopped, or are alone and report that they are refused.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,6 +12,7 @@ use std::{
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
 use usher_model::{HealthStatus, SERF_HEALTH};
+use usher_platform::conditions::ConditionKind;
 
 use super::convergence;
 use crate::{
@@ -26,7 +28,9 @@ pub(crate) fn check(shared: &SimulationBoard, machines: &BTreeMap<Host, &Machine
         let originals: BTreeSet<Host> = machines.values().filter(|it| it.home == home).map(|it| it.original).collect();
         let mut running = Vec::new();
         for original in originals {
-            let hosts: Vec<Host> = agents.keys().copied().filter(|host| machines[host].original == original).collect();
+            let with_id =
+                agents.iter().filter(|(host, agent)| machines[host].original == original && !is_refused(agent));
+            let hosts: Vec<Host> = with_id.map(|(host, _)| *host).collect();
             let [host] = hosts[..] else {
                 return Err(format!("the hosts {hosts:?} run with the id of host {original}"));
             };
@@ -38,6 +42,10 @@ pub(crate) fn check(shared: &SimulationBoard, machines: &BTreeMap<Host, &Machine
         }
     }
     Ok(())
+}
+
+fn is_refused(agent: &Agent) -> bool {
+    agent.members_lan().len() == 1 && agent.conditions().active().iter().any(|it| it.kind == ConditionKind::JoinRefused)
 }
 
 fn check_cluster(agents: &[(Host, Agent)], expected: &BTreeSet<(String, IpAddr)>) -> Result<(), String> {
