@@ -73,7 +73,10 @@ fn a_host_that_was_killed_joins_only_the_cluster_of_its_new_configuration() {
 #[ignore = "needs time"]
 fn a_host_that_an_operator_has_moved_keeps_no_permission_of_its_former_cluster() {
     let [former, new] = ["11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"];
-    let acl = |token| json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": token, "agent": token}});
+    let acl = |token| {
+        let tokens = json!({"initial_management": token, "agent": token});
+        json!({"enabled": true, "default_policy": "deny", "tokens": tokens})
+    };
     let mut cluster = TestCluster::loopback();
     cluster.add("a", ALONE, json!({"retry_join": null, "acl": acl(former)}));
     cluster.add("b", ALONE, json!({"retry_join": null, "acl": acl(new)}));
