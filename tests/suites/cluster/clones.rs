@@ -173,10 +173,10 @@ fn servers_may_return_under_new_names() {
     write(&cluster["new-s3"], "after");
 }
 
-/// The copy of an only server cannot be told from a move. Its original says that it has lost its place.
+/// The copy of an only server cannot be told from a move. Its original reports that the copy refuses it.
 #[test]
 #[ignore = "needs time"]
-fn an_only_server_reports_that_its_copy_has_taken_its_members() {
+fn an_only_server_reports_that_its_copy_refuses_it() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
     cluster["s1"].stop(Signal::TERM);
@@ -186,7 +186,10 @@ fn an_only_server_reports_that_its_copy_has_taken_its_members() {
     copy_tree(&from, &copy.data_dir());
     copy.start();
     cluster.wait_until_formed();
-    cluster["s1"].change_settings(json!({"retry_join": null}));
+    // The client agent looks for the original, and might join it before the original is refused.
+    cluster["c1"].kill();
+    let settings = json!({"retry_join": [cluster.address("copy")]});
+    cluster["s1"].change_settings(settings);
     cluster["s1"].start();
     wait_for_status(&cluster["s1"], "is in use");
 }
