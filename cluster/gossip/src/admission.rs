@@ -23,7 +23,7 @@ pub enum JoinReason {
 
 type ServerLookup = dyn Fn(&str) -> bool + Send + Sync;
 
-/// What something else than gossip knows of the pool to which a member belongs.
+/// Evidence from the configuration and from Raft of the pool to which a member belongs.
 #[derive(Clone, Default)]
 pub struct PoolAdmission {
     /// The entries of `retry_join`.

@@ -34,7 +34,7 @@ pub(super) struct MemberSnapshot {
     pub(super) signed_leaves: Vec<u64>,
 }
 
-/// What a member takes over from its snapshot.
+/// The state that a member restores from its snapshot.
 pub(super) struct Recollection {
     /// The contents of the next snapshot. Those of a former configuration stay until the new one has led into a pool.
     pub(super) stored: MemberSnapshot,

@@ -70,7 +70,7 @@ impl FollowedAddress {
         self.decision
     }
 
-    /// What the agent has to wait for before it can start. It can advertise an address that is away, but not bind it.
+    /// The reason why the agent cannot start yet. It can advertise an address that is away, but not bind it.
     pub(super) fn obstacle(&self) -> Option<String> {
         match self.problem() {
             Some(AddressProblem::Lost(detail)) if self.role == AddressRole::Bind && self.may_move => Some(detail),

@@ -48,7 +48,7 @@ impl HostAddresses {
         OwnAddresses { bind: of(AddressRole::Bind), advertise: of(AddressRole::Advertise) }
     }
 
-    /// What the agent has to wait for before it can start.
+    /// The reason why the agent cannot start yet.
     pub(crate) fn obstacle(&self) -> Option<String> {
         self.followed.iter().find_map(FollowedAddress::obstacle)
     }

@@ -29,7 +29,7 @@ pub(crate) struct Renaming {
     pub(crate) is_confirmed: bool,
 }
 
-/// What one server knows after it has asked all others.
+/// One server's state, with the responses of all others.
 pub(crate) struct VoterCensus<'a> {
     pub(crate) raft_id: u64,
     pub(crate) own: &'a RaftNode,

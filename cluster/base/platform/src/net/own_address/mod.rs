@@ -32,7 +32,7 @@ pub struct AddressChoice {
     pub is_fallback: bool,
 }
 
-/// What an agent does about its address.
+/// An agent's decision about its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressDecision {
     /// The host has it.
@@ -79,7 +79,7 @@ impl AddressTracker {
         self.remembered.address()
     }
 
-    /// What the next start has to know. `None` for an address that only this host reaches.
+    /// The state to store for the next start. `None` for an address that only this host reaches.
     pub fn remembered(&self) -> Option<&RememberedAddress> {
         Some(&self.remembered).filter(|it| it.rank() > AddressRank::HostLocal)
     }

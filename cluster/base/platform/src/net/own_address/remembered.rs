@@ -1,4 +1,4 @@
-//! What an agent knows of its address and of its host's other networks, and the text in which that is stored. Pure.
+//! An agent's record of its address and of its host's other networks, and the text in which that is stored. Pure.
 //!
 //! ```text
 //!   settings bind_addr=0.0.0.0
