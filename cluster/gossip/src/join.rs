@@ -11,6 +11,7 @@ use crate::{
     exchange::{ExchangeReply, ExchangeRequest},
     membership::CLUSTER_TAG,
     stream::ExchangeError,
+    table::MemberConflict,
 };
 
 /// Reason why a join failed.
@@ -18,13 +19,22 @@ use crate::{
 pub enum JoinError {
     #[error("Failed to join {address}: {reason}")]
     Unreachable { address: SocketAddr, reason: String },
-    /// There is an agent that cannot be joined: it has another cluster, key or version, is one of Consul, or knows this
-    /// member's name or id at another address (the text names both addresses).
+    /// There is an agent that cannot be joined: it has another cluster, key or version, or is one of Consul.
     #[error("Failed to join {address}: {reason}")]
     Refused { address: SocketAddr, reason: String },
+    /// A running member of that pool has this member's name or id. The text names both addresses.
+    #[error("Failed to join {address}: {reason}")]
+    IdentityInUse { address: SocketAddr, reason: String },
     /// See [`Gossip::join_own_cluster`].
     #[error("Failed to join {address}: it belongs to another cluster")]
     OtherCluster { address: SocketAddr },
+}
+
+impl JoinError {
+    /// Whether an agent has responded.
+    pub fn is_refusal(&self) -> bool {
+        !matches!(self, Self::Unreachable { .. })
+    }
 }
 
 impl Gossip {
@@ -148,6 +158,9 @@ impl Gossip {
 
 fn join_error(address: SocketAddr, error: ExchangeError) -> JoinError {
     match error {
+        ExchangeError::Refused(reason) if MemberConflict::is_refusal(&reason) => {
+            JoinError::IdentityInUse { address, reason }
+        }
         ExchangeError::Refused(reason) | ExchangeError::Unopened(reason) => JoinError::Refused { address, reason },
         error => JoinError::Unreachable { address, reason: error.to_string() },
     }

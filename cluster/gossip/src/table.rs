@@ -163,6 +163,19 @@ pub(super) struct MemberConflict {
     pub(super) claimant: SocketAddr,
 }
 
+impl MemberConflict {
+    /// Reason with which the claimant is refused.
+    pub(super) fn refusal(&self) -> String {
+        let Self { claim, holder, claimant } = self;
+        format!("{claim} is in use: {holder} has it, and {claimant} claims it")
+    }
+
+    /// Whether a reason is a [`Self::refusal`]. Members send reasons only as text.
+    pub(super) fn is_refusal(reason: &str) -> bool {
+        reason.contains(" is in use: ") && reason.ends_with(" claims it")
+    }
+}
+
 /// Times after which members that are gone are reaped.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReapTimeouts {
@@ -451,6 +464,17 @@ impl MemberTable {
         }
         conflicts.retain(|it| self.conflicts.len() < MAX_CONFLICTS && self.conflicts.insert((it.holder, it.claimant)));
         (holders, conflicts)
+    }
+
+    /// Live members that have this member's node id, as of the last refresh.
+    pub(super) fn duplicates(&self) -> Vec<Member> {
+        let has_own_id = |record: &MemberRecord| record.node_id == self.own.node_id && !record.node_id.is_empty();
+        self.claimants
+            .iter()
+            .filter_map(|address| self.entries.get(*address))
+            .filter(|entry| entry.status == MemberStatus::Alive && has_own_id(&entry.record))
+            .map(|entry| entry.member(self.now))
+            .collect()
     }
 
     /// Whether another member may have the name or id of this one.

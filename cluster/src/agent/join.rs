@@ -47,7 +47,7 @@ pub enum TargetError {
 impl TargetError {
     /// Whether there is an agent that does not admit this one, which needs an operator.
     pub(super) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Join(JoinError::Refused { .. } | JoinError::OtherCluster { .. }))
+        matches!(self, Self::Join(error) if error.is_refusal())
     }
 }
 

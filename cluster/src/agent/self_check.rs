@@ -94,7 +94,10 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     let is_space_low = agent.data_dir.lock().as_ref().is_some_and(DataDir::is_space_low);
     let low_directory = options.data_dir.as_ref().filter(|_| is_space_low).map(|path| path.display().to_string());
     conditions.set(ConditionKind::DiskSpaceLow, "", low_directory);
-    let is_unreachable = agent.lan.members().named(&options.node_name).is_some_and(|own| own.is_unreachable());
+    let members = agent.lan.members();
+    let duplicate = members.duplicates().first().map(|other| format!("{} at {}", other.name, other.gossip_address()));
+    conditions.set(ConditionKind::DuplicateNode, "", duplicate);
+    let is_unreachable = members.named(&options.node_name).is_some_and(|own| own.is_unreachable());
     let unreachable = is_unreachable.then(|| format!("no probe arrives at {}", options.advertise));
     conditions.set(ConditionKind::AddressUnreachable, "", unreachable);
     let problem = agent.node.secrets_problem.lock().clone();

@@ -173,11 +173,9 @@ fn servers_may_return_under_new_names() {
     write(&cluster["new-s3"], "after");
 }
 
-/// The copy of an only server cannot be told from a move. Its original reports that the copy refuses it.
-#[test]
-#[ignore = "needs time"]
-fn an_only_server_reports_that_its_copy_refuses_it() {
-    let mut cluster = TestCluster::loopback().servers(1).clients(1);
+/// An only server, which is off, and its copy, which cannot be told from a move and has taken over the client agent.
+fn only_server_and_its_copy() -> TestCluster {
+    let mut cluster = TestCluster::loopback().with(json!({"retry_interval": "2s"})).servers(1).clients(1);
     cluster.wait_until_formed();
     cluster["s1"].stop(Signal::TERM);
     let from = cluster["s1"].data_dir();
@@ -186,12 +184,44 @@ fn an_only_server_reports_that_its_copy_refuses_it() {
     copy_tree(&from, &copy.data_dir());
     copy.start();
     cluster.wait_until_formed();
-    // The client agent looks for the original, and might join it before the original is refused.
-    cluster["c1"].kill();
-    let settings = json!({"retry_join": [cluster.address("copy")]});
-    cluster["s1"].change_settings(settings);
+    cluster
+}
+
+const DUPLICATE: &str = "Another running agent has this one's node ID";
+
+fn wait_until_no_duplicate(host: &ClusterHost) {
+    eventually("the end of the report", || {
+        let status = host.cli(&["status"]).out();
+        if status.contains(DUPLICATE) { Err(status) } else { Ok(()) }
+    });
+}
+
+/// The original has a pool of its own, and its former client agent refuses it.
+#[test]
+#[ignore = "needs time"]
+fn an_only_server_reports_its_copy_in_another_pool() {
+    let mut cluster = only_server_and_its_copy();
     cluster["s1"].start();
-    wait_for_status(&cluster["s1"], "is in use");
+    let original = cluster.address("s1");
+    cluster.add("c2", HostRole::Client, json!({"retry_join": [original]}));
+    wait_for_status(&cluster["c2"], DUPLICATE);
+    wait_for_status(&cluster["s1"], &format!("{}:8301", cluster.address("copy")));
+    cluster["copy"].kill();
+    wait_until_no_duplicate(&cluster["s1"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn an_only_server_and_its_copy_in_one_pool_report_each_other() {
+    let mut cluster = only_server_and_its_copy();
+    cluster["s1"].start();
+    let join = format!("/v1/agent/join/{}", cluster.address("s1"));
+    eventually("the join", || cluster["c1"].try_put(&join, &json!(null)));
+    wait_for_status(&cluster["s1"], &format!("copy at {}:8301", cluster.address("copy")));
+    wait_for_status(&cluster["copy"], &format!("s1 at {}:8301", cluster.address("s1")));
+    wait_for_status(&cluster["c1"], DUPLICATE);
+    cluster["s1"].kill();
+    wait_until_no_duplicate(&cluster["copy"]);
 }
 
 /// Their originals might run elsewhere, and be a quorum.

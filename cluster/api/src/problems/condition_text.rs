@@ -23,6 +23,11 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         DiskHung => (Critical, "The disk does not respond", "Check the disk of the data directory."),
         DiskSpaceLow => (Warning, "Less than 256 MiB of disk space is free", "Free space, or enlarge the disk."),
         DnssecUnsigned => (Warning, "DNS answers are not signed", "Check usher dnssec status and the agent's token."),
+        DuplicateNode => (
+            Critical,
+            "Another running agent has this one's node ID or name",
+            "Stop one of them. If they are servers, each may lead a cluster of its own.",
+        ),
         ForeignCluster => (Warning, "Another cluster is among the members", "See the log for the steps to take."),
         ForwardDown => (Critical, "A forwarded port is not open", "Free the port, and run usher reload."),
         JoinRefused => {

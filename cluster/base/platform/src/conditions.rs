@@ -51,6 +51,7 @@ condition_kinds! {
     DiskHung = "disk-hung", LASTING;
     DiskSpaceLow = "disk-space-low", AT_ONCE;
     DnssecUnsigned = "dnssec-unsigned", LASTING;
+    DuplicateNode = "duplicate-node", LASTING;
     ForeignCluster = "foreign-cluster", LASTING;
     ForwardDown = "forward-down", AT_ONCE;
     JoinRefused = "join-refused", LASTING;

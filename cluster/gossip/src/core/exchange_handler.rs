@@ -15,7 +15,6 @@ use crate::{
     fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
     record::MemberRecord,
-    table::MemberConflict,
     timers::TimerTask,
 };
 
@@ -212,8 +211,9 @@ impl GossipCore {
             )));
         }
         let table = self.table.lock();
-        let MemberConflict { claim, holder, claimant } = table.conflict_of(record)?;
-        let refusal = format!("{claim} is in use: {holder} has it, and {claimant} claims it");
+        let conflict = table.conflict_of(record)?;
+        let holder = conflict.holder;
+        let refusal = conflict.refusal();
         let Some(entry) = table.entry(holder) else {
             return Some(JoinRejection::Refused(refusal));
         };

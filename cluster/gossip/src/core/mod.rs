@@ -543,11 +543,13 @@ impl GossipCore {
         let changes = self.table.lock().refresh(self.foca.iter_membership_state());
         changes.grace_ends.iter().for_each(|end| self.timers.schedule(*end, TimerTask::EndGrace));
         changes.conflicts.iter().for_each(|conflict| self.log_conflict(conflict));
-        if !changes.added.is_empty() || !changes.removed.is_empty() {
+        let duplicates = self.table.lock().duplicates();
+        if !changes.added.is_empty() || !changes.removed.is_empty() || duplicates != self.members.duplicates() {
             changes.added.iter().for_each(|member| self.log_change(member));
             self.count_changes(now, changes.added.len());
             self.count_arrivals(now, changes.added.iter().filter(|it| it.status == MemberStatus::Alive).count());
-            self.members = Arc::new(self.members.with_changes(&changes.removed, &changes.added));
+            let members = self.members.with_changes(&changes.removed, &changes.added);
+            self.members = Arc::new(members.with_duplicates(duplicates));
             self.outputs.push(CoreOutput::Members(self.members.clone()));
         }
         self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1);

@@ -10,12 +10,18 @@ use super::{Member, MemberStatus};
 pub struct MemberList {
     all: Vec<Member>,
     servers: Vec<Member>,
+    duplicates: Vec<Member>,
 }
 
 impl MemberList {
     /// The members that are servers, in any status.
     pub fn servers(&self) -> &[Member] {
         &self.servers
+    }
+
+    /// Other live agents that have this one's node id. They are not among the members.
+    pub fn duplicates(&self) -> &[Member] {
+        &self.duplicates
     }
 
     /// The member with exactly this name.
@@ -34,7 +40,15 @@ impl MemberList {
         let mut changes: BTreeMap<&str, Option<&Member>> = removed.collect();
         changes.extend(added.iter().map(|member| (member.name.as_str(), Some(member))));
         let of_servers = changes.iter().map(|(name, member)| (*name, member.filter(|member| member.is_server())));
-        Self { servers: merge(&self.servers, of_servers), all: merge(&self.all, changes.into_iter()) }
+        Self {
+            servers: merge(&self.servers, of_servers),
+            all: merge(&self.all, changes.into_iter()),
+            duplicates: self.duplicates.clone(),
+        }
+    }
+
+    pub(crate) fn with_duplicates(self, duplicates: Vec<Member>) -> Self {
+        Self { duplicates, ..self }
     }
 }
 

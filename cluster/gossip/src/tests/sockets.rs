@@ -198,8 +198,8 @@ async fn a_living_member_keeps_its_name_and_id() {
     let same_name = TestMember::start_with("n2", |it| it.node_id = "another id".to_owned()).await;
     let same_id = TestMember::start_with("n3", |it| it.node_id = "id of n1".to_owned()).await;
     for (host, claim, holder) in [(&same_name, "name 'n2'", two.address), (&same_id, "id id of n1", one.address)] {
-        let reason = refusal(host.gossip.join(one.address).await);
-        assert_eq!(reason, format!("{claim} is in use: {holder} has it, and {} claims it", host.address));
+        let reason = format!("{claim} is in use: {holder} has it, and {} claims it", host.address);
+        assert_eq!(host.gossip.join(one.address).await, Err(JoinError::IdentityInUse { address: one.address, reason }));
         assert_eq!(host.gossip.members().len(), 1);
     }
     assert_eq!(one.gossip.members().len(), 2);

@@ -41,7 +41,7 @@ const CONFIGURATION_LEAD: Duration = Duration::from_millis(500);
 /// Delay between the attempts of one round of known peers. The first usually ends the round.
 const STAGGER: Duration = Duration::from_millis(100);
 
-/// Subject of the condition that an agent raises while it is alone, and its known peers refuse it.
+/// Subject of the conditions that an agent raises while its known peers refuse it.
 const KNOWN_PEERS: &str = "known peers";
 
 /// All attempts at the start have failed, and the agent has to exit.
@@ -282,7 +282,10 @@ impl PoolJoin {
         loop {
             self.wait_until_missing().await;
             match self.pool {
-                GossipPool::Lan => self.repeat_while_missing(KNOWN_PAUSE, || self.try_known_in_lan()).await,
+                GossipPool::Lan => {
+                    self.repeat_while_missing(KNOWN_PAUSE, || self.try_known_in_lan()).await;
+                    self.report_refusals(&[]);
+                }
                 GossipPool::Wan => self.repeat_while_missing(KNOWN_PAUSE, || self.try_known_in_wan()).await,
             }
         }
@@ -291,14 +294,22 @@ impl PoolJoin {
     async fn try_known_in_lan(&self) {
         let known = self.gossip.known_peers();
         let join = |address| self.gossip.join_for(JoinReason::Remembered, address);
-        let refusal = self.try_each(known.addresses().collect(), join).await;
-        let refusal = refusal.filter(|_| self.gossip.members().len() <= 1);
-        self.agent.node.conditions.set(ConditionKind::JoinRefused, KNOWN_PEERS, refusal.map(|it| it.to_string()));
+        self.report_refusals(&self.try_each(known.addresses().collect(), join).await);
         // Servers that were rebuilt under their names are another cluster. Without a configuration they are the only way.
         if self.targets.is_empty() && !self.agent.node.options.server && self.find_missing().contains(&Missing::Servers)
         {
             let servers = known.servers.iter().map(|server| server.address).collect();
             self.try_each(servers, |address| self.join_by_name(&known, address)).await;
+        }
+    }
+
+    fn report_refusals(&self, refusals: &[JoinError]) {
+        let conditions = &self.agent.node.conditions;
+        let in_use = refusals.iter().find(|error| matches!(error, JoinError::IdentityInUse { .. }));
+        conditions.set(ConditionKind::DuplicateNode, KNOWN_PEERS, in_use.map(ToString::to_string));
+        // Former peers may have moved to another cluster, which matters only to an agent that has no others.
+        if self.gossip.members().len() <= 1 {
+            conditions.set(ConditionKind::JoinRefused, KNOWN_PEERS, refusals.first().map(ToString::to_string));
         }
     }
 
@@ -329,12 +340,12 @@ impl PoolJoin {
         }
     }
 
-    /// Tries the addresses that no live member has, each a moment after the one before. Returns the first refusal.
+    /// Tries the addresses that no live member has, each a moment after the one before. Returns the refusals.
     async fn try_each<F: Future<Output = Result<(), JoinError>>>(
         &self,
         mut addresses: Vec<SocketAddr>,
         join: impl Fn(SocketAddr) -> F,
-    ) -> Option<JoinError> {
+    ) -> Vec<JoinError> {
         let is_absent = |address: SocketAddr| !self.gossip.members().has_alive_at(address);
         addresses.retain(|address| is_absent(*address));
         let join = &join;
@@ -352,6 +363,6 @@ impl PoolJoin {
             }
             result.err()
         });
-        join_all(attempts).await.into_iter().flatten().find(|error| matches!(error, JoinError::Refused { .. }))
+        join_all(attempts).await.into_iter().flatten().filter(JoinError::is_refusal).collect()
     }
 }
