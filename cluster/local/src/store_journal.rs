@@ -5,13 +5,12 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
-    io::{self, ErrorKind},
+    io,
     path::{Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize};
-use usher_platform::datadir::{sync_directory, write_atomically};
+use usher_platform::datadir::{remove_durably, write_atomically};
 
 /// Name of the file in the data directory.
 const FILE: &str = "registrations.journal";
@@ -30,13 +29,12 @@ pub(crate) struct FileBatch {
 /// Place of the journal.
 #[derive(Clone, Debug)]
 pub(crate) struct Journal {
-    data_dir: PathBuf,
     path: PathBuf,
 }
 
 impl Journal {
     pub(crate) fn new(data_dir: &Path) -> Self {
-        Self { data_dir: data_dir.to_owned(), path: data_dir.join(FILE) }
+        Self { path: data_dir.join(FILE) }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -55,10 +53,6 @@ impl Journal {
 
     /// Removes the batch, which is done or undone. A later start must not repeat it over newer files.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        match fs::remove_file(&self.path) {
-            Ok(()) => sync_directory(&self.data_dir),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-        }
+        remove_durably(&self.path)
     }
 }

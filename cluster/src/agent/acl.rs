@@ -19,7 +19,7 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
 };
 use usher_local::Proposer as _;
-use usher_platform::datadir::{DataDirError, data_dir_error, read_optional, write_atomically};
+use usher_platform::datadir::{DataDirError, create_directory, data_dir_error, read_optional, write_atomically};
 
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
 use crate::context::NodeContext;
@@ -128,7 +128,7 @@ fn persist_token(path: &Path, kind: AgentTokenKind, secret: Secret) -> io::Resul
         AgentTokenKind::ConfigFileRegistration => &mut stored.config_file_service_registration,
     } = secret;
     if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+        create_directory(folder)?;
     }
     write_atomically(path, &serde_json::to_vec_pretty(&stored)?)
 }

@@ -26,7 +26,7 @@ use usher_gossip::{
 use usher_platform::{
     clock,
     conditions::ConditionKind,
-    datadir::{read_optional, write_atomically},
+    datadir::{read_optional, remove_durably, write_atomically},
 };
 use usher_raft::{Consensus, RaftStatus};
 use uuid::{Builder, Uuid};
@@ -205,8 +205,7 @@ impl ClusterIdTracker {
         let (Some(path), id) = (self.path.clone(), self.id.clone()) else { return };
         let result = usher_platform::blocking::run(move || match id {
             Some(id) => write_atomically(&path, id.as_bytes()),
-            None if path.exists() => std::fs::remove_file(&path),
-            None => Ok(()),
+            None => remove_durably(&path),
         });
         if let Err(error) = result.await.and_then(|result| result) {
             tracing::warn!(target: "agent", %error, "Cannot store the id of this agent's cluster");

@@ -336,10 +336,7 @@ impl SecureFolder {
     }
 
     fn remove(&self, name: &str) -> Result<(), SecureError> {
-        match fs::remove_file(self.path.join(name)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| datadir::sync_directory(&self.path)).map_err(|it| self.error(name, it)),
-        }
+        datadir::remove_durably(&self.path.join(name)).map_err(|source| self.error(name, source))
     }
 
     fn error(&self, name: &str, source: io::Error) -> SecureError {

@@ -64,7 +64,6 @@ fn write(path: &Path, text: Option<String>) -> io::Result<()> {
     match text {
         Some(text) if fs::read(path).is_ok_and(|stored| stored == text.as_bytes()) => Ok(()),
         Some(text) => datadir::write_atomically(path, text.as_bytes()),
-        None if path.exists() => fs::remove_file(path),
-        None => Ok(()),
+        None => datadir::remove_durably(path),
     }
 }

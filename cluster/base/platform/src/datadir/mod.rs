@@ -180,6 +180,15 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     sync_directory(directory_of(path))
 }
 
+/// Removes a file if it exists, so that a loss of power does not bring it back.
+pub fn remove_durably(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Ok(()) => sync_directory(directory_of(path)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 /// New content of a file, in a temporary file beside it or already in place. Dropping it before it is committed
 /// restores the old state.
 #[derive(Debug)]
