@@ -143,7 +143,7 @@ impl Wal {
         check: impl FnOnce(&RecoveredLog) -> Result<(), RaftStartError>,
     ) -> Result<(Self, RecoveredLog), RaftStartError> {
         let (mark, marked) = CommitMarkFile::open(&directory.commit_mark_path())?;
-        let WalScan { raft_id, sequence, vote, committed, purged, entries, locations, newest, unsynced } =
+        let WalScan { raft_id, sequence, vote, committed, purged, entries, locations, newest, unsynced, leftovers } =
             WalScan::scan(&directory.log_path(), marked.sequence)?;
         let damaged = |reason: String| RaftStartError::damaged(&directory.log_path(), reason);
         let (Some(newest), Some(sequence)) = (newest, sequence) else { return Err(damaged("is empty".to_owned())) };
@@ -170,6 +170,7 @@ impl Wal {
             mark.start_syncer()
         });
         let mark_sync = synced.map_err(|error| RaftStartError::io(&directory.log_path(), error))?;
+        leftovers.iter().for_each(|path| remove(path));
         let space = DiskSpace::of(directory.log_path());
         space.set_bytes_left(newest.bytes_left());
         let room = SegmentPreallocator::start(directory.log_path(), space.clone());

@@ -30,37 +30,46 @@ pub(super) struct WalScan {
     pub(super) newest: Option<Segment>,
     /// Commits of the newest segment that may not be synced.
     pub(super) unsynced: UnsyncedBatches,
+    /// Purged segments whose removal did not reach the disk, although that of a later one did.
+    pub(super) leftovers: Vec<PathBuf>,
 }
 
 impl WalScan {
     /// Reads all segments. Commits up to `synced` are known to be on disk.
     pub(super) fn scan(folder: &Path, synced: u64) -> Result<Self, RaftStartError> {
         let mut found = Self::default();
-        for (number, path) in files(folder)? {
-            let bytes = fs::read(&path).map_err(|error| RaftStartError::io(&path, error))?;
-            let file = File::options().read(true).write(true).open(&path);
-            let file = file.map_err(|error| RaftStartError::io(&path, error))?;
-            found.add(number, file, &bytes, synced).map_err(|error| match error {
-                SegmentError::Io(error) => RaftStartError::io(&path, error),
-                SegmentError::Damaged(reason) => RaftStartError::damaged(&path, reason),
+        let files = files(folder)?;
+        let consecutive = files.chunk_by(|(before, _), (number, _)| before + 1 == *number).next_back().unwrap_or(&[]);
+        let (before_gap, _) = files.split_at(files.len() - consecutive.len());
+        for (number, path) in consecutive {
+            let bytes = fs::read(path).map_err(|error| RaftStartError::io(path, error))?;
+            let file = File::options().read(true).write(true).open(path);
+            let file = file.map_err(|error| RaftStartError::io(path, error))?;
+            found.add(*number, file, &bytes, synced).map_err(|error| match error {
+                SegmentError::Io(error) => RaftStartError::io(path, error),
+                SegmentError::Damaged(reason) => RaftStartError::damaged(path, reason),
             })?;
         }
         let first = found.purged.map_or(0, |purged| purged.index.saturating_add(1));
-        match found.locations.first() {
-            start if start > first => {
-                Err(RaftStartError::damaged(folder, format!("entry {first} is missing: the first one is {start}")))
+        let start = found.locations.first();
+        if let (Some((before, _)), Some((_, path))) = (before_gap.last(), consecutive.first()) {
+            // Without an entry after the gap nothing shows that those in it are purged.
+            if start > first || found.entries.is_empty() {
+                let reason = format!("follows {before:016x}: a file between them is missing");
+                return Err(RaftStartError::damaged(path, reason));
             }
-            _ => Ok(found),
+            found.leftovers = before_gap.iter().map(|(_, path)| path.clone()).collect();
         }
+        if start > first {
+            return Err(RaftStartError::damaged(folder, format!("entry {first} is missing: the first one is {start}")));
+        }
+        Ok(found)
     }
 
     fn add(&mut self, number: u64, file: File, bytes: &[u8], synced: u64) -> Result<(), SegmentError> {
         let read = segment::parse(bytes)?;
         if read.head.number != number {
             return Err(format!("is misnamed: its header says {:016x}", read.head.number).into());
-        }
-        if let Some(before) = self.newest.as_ref().map(|newest| newest.number).filter(|before| before + 1 != number) {
-            return Err(format!("follows {before:016x}: a file between them is missing").into());
         }
         self.locations.add_file(number, file.try_clone()?);
         for batch in &read.batches {

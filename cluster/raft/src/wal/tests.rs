@@ -235,6 +235,23 @@ fn missing_and_swapped_segments_are_reported() {
     }
 }
 
+#[test]
+fn a_missing_segment_before_one_without_entries_is_reported() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut wal = new_log(temp.path());
+    for index in 0..200 {
+        wal.commit(WalBatch { changes: vec![entry(index)], ..WalBatch::default() }).unwrap();
+    }
+    let with_entries = wal.newest.number;
+    for _ in 0..200 {
+        wal.commit(WalBatch::default()).unwrap();
+    }
+    wal.close();
+    fs::remove_file(segment::path(&temp.path().join("log"), with_entries)).unwrap();
+    let error = open(temp.path()).err().unwrap().to_string();
+    assert!(error.contains("a file between them is missing"), "{error}");
+}
+
 /// A value may contain the bytes of a commit; after a torn commit they must not pass for one.
 #[test]
 fn stored_bytes_are_never_taken_for_a_commit() {
