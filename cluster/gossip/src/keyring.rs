@@ -357,6 +357,8 @@ pub fn generate_key() -> String {
 
 #[cfg(test)]
 mod tests {
+    use usher_platform::simulation::VolatileDisk;
+
     use super::*;
 
     const A: &str = "AAECAwQFBgcICQoLDA0ODw==";
@@ -472,5 +474,23 @@ mod tests {
         assert_eq!((report.nodes, report.errors), (3, 2));
         assert_eq!(report.keys, [(A.to_owned(), 1)].into());
         assert_eq!(report.messages.keys().collect::<Vec<_>>(), ["n2", "n3"]);
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn acknowledged_keys_survive_a_power_loss() {
+        let load = |disk: &VolatileDisk| Keyring::load(Some(A), Some(disk.path().join("serf/local.keyring"))).unwrap();
+        let keys = |ring: &Keyring| (ring.primary_key(), ring.apply(&KeyringOperation::List).keys);
+        let disk = VolatileDisk::empty();
+        let ring = load(&disk);
+        let mut states = vec![keys(&ring)];
+        for operation in
+            [KeyringOperation::Install(B.into()), KeyringOperation::Use(B.into()), KeyringOperation::Remove(A.into())]
+        {
+            assert!(!ring.apply(&operation).failed);
+            disk.acknowledge();
+            states.push(keys(&ring));
+        }
+        disk.power_losses().for_each(|loss| loss.assert_recovered(&keys(&load(&loss.disk)), &states));
     }
 }

@@ -258,7 +258,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use usher_model::{ServiceDefinition, check::CheckSpec};
-    use usher_platform::simulation::synced_files;
+    use usher_platform::simulation::VolatileDisk;
 
     use super::*;
 
@@ -310,33 +310,51 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn directories_are_synced_when_opened() {
-        let (directory, store) = store();
-        synced_files::take();
-        RegistrationStore::open(directory.path()).unwrap();
-        assert_eq!(synced_files::take(), [&store.services, &store.checks, directory.path()]);
+        let disk = VolatileDisk::empty();
+        for directory in ["services", "checks"].map(|name| disk.path().join(name)) {
+            fs::create_dir(&directory).unwrap();
+            fs::write(directory.join("renamed"), "").unwrap();
+        }
+        RegistrationStore::open(disk.path()).unwrap();
+        assert_eq!(disk.unsynced(), Vec::<String>::new());
     }
 
-    /// The process dies when some of the files are changed.
+    /// The ids of services and checks. A check belongs to the service of its first letter, and counts only with it.
+    fn registered(disk: &VolatileDisk) -> String {
+        let (services, mut checks) = ids(&RegistrationStore::open(disk.path()).unwrap());
+        checks.retain(|check| services.iter().any(|service| service.eq_ignore_ascii_case(&check[..1])));
+        [services, checks].concat().join(" ")
+    }
+
     #[test]
-    fn a_replaced_registration_is_whole_after_a_crash() {
-        let replacement = || vec![service("a"), check("new"), FileChange::RemoveCheck("old".to_owned())];
-        let unfinished: [fn(&mut FileBatch); 3] = [
-            |batch| (batch.services, batch.checks) = Default::default(),
-            |batch| batch.services.clear(),
-            |batch| batch.checks.retain(|_, contents| contents.is_some()),
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn each_operation_is_whole_or_absent_after_a_power_loss() {
+        let remove_check = |id: &str| FileChange::RemoveCheck(id.to_owned());
+        let operations = [
+            (vec![service("a"), check("a1"), check("a2")], "a a1 a2"),
+            (vec![service("A"), check("a3"), remove_check("a1")], "A a2 a3"),
+            // A journal that is repeated would bring this check back.
+            (vec![remove_check("a3")], "A a2"),
+            (vec![service("a")], "a a2"),
+            (vec![check("a4"), check("a5")], "a a2 a4 a5"),
+            (vec![remove_check("a4"), remove_check("a5")], "a a2"),
+            (vec![FileChange::RemoveService("a".to_owned()), remove_check("a2")], ""),
         ];
-        for unfinished in unfinished {
-            let (directory, store) = store();
-            commit(&store, vec![service("a"), check("old")]).unwrap();
-            let mut batch = batch_of(vec![replacement()]).unwrap();
-            store.journal.write(&encode("batch", &batch).unwrap()).unwrap();
-            unfinished(&mut batch);
-            store.apply(&batch).unwrap();
-            let store = RegistrationStore::open(directory.path()).unwrap();
-            assert_eq!(ids(&store), (vec!["a".to_owned()], vec!["new".to_owned()]));
-            // It is repeated only once.
-            commit(&store, vec![FileChange::RemoveCheck("new".to_owned())]).unwrap();
-            assert_eq!(ids(&RegistrationStore::open(directory.path()).unwrap()).1, Vec::<String>::new());
+        let disk = VolatileDisk::empty();
+        let store = RegistrationStore::open(disk.path()).unwrap();
+        let mut states = vec![String::new()];
+        for (changes, state) in operations {
+            commit(&store, changes).unwrap();
+            disk.acknowledge();
+            states.push(state.to_owned());
+        }
+        for loss in disk.power_losses() {
+            let found = registered(&loss.disk);
+            loss.assert_recovered(&found, &states);
+            // The power fails again while the journal is repeated.
+            if found == "A a2 a3" {
+                loss.disk.power_losses().for_each(|again| assert_eq!(registered(&again.disk), found));
+            }
         }
     }
 

@@ -18,8 +18,10 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use usher_platform::datadir::{create_file, sync_file};
-use usher_platform::fs::FileExt as _;
+use usher_platform::{
+    datadir::create_file,
+    fs::{FileExt as _, sync_all},
+};
 
 use super::{
     RaftStartError,
@@ -84,7 +86,7 @@ impl CommitMarkFile {
 
     /// Syncs the mark.
     pub(super) fn sync(&self) -> io::Result<()> {
-        sync_file(&self.file)
+        sync_all(&self.file)
     }
 
     /// Starts the thread that syncs the mark when no commits come.
@@ -129,7 +131,7 @@ impl SyncerInner {
             self.changed.wait_for(&mut progress, QUIET);
             if progress.written == before && !progress.ended {
                 // The mark only sharpens a check: a failed sync is made up for after the next commit.
-                if let Err(error) = MutexGuard::unlocked(&mut progress, || sync_file(file)) {
+                if let Err(error) = MutexGuard::unlocked(&mut progress, || sync_all(file)) {
                     tracing::warn!(target: "agent.server.raft", %error, "the log's mark cannot be synced");
                 }
                 progress.synced = before;

@@ -18,7 +18,7 @@ use std::{
 };
 
 use usher_platform::{
-    datadir::{free_space, sync_directory, sync_file},
+    datadir::{free_space, sync_directory},
     error_codes,
     fs::{self, FileExt as _, IfExists, PRIVATE, allocate},
 };
@@ -255,7 +255,7 @@ impl Segment {
     /// that the disk does not have. The bytes are the same, so an interrupted write does no harm.
     pub(super) fn rewrite_unsynced(&self, unsynced: &UnsyncedBatches) -> io::Result<()> {
         self.file.write_all_at(&unsynced.bytes, unsynced.start as u64)?;
-        sync_file(&self.file)
+        fs::sync_all(&self.file)
     }
 
     /// Writes and syncs a batch. Returns its offset.
@@ -301,7 +301,7 @@ pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
         return Err(error_codes::disk_full());
     }
     allocate(&file, SEGMENT_BYTES as u64)?;
-    sync_file(&file)?;
+    fs::sync_all(&file)?;
     Ok(file)
 }
 

@@ -16,8 +16,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use usher_catalog::CatalogState;
-use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory, sync_file};
-use usher_platform::fs::rename;
+use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory};
+use usher_platform::fs::{rename, sync_all};
 
 use super::{
     RaftStartError,
@@ -255,7 +255,7 @@ fn write(path: &Path, meta: &SnapshotMeta, state: &CatalogState) -> io::Result<(
     let written = create_file(&unfinished).and_then(|file| {
         let mut file = BufWriter::new(file);
         write_to(&mut file, meta, state)?;
-        sync_file(&file.into_inner().map_err(io::IntoInnerError::into_error)?)?;
+        sync_all(&file.into_inner().map_err(io::IntoInnerError::into_error)?)?;
         rename(&unfinished, path)
     });
     if written.is_err() {
@@ -272,7 +272,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use usher_catalog::ChangeSet;
-    use usher_platform::simulation::synced_files;
+    use usher_platform::simulation::VolatileDisk;
 
     use super::*;
     use crate::{
@@ -328,10 +328,11 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn names_that_are_found_are_on_the_disk() {
-        let (directory, _) = saved_snapshot(1);
-        synced_files::take();
-        SnapshotStore::in_directory(directory.path().to_owned()).unwrap();
-        assert_eq!(synced_files::take(), [directory.path()]);
+        let disk = VolatileDisk::empty();
+        write(&disk.path().join(file_name(&meta(2))), &meta(2), &state(1)).unwrap();
+        assert_eq!(disk.unsynced().len(), 1);
+        SnapshotStore::in_directory(disk.path().to_owned()).unwrap();
+        assert_eq!(disk.unsynced(), Vec::<String>::new());
     }
 
     #[test]

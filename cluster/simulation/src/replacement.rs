@@ -6,7 +6,7 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 use tempfile::TempDir;
 use usher_cluster::agent::Agent;
 use usher_model::{ServiceDefinition, check::CheckSpec};
-use usher_platform::simulation::synced_files;
+use usher_platform::simulation::sync_observer;
 
 use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
 
@@ -24,13 +24,13 @@ pub(super) async fn run(agent: Agent) {
     agent.register_service(old, true).await.unwrap();
     let (folder, images) = (agent.options().data_dir.clone().unwrap(), Rc::new(RefCell::new(Vec::new())));
     let taken = images.clone();
-    synced_files::set_observer(Some(Box::new(move || {
+    sync_observer::set(Some(Box::new(move || {
         let image = tempfile::tempdir().unwrap();
         copy_folder(&folder, image.path()).unwrap();
         taken.borrow_mut().push(image);
     })));
     agent.register_service(new, true).await.unwrap();
-    synced_files::set_observer(None);
+    sync_observer::set(None);
     CRASH_IMAGES.set(Some(images.take()));
 }
 

@@ -314,6 +314,8 @@ impl fmt::Display for AgentTokenKind {
 
 #[cfg(test)]
 mod tests {
+    use usher_platform::simulation::VolatileDisk;
+
     use super::*;
 
     #[test]
@@ -326,5 +328,18 @@ mod tests {
         let text = std::fs::read_to_string(&path).unwrap();
         let stored: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(stored, serde_json::json!({"default": "two"}));
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn a_persisted_token_survives_a_power_loss() {
+        let path = |disk: &VolatileDisk| disk.path().join("new/acl-tokens.json");
+        let disk = VolatileDisk::empty();
+        let states = ["", "first", "second"].map(Secret::new);
+        for secret in &states[1..] {
+            persist_token(&path(&disk), AgentTokenKind::Agent, secret.clone()).unwrap();
+            disk.acknowledge();
+        }
+        disk.power_losses().for_each(|loss| loss.assert_recovered(&read(&path(&loss.disk)).unwrap().agent, &states));
     }
 }

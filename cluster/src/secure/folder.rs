@@ -367,6 +367,8 @@ fn merge(base: &mut Value, over: Value) {
 
 #[cfg(test)]
 mod tests {
+    use usher_platform::simulation::VolatileDisk;
+
     use super::*;
 
     fn of_server(data: &tempfile::TempDir) -> SecureFolder {
@@ -422,5 +424,77 @@ mod tests {
         let refused = folder.use_secrets(&ClusterSecrets::default());
         assert!(matches!(refused, Err(SecureError::Certificate(_))), "{refused:?}");
         assert!(folder.read_journal().unwrap().is_none() && !folder.trusts_former_authorities().unwrap());
+    }
+
+    fn on_disk(disk: &VolatileDisk) -> SecureFolder {
+        SecureFolder::new(disk.path(), "dc1", "consul")
+    }
+
+    /// The secrets with which a server starts; none if it is not secured.
+    fn secrets_at_start(folder: &SecureFolder) -> Vec<String> {
+        if !folder.exists().unwrap() {
+            return Vec::new();
+        }
+        folder.resume().unwrap();
+        assert!(folder.read(KEY).unwrap().contains("PRIVATE KEY"));
+        let mut secrets = [CA, CA_KEY, MANAGEMENT_TOKEN].map(|name| folder.read(name).unwrap()).to_vec();
+        secrets.push(folder.agent_token().unwrap().reveal().to_owned());
+        // The server's own certificate is issued again.
+        secrets.extend(certificates(&folder.read(CERTIFICATE).unwrap()).skip(1).map(str::to_owned));
+        secrets.extend(folder.replaced_tokens().unwrap());
+        secrets
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn a_server_has_secrets_of_one_phase_after_a_power_loss() {
+        let disk = VolatileDisk::empty();
+        let folder = on_disk(&disk);
+        let mut states = vec![Vec::new()];
+        let mut acknowledge = |result: Result<(), SecureError>| {
+            result.unwrap();
+            disk.acknowledge();
+            states.push(secrets_at_start(&folder));
+        };
+        acknowledge(folder.create(&JoinBundle::for_new_cluster().unwrap(), true));
+        acknowledge(folder.use_secrets(&folder.make_secrets().unwrap()));
+        acknowledge(folder.finish_rotation());
+        for loss in disk.power_losses() {
+            loss.assert_recovered(&secrets_at_start(&on_disk(&loss.disk)), &states);
+        }
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn a_host_keeps_the_token_that_it_has_asked_for_after_a_power_loss() {
+        let disk = VolatileDisk::empty();
+        let folder = on_disk(&disk);
+        let bundle = JoinBundle::for_new_cluster().unwrap();
+        folder.create(&bundle, false).unwrap();
+        let old = folder.agent_token().unwrap();
+        disk.settle();
+        let new = folder.next_token(&old).unwrap();
+        disk.acknowledge();
+        folder.use_token(&new, &bundle.ca, &[], &[]).unwrap();
+        disk.acknowledge();
+        for loss in disk.power_losses() {
+            let folder = on_disk(&loss.disk);
+            let used = folder.agent_token().unwrap();
+            let newest = folder.requested_token(&old).unwrap().unwrap_or_else(|| used.clone());
+            loss.assert_recovered(&[&used, &newest], &[[&old, &old], [&old, &new], [&new, &new]]);
+        }
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn forgotten_gossip_keys_do_not_return_after_a_power_loss() {
+        let disk = VolatileDisk::empty();
+        fs::create_dir(disk.path().join("secure")).unwrap();
+        fs::create_dir(disk.path().join("serf")).unwrap();
+        fs::write(disk.path().join("serf/local.keyring"), "[]").unwrap();
+        disk.settle();
+        on_disk(&disk).forget_gossip_keys().unwrap();
+        assert!(!disk.path().join("serf/local.keyring").exists());
+        assert_eq!(disk.unsynced(), Vec::<String>::new());
     }
 }

@@ -1,11 +1,9 @@
 //! Crashes: acknowledged writes survive a process that ends at any moment.
 //!
 //! A child process writes and prints the numbers acknowledged, until it is killed at a random moment or aborts right
-//! after an acknowledgement; the test then opens its directory. Another test copies the directory of a running server
-//! again and again: each copy is a state that a crash could leave.
+//! after an acknowledgement; the test then opens its directory.
 
 use std::{
-    fs,
     io::{BufRead, BufReader, Write},
     path::Path,
     process::{Child, Command as Process, Stdio},
@@ -102,71 +100,4 @@ async fn kill_writers() {
         }
         server.consensus.shutdown().await;
     }
-}
-
-/// Copies the files as they are. Fails if one is renamed or removed in the meantime.
-fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
-    // The mark is copied first, since it must not be ahead of the log. The log comes before the snapshots: the one it
-    // relies on stays long enough.
-    fs::create_dir_all(to.join("snapshots"))?;
-    fs::create_dir_all(to.join("log"))?;
-    fs::copy(from.join("log.mark"), to.join("log.mark"))?;
-    let mut log: Vec<_> = fs::read_dir(from.join("log"))?.collect::<Result<_, _>>()?;
-    log.sort_by_key(fs::DirEntry::file_name);
-    for file in log {
-        fs::copy(file.path(), to.join("log").join(file.file_name()))?;
-    }
-    for entry in fs::read_dir(from.join("snapshots"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "snap") {
-            fs::copy(&path, to.join("snapshots").join(path.file_name().unwrap()))?;
-        }
-    }
-    Ok(())
-}
-
-/// A copy made during writes mixes several moments, as a power failure does with unsynced data. Such a copy may be
-/// refused, but never opened with less than was acknowledged before it began.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_any_moment_has_everything_or_is_refused() {
-    let directory = tempfile::tempdir().unwrap();
-    let options = Options {
-        tuning: crate::RaftTuning { multiplier: 1, snapshot_threshold: 50, trailing_logs: 10 },
-        ..Options::for_tests(Some(directory.path()))
-    };
-    let server = Arc::new(Server::start(options).await.unwrap());
-    let writer = {
-        let server = server.clone();
-        tokio::spawn(async move {
-            for number in 0.. {
-                server.register(number).await;
-            }
-        })
-    };
-    let mut copies = Vec::new();
-    while copies.len() < 20 {
-        let copy_directory = tempfile::tempdir().unwrap();
-        let acknowledged = server.registered().len();
-        let (from, to) = (directory.path().to_owned(), copy_directory.path().to_owned());
-        if tokio::task::spawn_blocking(move || copy(&from, &to)).await.unwrap().is_ok() {
-            copies.push((copy_directory, acknowledged));
-        }
-    }
-    writer.abort();
-    server.consensus.shutdown().await;
-
-    let mut opened = 0;
-    for (copy_directory, acknowledged) in copies {
-        match Server::start(Options::for_tests(Some(copy_directory.path()))).await {
-            Ok(server) => {
-                opened += 1;
-                let found = server.registered().len();
-                assert!(found >= acknowledged, "{found} of {acknowledged}");
-                server.consensus.shutdown().await;
-            }
-            Err(RaftStartError::Damaged { .. }) => {}
-            Err(error) => panic!("{error}"),
-        }
-    }
-    assert!(opened > 0, "not one copy could be opened");
 }

@@ -5,6 +5,8 @@ mod crash;
 mod damage;
 mod life;
 mod lost_quorum;
+#[cfg(target_os = "linux")]
+mod power_loss;
 mod released_messages;
 mod straggler;
 mod suite;

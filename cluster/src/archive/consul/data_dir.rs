@@ -192,6 +192,8 @@ fn check(check: &RecordFields<'_>, kind: &RecordFields<'_>, token: String) -> Ch
 
 #[cfg(test)]
 mod tests {
+    use usher_platform::simulation::VolatileDisk;
+
     use super::*;
 
     /// A directory with these files.
@@ -220,6 +222,24 @@ mod tests {
             let folder = folder(files);
             let resolved = resolve_data_dir(folder.path(), false).unwrap();
             assert_eq!(resolved != folder.path(), is_consuls, "{files:?}");
+        }
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
+    fn an_import_is_complete_or_repeated_after_a_power_loss() {
+        let disk = VolatileDisk::empty();
+        fs::create_dir(disk.path().join("services")).unwrap();
+        fs::write(disk.path().join("services/0a"), r#"{"Service": {"Service": "web"}}"#).unwrap();
+        fs::write(disk.path().join("node-id"), "id").unwrap();
+        disk.settle();
+        resolve_data_dir(disk.path(), false).unwrap();
+        disk.acknowledge();
+        for loss in disk.power_losses() {
+            loss.assert_recovered(&loss.disk.path().join(IMPORTED_DIRECTORY).exists(), &[false, true]);
+            let imported = resolve_data_dir(loss.disk.path(), false).unwrap();
+            assert_eq!(fs::read_to_string(imported.join("node-id")).unwrap(), "id");
+            assert_eq!(fs::read_dir(imported.join("services")).unwrap().count(), 1);
         }
     }
 }

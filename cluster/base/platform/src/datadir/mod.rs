@@ -218,7 +218,7 @@ impl StagedFile {
         for batch in files.chunks(MAX_UNSYNCED_FILES) {
             let written = batch.iter().map(|(path, bytes)| Self::begin(path, bytes.as_ref()));
             for (staged, file) in written.collect::<io::Result<Vec<_>>>()? {
-                sync_file(&file)?;
+                system::sync_all(&file)?;
                 all.push(staged);
             }
         }
@@ -290,20 +290,7 @@ impl Drop for StagedFile {
 
 /// Syncs renames and removals in a directory to disk.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    system::open_folder(path)?.map_or(Ok(()), |folder| sync_file(&folder))
-}
-
-/// Syncs a file to disk.
-pub fn sync_file(file: &File) -> io::Result<()> {
-    #[cfg(feature = "simulation")]
-    {
-        crate::simulation::synced_files::record(file);
-        // The real disk outlasts every simulated crash.
-        if crate::simulation::is_running() {
-            return Ok(());
-        }
-    }
-    system::sync_all(file)
+    system::open_folder(path)?.map_or(Ok(()), |folder| system::sync_all(&folder))
 }
 
 /// Whether a file is the leftover of a [`StagedFile`] after a crash.
@@ -389,7 +376,7 @@ fn read_node_id(path: &Path) -> Result<Option<String>, DataDirError> {
 mod tests {
     use super::*;
     #[cfg(target_os = "linux")]
-    use crate::simulation::synced_files;
+    use crate::simulation::VolatileDisk;
 
     const FRESH: Uuid = Uuid::from_u128(0x1111_2222_3333_4444_5555_6666_7777_8888);
     const OTHER: Uuid = Uuid::from_u128(0x9999_2222_3333_4444_5555_6666_7777_8888);
@@ -466,14 +453,15 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn names_of_new_directories_are_on_the_disk() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("a/b");
-        synced_files::take();
-        create_directory(&path).unwrap();
-        assert_eq!(synced_files::take(), [directory.path(), &directory.path().join("a")]);
-        create_directory(&path).unwrap();
-        assert_eq!(synced_files::take(), Vec::<PathBuf>::new());
+    fn a_new_directory_and_its_node_id_survive_a_power_loss() {
+        let disk = VolatileDisk::empty();
+        let node_id =
+            |disk: &VolatileDisk, new| DataDir::open(&disk.path().join("a/b")).unwrap().node_id(None, new).unwrap();
+        node_id(&disk, FRESH);
+        disk.acknowledge();
+        for loss in disk.power_losses() {
+            loss.assert_recovered(&node_id(&loss.disk, OTHER), &[OTHER.to_string(), FRESH.to_string()]);
+        }
     }
 
     #[test]
@@ -495,15 +483,12 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn every_file_of_a_batch_is_synced_before_it_has_its_name() {
-        let directory = tempfile::tempdir().unwrap();
-        let files: Vec<_> =
-            (0..MAX_UNSYNCED_FILES + 3).map(|number| (directory.path().join(number.to_string()), "x")).collect();
-        let expected: Vec<_> = files.iter().map(|(path, _)| temporary_of(path)).collect();
-        synced_files::take();
-        let staged = StagedFile::write(files).unwrap();
-        assert_eq!(synced_files::take(), expected);
+        let disk = VolatileDisk::empty();
+        let names = (0..MAX_UNSYNCED_FILES + 3).map(|number| format!("{number:03}"));
+        let staged = StagedFile::write(names.clone().map(|name| (disk.path().join(name), "x")).collect()).unwrap();
+        assert_eq!(disk.unsynced(), names.map(|name| format!("name {name}.tmp")).collect::<Vec<_>>());
         drop(staged);
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(disk.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -1,14 +1,21 @@
-//! Support for simulations of whole clusters, which `usher_simulation` runs. Outside the thread of a simulation
-//! nothing here has an effect.
+//! Support for tests: simulations of whole clusters, which `usher_simulation` runs, and disks that lose power. Nothing here
+//! has an effect outside the thread of a simulation and the directory of such a disk.
 
 mod bug;
 pub mod packet_loss;
 pub(crate) mod sockets;
-pub mod synced_files;
+pub mod sync_observer;
+mod volatile_disk;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    fs::File,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
-pub use self::bug::Bug;
+pub use self::{
+    bug::Bug,
+    volatile_disk::{PowerLoss, VolatileDisk},
+};
 
 /// Wall clock at the start of every simulation, in 2027.
 pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
@@ -21,4 +28,11 @@ pub fn is_running() -> bool {
 /// Wall clock of the simulated host that the caller runs on.
 pub(crate) fn wall_clock() -> Option<SystemTime> {
     turmoil::sim_elapsed().map(|elapsed| UNIX_EPOCH + EPOCH + elapsed)
+}
+
+/// Simulates the sync of a file or directory. Returns `false` if it needs a real one.
+pub(crate) fn simulate_sync(file: &File) -> bool {
+    sync_observer::notify();
+    // The real disk outlasts every crash of a simulated host.
+    is_running() || volatile_disk::sync(file)
 }

@@ -127,7 +127,7 @@ pub fn create_private_folder(path: &Path) -> io::Result<()> {
 pub(crate) fn open_folder(path: &Path) -> io::Result<Option<File>> {
     match File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
-        opened => Ok(opened.ok().filter(|folder| folder.sync_all().is_ok())),
+        opened => Ok(opened.ok().filter(|folder| super::sync::sync_all(folder).is_ok())),
     }
 }
 

@@ -1,9 +1,9 @@
-//! The log after power failures, and with damaged or missing files.
+//! The log with damaged or missing files.
+
+#[cfg(target_os = "linux")]
+mod power_loss;
 
 use std::{collections::BTreeMap, fs::File, path::PathBuf};
-
-use rand::{RngExt, SeedableRng, rngs::StdRng};
-use usher_platform::simulation::synced_files;
 
 use super::*;
 use crate::types::{LogEntry, log_id};
@@ -17,15 +17,7 @@ fn new_log(directory: &Path) -> Wal {
     Wal::create(RaftDirectory::open(directory).unwrap().0, 9).unwrap()
 }
 
-/// Opens a closed log. A program started by another test inherits this process's locks until its exec; retries pass
-/// over that.
 fn open(directory: &Path) -> Result<(Wal, RecoveredLog), RaftStartError> {
-    for _ in 0..1_000 {
-        match RaftDirectory::open(directory) {
-            Err(RaftStartError::InUse { .. }) => std::thread::sleep(std::time::Duration::from_millis(5)),
-            opened => return Wal::open(opened?.0, |_| Ok(())),
-        }
-    }
     Wal::open(RaftDirectory::open(directory)?.0, |_| Ok(()))
 }
 
@@ -39,62 +31,6 @@ fn image(folder: &Path) -> Image {
     files.map(|name| (name.clone(), fs::read(folder.join(name)).unwrap())).collect()
 }
 
-/// A possible state after a power failure while `after` is written over `before`: each changed sector is old or new. A
-/// new segment is complete or missing, since it is renamed when synced; old segments are removed after the commit.
-fn torn(before: &Image, after: &Image, random: &mut StdRng) -> Image {
-    let mut left = before.clone();
-    left.extend(after.clone());
-    for (name, bytes) in &mut left {
-        let Some(old) = before.get(name) else { continue };
-        for (new, old) in bytes.chunks_mut(segment::SECTOR).zip(old.chunks(segment::SECTOR)) {
-            if new != old && random.random::<bool>() {
-                new.copy_from_slice(old);
-            }
-        }
-    }
-    if random.random::<bool>() {
-        left.retain(|name, _| before.contains_key(name));
-    }
-    left
-}
-
-/// Any part of the writes since the last sync may be missing.
-#[test]
-fn acknowledged_entries_survive_a_power_failure() {
-    let mut random = StdRng::seed_from_u64(17);
-    let temp = tempfile::tempdir().unwrap();
-    let mut wal = new_log(temp.path());
-    let folder = temp.path().join("log");
-    let (mut next, mut before) = (0, image(&folder));
-    let mut files = 0;
-    for commit in 0..120 {
-        let count = 1 + (commit * commit) % 41;
-        let changes = (next..next + count).map(entry).collect();
-        let purge = (commit % 40 == 39).then(|| log_id(1, next / 2));
-        wal.commit(WalBatch { changes, purge, ..WalBatch::default() }).unwrap();
-        let after = image(&folder);
-        files = files.max(after.len());
-        for failure in 0..3 {
-            let left = torn(&before, &after, &mut random);
-            let temp = tempfile::tempdir().unwrap();
-            fs::create_dir(temp.path().join("log")).unwrap();
-            left.iter().for_each(|(name, bytes)| fs::write(temp.path().join("log").join(name), bytes).unwrap());
-            // The mark was never synced: it still has its first value.
-            drop(CommitMarkFile::create(&temp.path().join("log.mark"), 9).unwrap());
-            let (mut wal, recovered) =
-                open(temp.path()).unwrap_or_else(|error| panic!("commit {commit}, failure {failure}: {error}"));
-            let found = recovered.last.map_or(0, |last| last.index + 1);
-            assert!(found == next || found == next + count, "commit {commit}: {found}, not {next} or {count} more");
-            // The next commit overwrites the torn one.
-            wal.commit(WalBatch { changes: vec![entry(found)], ..WalBatch::default() }).unwrap();
-            wal.close();
-            assert_eq!(open(temp.path()).unwrap().1.last, Some(log_id(1, found)));
-        }
-        (next, before) = (next + count, after);
-    }
-    assert!(files > 2, "{files} files at most");
-}
-
 /// State left by a process that died after writing entry 1 and before syncing it.
 fn left_unsynced() -> (tempfile::TempDir, PathBuf) {
     let temp = tempfile::tempdir().unwrap();
@@ -106,22 +42,6 @@ fn left_unsynced() -> (tempfile::TempDir, PathBuf) {
     fs::write(temp.path().join("log.mark"), mark).unwrap();
     let newest = temp.path().join("log").join(format!("{:016x}", 0));
     (temp, newest)
-}
-
-/// Other servers rely on the entries this server reports.
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
-fn recovered_entries_are_synced_before_they_are_reported() {
-    let (temp, newest) = left_unsynced();
-    synced_files::take();
-    let (_disk, recovered) = Wal::open(RaftDirectory::open(temp.path()).unwrap().0, |_| {
-        assert_eq!(synced_files::take(), Vec::<PathBuf>::new(), "nothing is touched before everything was found good");
-        Ok(())
-    })
-    .unwrap();
-    assert_eq!(recovered.last, Some(log_id(1, 1)));
-    let data = temp.path().parent().unwrap();
-    assert_eq!(synced_files::take(), [&newest, &temp.path().join("log"), temp.path(), data]);
 }
 
 /// After a failed sync the page cache still has the data, but the system may drop it.
@@ -150,7 +70,8 @@ fn only_local_entries_count_as_committed() {
         ..WalBatch::default()
     };
     wal.commit(batch(0..5, 3)).unwrap();
-    wal.commit(batch(5..8, 10)).unwrap();
+    wal.commit(batch(5..7, 10)).unwrap();
+    wal.commit(batch(7..8, 8)).unwrap();
     wal.close();
     let (_disk, recovered) = open(temp.path()).unwrap();
     assert_eq!(recovered.committed, Some(log_id(1, 3)));
