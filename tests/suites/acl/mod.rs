@@ -9,4 +9,6 @@ mod jwt_issuers;
 #[cfg(target_os = "linux")]
 mod new_tokens;
 #[cfg(target_os = "linux")]
+mod operation_permissions;
+#[cfg(target_os = "linux")]
 mod whole_cluster;
