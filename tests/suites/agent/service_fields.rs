@@ -159,3 +159,21 @@ fn the_hash_and_the_catalog_follow_each_optional_field() {
         service.assert_in_catalog(&agent, field.key.name);
     }
 }
+
+#[test]
+fn draining_changes_no_other_field() {
+    let mut service = SampleService::new(&mut seeded());
+    let agent = AgentBuilder::dev().start();
+    *service.value_mut("draining") = false.into();
+    agent.put_ok("/v1/agent/service/register", &service.in_file());
+    let mut command = clean_command(binary::usher());
+    command.args(["services", "deregister", "-drain=1h", "-id", service.text("id")]);
+    command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
+    let _draining = ChildProcess::spawn(&mut command, &agent.folder().join("draining")).unwrap();
+    let drained = eventually("it drains", || {
+        let reply = agent.get(&format!("/v1/agent/service/{}", service.text("id"))).json();
+        if reply["Draining"] == true { Ok(reply) } else { Err(reply) }
+    });
+    *service.value_mut("draining") = true.into();
+    service.assert_in(&drained, str::to_owned, "draining");
+}

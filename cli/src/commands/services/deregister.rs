@@ -5,6 +5,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_model::service::SERVICE_FIELDS;
 use usher_syntax::{duration, values::go_duration};
 
 use super::definition_files;
@@ -15,10 +16,6 @@ use crate::{
     },
     output::{Output, progress::waiting_for},
 };
-
-/// Fields of the agent's response that a registration copies. The name has another key there.
-const COPIED_FIELDS: [&str; 10] =
-    ["ID", "Tags", "Meta", "Port", "Ports", "Address", "TaggedAddresses", "Weights", "Priority", "EnableTagOverride"];
 
 /// Deregister services from the agent
 ///
@@ -111,7 +108,7 @@ async fn drain(id: &str, client: &ApiClient) -> Result<(), ClientError> {
 
 fn draining_body(mut registration: Map<String, Value>) -> Value {
     let name = registration.remove("Service").unwrap_or_default();
-    registration.retain(|key, _| COPIED_FIELDS.contains(&key.as_str()));
+    registration.retain(|key, _| SERVICE_FIELDS.iter().any(|field| field.api_name == key));
     registration.insert("Name".into(), name);
     registration.insert("Draining".into(), true.into());
     Value::Object(registration)
