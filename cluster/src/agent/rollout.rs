@@ -82,3 +82,70 @@ impl RolloutGate {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agent::{
+        Agent,
+        tests::{options, start},
+    };
+
+    async fn until(description: &str, condition: impl AsyncFn() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !condition().await {
+            assert!(Instant::now() < deadline, "never: {description}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    async fn join(agent: &Agent, other: &Agent) {
+        agent.join(&[format!("127.0.0.1:{}", other.options().serf_lan_port)], false).await.unwrap();
+    }
+
+    /// An update that goes on while its last server is a learner can lose the quorum.
+    #[tokio::test]
+    async fn a_server_is_ready_only_as_a_current_voter() {
+        let mut settings = options("n1");
+        settings.autopilot.server_stabilization_time = Duration::from_secs(3600);
+        let leader = start(settings).await;
+        let learner = start(Options { bootstrap_expect: 0, ..options("n2") }).await;
+        let is_ready = async |agent: &Agent| RolloutGate::new(agent.options()).is_open(&agent.inner.role).await;
+        join(&learner, &leader).await;
+        until("the learner is current", async || learner.linearize().await.is_ok()).await;
+        assert!(!is_ready(&learner).await);
+        until("the leader is ready", async || is_ready(&leader).await).await;
+        leader.catalog().withhold();
+        assert!(!is_ready(&leader).await);
+        learner.shutdown().await;
+        leader.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn in_an_outage_only_the_revision_that_has_caught_up_is_ready() {
+        let directory = tempfile::tempdir().unwrap();
+        let gate = |revision: &str, started| {
+            let data_dir = Some(directory.path().to_owned());
+            let options = Options { rollout_revision: revision.to_owned(), data_dir, ..options("n1") };
+            RolloutGate { started, ..RolloutGate::new(&options) }
+        };
+        let long_ago = Instant::now() - OUTAGE_AFTER;
+        let not_yet = Instant::now() + Duration::from_secs(3600);
+        let leader = start(options("n1")).await;
+        let leaderless = start(Options { bootstrap_expect: 0, ..options("n2") }).await;
+        let client = start(Options { server: false, bootstrap_expect: 0, serf_wan_port: None, ..options("c1") }).await;
+        let running = gate("one", long_ago);
+        assert!(!running.is_open(&client.inner.role).await);
+        join(&client, &leader).await;
+        until("the client agent is ready", async || running.is_open(&client.inner.role).await).await;
+
+        let outage = &leaderless.inner.role;
+        assert!(running.is_open(outage).await);
+        until("a restart is ready", async || gate("one", long_ago).is_open(outage).await).await;
+        assert!(!gate("one", not_yet).is_open(outage).await);
+        assert!(!gate("two", long_ago).is_open(outage).await);
+        for agent in [client, leaderless, leader] {
+            agent.shutdown().await;
+        }
+    }
+}

@@ -45,7 +45,7 @@ impl ApiHandler for NoApi {
     }
 }
 
-async fn start(options: Options) -> Agent {
+pub(super) async fn start(options: Options) -> Agent {
     let (agent, server_port) = Agent::start(options).await.unwrap();
     server_port.serve(Arc::new(NoApi));
     agent
@@ -236,5 +236,20 @@ async fn a_reload_replaces_the_nodes_metadata() {
     };
     tokio::time::timeout(Duration::from_secs(20), written).await.unwrap();
     assert_eq!(rack().as_deref(), Some("7"));
+    agent.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_consistent_read_waits_until_the_catalog_has_its_index() {
+    let agent = start(Options { rpc_hold: Duration::from_millis(200), ..options("n1") }).await;
+    wait_for_n1(&agent, &["consul:server", "+serfHealth"]).await;
+    let current = agent.catalog().state();
+    agent.catalog().withhold();
+    assert_eq!(agent.linearize().await, Err(ClusterError::NoLeader));
+    agent.catalog().publish((*current).clone(), Default::default());
+    agent.catalog().reveal();
+    agent.register_service(service("web", 80), false).await.unwrap();
+    wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
+    assert_eq!(agent.linearize().await, Ok(()));
     agent.shutdown().await;
 }

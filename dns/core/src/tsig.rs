@@ -303,6 +303,8 @@ mod tests {
         let valid = check(known, 1300);
         assert_eq!((valid.signer.verification_error(), valid.packet.len(), valid.packet[11]), (None, 17, 0));
         assert!(check(other, 1000).signer.verification_error().unwrap().contains("the signature is invalid"));
+        assert_eq!(check(known, 700).signer.verification_error(), None);
+        assert!(check(known, 699).signer.verification_error().unwrap().contains("clock"));
         let late = check(known, 1301);
         assert!(late.signer.verification_error().unwrap().contains("clock"));
 

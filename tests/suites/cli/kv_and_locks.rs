@@ -233,6 +233,23 @@ fn a_lost_lock_ends_the_program_and_all_it_has_started() {
     }
 }
 
+/// The session lives on, so its renewals notice nothing.
+#[test]
+#[cfg(unix)]
+fn a_deleted_key_ends_the_program_of_a_lock_and_of_a_semaphore() {
+    let agent = AgentBuilder::dev().start();
+    for holders in ["-n=1", "-n=2"] {
+        let (folder, file) = folder();
+        let mut process =
+            start(&agent, folder.path(), "output", &["lock", "-verbose", holders, "jobs", &two_idle(&file)]);
+        let running = ids(&file, 2);
+        assert!(agent.cli(&["kv", "delete", "jobs/.lock"]).out().contains("Success"));
+        gone(&running, LOST);
+        assert!(process.wait(MAX_WAIT).is_some());
+        assert!(process.output().contains("Lock lost, killing child"), "{}", process.output());
+    }
+}
+
 #[test]
 #[cfg(unix)]
 fn a_program_that_does_not_want_to_end_is_killed() {

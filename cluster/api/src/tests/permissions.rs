@@ -8,11 +8,12 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
 };
-use usher_catalog::authz::AclSettings;
+use usher_catalog::authz::{AclSettings, EntryPoint};
 use usher_cluster::agent::{self, Agent};
+use usher_model::permission::{Permission, Resource};
 
 use super::{TestServer, agent_options, serve_agent};
-use crate::{Control, Options, UiOptions, server::routes::ROUTES};
+use crate::{Control, Options, UiOptions, handler::access::GrantedAccess, server::routes::ROUTES};
 
 /// Secret of a token with all permissions.
 const KEY: &str = "5ec2e7a0-1111-4222-8333-444455556666";
@@ -374,6 +375,23 @@ async fn each_route_requires_exactly_its_permissions() {
         }
     }
     assert_eq!(wrong, [""; 0]);
+}
+
+/// Every blocking query verifies its access after each wait, and in the state that it responds from.
+#[tokio::test]
+async fn a_granted_permission_is_verified_again() {
+    let mut acl_server = AclServer::start().await;
+    let secret = acl_server.token(&["key"]).await;
+    let agent = acl_server.server.api.agent.clone();
+    let authorizer = agent.resolve_token(&secret, EntryPoint::Http).await;
+    let access = GrantedAccess::new(agent.clone(), authorizer, EntryPoint::Http);
+    access.require(&Permission::read(Resource::Key, "a")).unwrap();
+    let passes = async || [access.verify_in(&agent.catalog().state()).is_ok(), access.verify().await.is_ok()];
+    assert_eq!(passes().await, [true; 2]);
+    let policy = acl_server.as_management("GET", "/v1/acl/policy/name/of-key", &Value::Null).await;
+    let path = format!("/v1/acl/policy/{}", policy["ID"].as_str().unwrap());
+    acl_server.as_management("PUT", &path, &json!({"Name": "emptied", "Rules": ""})).await;
+    assert_eq!(passes().await, [false; 2]);
 }
 
 #[tokio::test]

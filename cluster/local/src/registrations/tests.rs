@@ -374,3 +374,19 @@ fn only_what_is_critical_still_takes_its_service_with_it() {
     assert!(reap(&mut records, "x"));
     assert_eq!(shown(&records), [":n"]);
 }
+
+/// The former token may be deleted next.
+#[test]
+fn a_registration_that_changes_only_the_token_is_stored_and_synced_with_it() {
+    let of_service = |token: &str| api(ServiceDefinition { token: token.to_owned(), ..service("a", "a", &[]) }, false);
+    let of_check = |token: &str| alone(CheckSpec { token: token.to_owned(), ..check("a", "") });
+    type WithToken = fn(&str) -> RegistrationOperation;
+    let cases: [(WithToken, _); 2] =
+        [(of_service, SyncTarget::Service("a".to_owned())), (of_check, SyncTarget::Check("a".to_owned()))];
+    for (register, target) in cases {
+        let mut records = after(vec![register("first")]);
+        assert_eq!(records.apply(register("first")).unwrap().files.len(), 0);
+        assert_eq!(records.apply(register("second")).unwrap().files.len(), 1);
+        assert_eq!(records.token_of(&target), Some(("second".to_owned(), false)));
+    }
+}

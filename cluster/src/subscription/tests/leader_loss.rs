@@ -42,6 +42,11 @@ async fn a_server_without_a_leader_is_left_for_one_that_has() {
     client.end().await;
 }
 
+/// Whether a subscription ends within a minute, without a further update.
+async fn has_ended(updates: &mut BoxStream<'static, SubscriptionUpdate>) -> bool {
+    matches!(tokio::time::timeout(Duration::from_secs(60), updates.next()).await, Ok(None))
+}
+
 #[tokio::test(start_paused = true)]
 async fn subscriptions_end_when_the_leader_is_lost_and_when_it_is_back() {
     let tasks = TaskSet::default();
@@ -58,18 +63,18 @@ async fn subscriptions_end_when_the_leader_is_lost_and_when_it_is_back() {
     assert!(tokio::time::timeout(Duration::from_secs(60), updates.next()).await.is_err(), "it is an election");
     *contact.lock() = Some(Duration::from_secs(3));
     let start = tokio::time::Instant::now();
-    assert!(updates.next().await.is_none(), "others may know better");
+    assert!(has_ended(&mut updates).await, "others may know better");
     assert!(start.elapsed() < Duration::from_secs(1));
     let mut updates = feed.subscribe(SubscriptionKey::service("web"), SubscriberAcl::default());
     assert!(updates.next().await.is_some(), "but who comes is told what there is");
     let start = tokio::time::Instant::now();
-    assert!(updates.next().await.is_none());
+    assert!(has_ended(&mut updates).await);
     assert!(start.elapsed() >= Duration::from_secs(9) && start.elapsed() <= Duration::from_secs(11));
     let mut updates = feed.subscribe(SubscriptionKey::service("web"), SubscriberAcl::default());
     assert!(updates.next().await.is_some());
     *contact.lock() = Some(Duration::ZERO);
     let start = tokio::time::Instant::now();
-    assert!(updates.next().await.is_none(), "it knows better again");
+    assert!(has_ended(&mut updates).await, "it knows better again");
     assert!(start.elapsed() < Duration::from_secs(1));
     stop.cancel();
     tasks.close();

@@ -1,6 +1,7 @@
 //! Subscriptions of a client agent. Catalogs in this process stand for the servers.
 
 mod leader_loss;
+mod permissions;
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -59,9 +60,6 @@ struct Server {
 
 impl Server {
     fn register(&self, node: &str, service: &str) -> u64 {
-        let mut guard = self.state.lock();
-        let (state, index) = &mut *guard;
-        *index += 1;
         let service = Service { name: service.to_owned(), ..Service::default() };
         let registration = Registration {
             node: node.to_owned(),
@@ -69,8 +67,15 @@ impl Server {
             service: Some(service),
             ..Registration::default()
         };
+        self.apply(Command::Register(registration))
+    }
+
+    fn apply(&self, command: Command) -> u64 {
+        let mut guard = self.state.lock();
+        let (state, index) = &mut *guard;
+        *index += 1;
         let mut changes = ChangeSet::default();
-        state.apply(*index, Command::Register(registration), &mut changes).unwrap();
+        state.apply(*index, command, &mut changes).unwrap();
         state.set_applied_index(*index);
         self.catalog.publish(state.clone(), changes);
         *index

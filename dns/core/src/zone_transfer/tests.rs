@@ -424,3 +424,18 @@ fn serials_between_signed_versions_get_the_whole_zone() {
     assert_eq!(fixture.newest().ixfr_since(middle + 1), IxfrAnswer::WholeZone);
     assert!(old < middle);
 }
+
+/// The secondary may have its serial from another server, which saw a revision that this one has missed.
+#[test]
+fn after_missed_revisions_a_secondary_gets_the_whole_zone() {
+    for missed in [false, true] {
+        let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+        fixture.publish();
+        let before = fixture.newest().clone();
+        fixture.register("n2", "10.0.0.2", None);
+        let mut builder = std::mem::take(&mut fixture.builder);
+        let revision = (fixture.index, missed);
+        let next = ZoneVersion::next(Some(&before), &mut builder, &fixture.source(), ORIGIN, revision, fixture.now);
+        assert_eq!(next.unwrap().ixfr_since(before.serial()) == IxfrAnswer::WholeZone, missed);
+    }
+}

@@ -119,3 +119,41 @@ impl InstanceStore for AgentStore<'_> {
         Ok(result)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use usher_tests::backends::http::HttpBackend;
+
+    use super::*;
+    use crate::{ApiAddress, ClientSettings};
+
+    /// The checks of a dead engine's containers have to expire.
+    #[test]
+    fn checks_are_renewed_unless_the_engine_is_unreachable() {
+        let agent = HttpBackend::start();
+        let settings = ClientSettings {
+            address: ApiAddress::parse(&agent.url(""), false).unwrap(),
+            token: String::new(),
+            token_file: None,
+            basic_auth: None,
+            datacenter: String::new(),
+            stale: false,
+            tls: Default::default(),
+        };
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let client = ApiClient::new(settings).unwrap();
+        let store = AgentStore::new(&client, "engine");
+        let service = ContainerService { health: Some(("runs".to_owned(), "passing")), ..ContainerService::default() };
+        runtime.block_on(store.apply(&InstanceChange::Register(Rc::new(service)))).unwrap();
+        for (state, renewals) in [
+            (RegistrarState::Current, 1),
+            (RegistrarState::Skipping(String::new()), 1),
+            (RegistrarState::Refused(String::new()), 1),
+            (RegistrarState::Blind(String::new()), 0),
+        ] {
+            let before = agent.count();
+            assert!(runtime.block_on(store.heartbeat(&state)).unwrap() == HeartbeatResult::Renewed);
+            assert_eq!(agent.count() - before, renewals, "{state:?}");
+        }
+    }
+}

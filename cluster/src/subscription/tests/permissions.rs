@@ -1,0 +1,77 @@
+//! A subscriber sees what its token may read at present.
+
+use usher_catalog::{
+    acl::{AclChange, AclDefaults, AclPolicy, AclToken},
+    authz::{AclResolver, AclSettings, AgentTokens},
+};
+use uuid::Uuid;
+
+use super::*;
+
+const POLICY: Uuid = Uuid::from_u128(100);
+
+/// Gives the subscriber's policy these rules, each `RESOURCE "NAME" LEVEL`.
+fn set_rules(server: &Server, rules: &[&str]) {
+    let in_hcl = |rule: &&str| {
+        let (subject, level) = rule.rsplit_once(' ').unwrap();
+        format!("{subject} {{ policy = \"{level}\" }}\n")
+    };
+    let rules = crate::acl_rules::parse(&rules.iter().map(in_hcl).collect::<String>()).unwrap();
+    let policy = AclPolicy { id: POLICY, name: "subscriber".to_owned(), rules, ..AclPolicy::default() };
+    server.apply(Command::Access(AclChange::PutPolicy(Box::new(policy))));
+}
+
+/// A server with `web` on three nodes, and a subscriber without permissions.
+fn server_and_subscriber() -> (Server, SubscriberAcl) {
+    let server = Server::default();
+    let defaults = AclDefaults { server_secret: "servers".into(), ..AclDefaults::default() };
+    server.apply(Command::Access(AclChange::EnsureDefaults(Box::new(defaults))));
+    set_rules(&server, &[]);
+    let token = AclToken { accessor: POLICY, secret: "secret".into(), policies: vec![POLICY], ..AclToken::default() };
+    server.apply(Command::Access(AclChange::CreateToken(Box::new(token))));
+    for node in ["n1", "n2", "other"] {
+        server.register(node, "web");
+    }
+    let settings = AclSettings { enabled: true, allow_by_default: false, ..AclSettings::default() };
+    let resolver = Arc::new(AclResolver::new(settings, AgentTokens::default()));
+    let acl = SubscriberAcl::for_tokens(&resolver, &server.catalog, &["secret".into()]);
+    (server, acl)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_permissions_filters_unchanged_instances_again() {
+    let (server, acl) = server_and_subscriber();
+    let mut updates = follow(server.catalog.clone(), SubscriptionKey::service("web"), acl);
+    let mut next_count = async || {
+        let update = tokio::time::timeout(Duration::from_secs(60), updates.next()).await;
+        update.unwrap().unwrap().content.item_count()
+    };
+    next_count().await;
+    for (nodes, instances) in [(r#"node_prefix "n" read"#, 2), (r#"node "n1" read"#, 1), (r#"node_prefix "" read"#, 3)]
+    {
+        set_rules(&server, &[r#"service "web" read"#, nodes]);
+        assert_eq!(next_count().await, instances, "{nodes}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_filter_is_skipped_only_for_data_that_the_subscriber_may_read_entirely() {
+    let (server, mut acl) = server_and_subscriber();
+    let keys = [
+        SubscriptionKey::Services,
+        SubscriptionKey::service("web"),
+        SubscriptionKey::Node("n1".into()),
+        SubscriptionKey::Access,
+    ];
+    let cases: [(&[&str], _); 4] = [
+        (&[r#"node "n1" read"#, r#"node "n2" write"#], [false, false, false, false]),
+        (&[r#"node "n1" write"#], [false, false, true, false]),
+        (&[r#"service_prefix "" read"#], [true, false, false, false]),
+        (&[r#"service_prefix "" read"#, r#"node_prefix "" read"#], [true, true, true, false]),
+    ];
+    for (rules, expected) in cases {
+        set_rules(&server, rules);
+        tokio::time::timeout(Duration::from_secs(60), acl.changed(&server.catalog)).await.unwrap();
+        assert_eq!(keys.each_ref().map(|key| acl.is_unfiltered(key)), expected, "{rules:?}");
+    }
+}
