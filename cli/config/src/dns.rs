@@ -35,7 +35,7 @@ const DNS_PORT: u16 = 53;
 /// The address of systemd-resolved.
 const SYSTEMD_RESOLVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 /// Maximum size of a zone file in bytes: enough for the 4,000,000 records that a zone may have.
-const ZONE_FILE_MAX: u64 = 256 * 1024 * 1024;
+const MAX_ZONE_FILE: u64 = 256 * 1024 * 1024;
 
 /// Addresses of the encrypted DNS listeners. Empty when off, which is the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -210,15 +210,15 @@ pub(crate) fn backend(settings: &Settings) -> Result<DatagramBackend, ConfigErro
 fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
     let wrong = |problem: &dyn Display| ConfigError::Invalid(format!("zones: {name:?}: {path}: {problem}"));
     let length = fs::metadata(path).map_err(|error| wrong(&error))?.len();
-    if length > ZONE_FILE_MAX {
-        return Err(wrong(&format!("it has {length} bytes, but the maximum is {ZONE_FILE_MAX}")));
+    if length > MAX_ZONE_FILE {
+        return Err(wrong(&format!("it has {length} bytes, but the maximum is {MAX_ZONE_FILE}")));
     }
     let bytes = fs::read(path).map_err(|error| wrong(&error))?;
     let text = usher_syntax::decode_text(&bytes).map_err(|error| wrong(&error))?;
     // Files from Windows have CRLF line endings.
     let text = text.replace("\r\n", "\n");
     let name = name.trim_matches('.').to_lowercase();
-    ZoneFile::read(name, path.into(), &text, &mut IncludedFiles { bytes_left: ZONE_FILE_MAX })
+    ZoneFile::read(name, path.into(), &text, &mut IncludedFiles { bytes_left: MAX_ZONE_FILE })
         .map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
@@ -260,7 +260,7 @@ impl IncludeFiles for IncludedFiles {
         if !metadata.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a file"));
         }
-        let too_large = || format!("included files have at most {ZONE_FILE_MAX} bytes in all");
+        let too_large = || format!("included files have at most {MAX_ZONE_FILE} bytes in all");
         let left = self.bytes_left.checked_sub(metadata.len());
         self.bytes_left = left.ok_or_else(|| io::Error::new(io::ErrorKind::FileTooLarge, too_large()))?;
         usher_syntax::decode_text(&fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))

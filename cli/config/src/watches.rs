@@ -8,13 +8,13 @@ use usher_client::watch::{
 use super::{ConfigError, keys};
 
 /// Maximum number of watches of one agent. Each holds a request open.
-const WATCHES_MAX: usize = 100;
+const MAX_WATCHES: usize = 100;
 
 /// Validates every watch. Errors contain its position in the list.
 pub(crate) fn watches(given: &[keys::WatchConfig]) -> Result<Vec<ConfiguredWatch>, ConfigError> {
-    if given.len() > WATCHES_MAX {
+    if given.len() > MAX_WATCHES {
         return Err(ConfigError::Invalid(format!(
-            "there are {} watches, but the maximum is {WATCHES_MAX}",
+            "there are {} watches, but the maximum is {MAX_WATCHES}",
             given.len()
         )));
     }
@@ -61,7 +61,7 @@ mod tests {
             let error = checked(json!([good, bad])).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
-        let many = vec![good; WATCHES_MAX + 1];
+        let many = vec![good; MAX_WATCHES + 1];
         assert_eq!(checked(json!(many)).unwrap_err(), "there are 101 watches, but the maximum is 100");
     }
 

@@ -10,19 +10,19 @@ use usher_net::error_text;
 use crate::commands::CommandError;
 
 /// Maximum number of bytes that are read. It also limits files without an end.
-const SIZE_MAX: u64 = 1 << 30;
+const MAX_SIZE: u64 = 1 << 30;
 
 /// Loads the data that `word` stands for.
 pub fn load(word: &str) -> Result<Vec<u8>, CommandError> {
     let failed =
         |source: &str, problem: String| CommandError::Other(format!("Error! Failed to read {source}: {problem}"));
     if word == "-" {
-        return read_limited(io::stdin(), SIZE_MAX).map_err(|error| failed("stdin", error_text::io_error(&error)));
+        return read_limited(io::stdin(), MAX_SIZE).map_err(|error| failed("stdin", error_text::io_error(&error)));
     }
     let Some(path) = word.strip_prefix('@') else { return Ok(word.as_bytes().to_vec()) };
     let file =
         File::open(path).map_err(|error| failed("file", format!("open {path}: {}", error_text::io_error(&error))))?;
-    read_limited(file, SIZE_MAX).map_err(|error| failed("file", format!("{path}: {}", error_text::io_error(&error))))
+    read_limited(file, MAX_SIZE).map_err(|error| failed("file", format!("{path}: {}", error_text::io_error(&error))))
 }
 
 /// Like [`load`], for text such as rules. Accepts all encodings in which editors save it.

@@ -57,14 +57,14 @@ pub(super) const SMALL_POOL: usize = 32;
 /// Shortest time between two publications of the member list, for each member of a larger pool.
 const REFRESH_PAUSE_EACH: Duration = Duration::from_micros(500);
 /// Longest time that a change waits for its publication.
-const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(1);
+const MAX_REFRESH_PAUSE: Duration = Duration::from_secs(1);
 
 /// Shortest time between two publications of a list of `members`.
 pub(super) fn refresh_pause(members: usize) -> Duration {
     match u32::try_from(members) {
         Ok(_) if members <= SMALL_POOL => Duration::ZERO,
-        Ok(members) => (REFRESH_PAUSE_EACH * members).min(REFRESH_PAUSE_MAX),
-        Err(_) => REFRESH_PAUSE_MAX,
+        Ok(members) => (REFRESH_PAUSE_EACH * members).min(MAX_REFRESH_PAUSE),
+        Err(_) => MAX_REFRESH_PAUSE,
     }
 }
 

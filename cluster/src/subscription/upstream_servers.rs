@@ -12,7 +12,7 @@ use crate::rpc::message::LeaderPresence;
 /// Longest pause in an outage for each agent of the datacenter, and in any case. So a thousand agents together make a few
 /// hundred requests a second.
 const OUTAGE_PAUSE_EACH: Duration = Duration::from_millis(10);
-const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(10);
+const MAX_OUTAGE_PAUSE: Duration = Duration::from_secs(10);
 /// Time over which the agents of a lost server move to the others, for each agent of the datacenter.
 const MOVE_TIME_EACH: Duration = Duration::from_millis(1);
 
@@ -82,14 +82,14 @@ impl UpstreamServers {
     /// agents, so that the remaining servers get one agent after the other.
     pub(super) fn move_delay(&self) -> Duration {
         let agents = u32::try_from(self.selector.agent_count()).unwrap_or(u32::MAX);
-        MOVE_TIME_EACH.saturating_mul(agents).min(OUTAGE_PAUSE_MAX).mul_f64(self.move_position)
+        MOVE_TIME_EACH.saturating_mul(agents).min(MAX_OUTAGE_PAUSE).mul_f64(self.move_position)
     }
 
     /// The shortest pause before the next attempt, if servers have failed or been without a leader `since` then. It grows
     /// with that time and with the number of agents: the servers may be slow because all of them are trying.
     pub(super) fn outage_pause(&self, since: Option<Instant>) -> Duration {
         let agents = u32::try_from(self.selector.agent_count()).unwrap_or(u32::MAX);
-        let longest = OUTAGE_PAUSE_EACH.saturating_mul(agents).min(OUTAGE_PAUSE_MAX);
+        let longest = OUTAGE_PAUSE_EACH.saturating_mul(agents).min(MAX_OUTAGE_PAUSE);
         let outage = since.map_or(Duration::ZERO, |since| since.elapsed());
         outage.min(longest).mul_f64(0.5 + rand::random::<f64>() / 2.0)
     }

@@ -25,7 +25,7 @@ pub const LATENCY_BOUNDS: [u64; 16] =
     [5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 1_000_000, 10_000_000];
 
 /// Maximum number of services counted by name. Others share one entry with an empty name.
-const SERVICES_MAX: usize = 512;
+const MAX_SERVICES: usize = 512;
 
 /// Totals since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -148,7 +148,7 @@ fn add(numbers: &mut [u64], slot: Option<usize>, count: u64) {
 #[derive(Clone, Debug, Default)]
 pub struct ServiceCounters {
     by_name: hashbrown::HashMap<Box<str>, ServiceCounts>,
-    /// Services beyond [`SERVICES_MAX`].
+    /// Services beyond [`MAX_SERVICES`].
     others: ServiceCounts,
 }
 
@@ -179,7 +179,7 @@ impl ServiceCounters {
         self.by_name.is_empty()
     }
 
-    /// Each service with its counts. The empty name stands for the services beyond [`SERVICES_MAX`].
+    /// Each service with its counts. The empty name stands for the services beyond [`MAX_SERVICES`].
     pub fn each(&self) -> impl Iterator<Item = (&str, ServiceCounts)> {
         let others = Some(("", self.others)).filter(|(_, others)| others.queries > 0);
         self.by_name.iter().map(|(service, counts)| (&**service, *counts)).chain(others)
@@ -189,7 +189,7 @@ impl ServiceCounters {
         if let Some(own) = self.by_name.get_mut(service) {
             return own.add(counts);
         }
-        if self.by_name.len() >= SERVICES_MAX {
+        if self.by_name.len() >= MAX_SERVICES {
             return self.others.add(counts);
         }
         self.by_name.insert(service.into(), counts);
@@ -224,7 +224,7 @@ impl ReportedServices {
         let mut report: HashMap<Box<str>, ServiceCounts> =
             self.0.keys().map(|it| (it.clone(), ServiceCounts::default())).collect();
         for (service, counts) in counted {
-            let has_room = self.0.len() - usize::from(self.0.contains_key("")) < SERVICES_MAX;
+            let has_room = self.0.len() - usize::from(self.0.contains_key("")) < MAX_SERVICES;
             let name = if has_room || self.0.contains_key(&service) { service } else { Box::default() };
             self.0.insert(name.clone(), 0);
             report.entry(name).or_default().add(counts);
@@ -260,13 +260,13 @@ mod tests {
     #[test]
     fn services_beyond_the_limit_share_an_entry() {
         let mut service_counters = ServiceCounters::default();
-        for number in 0..SERVICES_MAX + 10 {
+        for number in 0..MAX_SERVICES + 10 {
             service_counters.count_query(&format!("s{number}"), number % 2 == 0);
         }
         let mut all = ServiceCounters::default();
         service_counters.move_to(&mut all);
         assert!(service_counters.is_empty());
-        assert_eq!(all.each().count(), SERVICES_MAX + 1);
+        assert_eq!(all.each().count(), MAX_SERVICES + 1);
         assert_eq!(all.others, ServiceCounts { queries: 10, negative: 5 });
         assert_eq!(all.each().map(|(_, counts)| counts.queries).sum::<u64>(), 522);
     }
@@ -275,9 +275,9 @@ mod tests {
     fn a_service_that_is_gone_leaves_its_metrics_to_another() {
         let one = ServiceCounts { queries: 1, negative: 0 };
         let (mut reported, later) = (ReportedServices::default(), || HashMap::from([("later".into(), one)]));
-        reported.next_report((0..SERVICES_MAX).map(|number| (number.to_string().into(), one)).collect(), |_| true);
+        reported.next_report((0..MAX_SERVICES).map(|number| (number.to_string().into(), one)).collect(), |_| true);
         let report = reported.next_report(later(), |_| true);
-        assert_eq!((report.len(), report[""], report["7"].queries), (SERVICES_MAX + 1, one, 0));
+        assert_eq!((report.len(), report[""], report["7"].queries), (MAX_SERVICES + 1, one, 0));
         let report =
             (0..10).map(|_| reported.next_report(later(), |service| service == "7")).reduce(|_, last| last).unwrap();
         assert_eq!((report.len(), report["later"]), (3, one));

@@ -15,13 +15,13 @@ pub const UDP_PAYLOAD_MIN: u16 = 512;
 /// A UDP payload size that no path on the Internet fragments (RFC 9715 section 3.1).
 pub const UDP_PAYLOAD_SIZE: u16 = 1232;
 /// The maximum UDP payload size: the largest datagram, less room for the headers below.
-pub const UDP_PAYLOAD_MAX: u16 = 65_467;
+pub const MAX_UDP_PAYLOAD: u16 = 65_467;
 /// The number of records of one type at a name that every resolver and secondary takes. BIND refuses more
 /// (`max-records-per-type`), PowerDNS Recursor more than 256.
-const RRSET_MAX: usize = 100;
+const MAX_RRSET: usize = 100;
 /// Maximum number of bytes read of a UDP query; no query needs more. Not a power of two, so that the headers of a batch
 /// do not all fall into the same cache lines.
-pub const UDP_REQUEST_MAX: u16 = 1472;
+pub const MAX_UDP_REQUEST: u16 = 1472;
 
 /// When a truncated response has the TC flag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -126,26 +126,26 @@ impl DnsPolicy {
             compat: CompatMode::Consul,
             truncation: TcPolicy::Never,
             recursor_cache_size: 0,
-            udp_payload_size: Some(UDP_PAYLOAD_MAX),
+            udp_payload_size: Some(MAX_UDP_PAYLOAD),
             ..Self::default()
         }
     }
 
     /// The UDP payload size this server advertises (RFC 6891 6.2.3): the largest it sends, but no more than it reads.
     pub fn advertised_udp_size(&self) -> u16 {
-        self.udp_payload_size.unwrap_or(UDP_PAYLOAD_SIZE).min(UDP_REQUEST_MAX)
+        self.udp_payload_size.unwrap_or(UDP_PAYLOAD_SIZE).min(MAX_UDP_REQUEST)
     }
 
     /// Maximum size of a UDP response to a client at `address`, in bytes.
     pub fn udp_payload_to(&self, address: Option<IpAddr>) -> u16 {
         let on_this_host = address.is_some_and(|address| address.is_loopback());
-        self.udp_payload_size.unwrap_or(if on_this_host { UDP_PAYLOAD_MAX } else { UDP_PAYLOAD_SIZE })
+        self.udp_payload_size.unwrap_or(if on_this_host { MAX_UDP_PAYLOAD } else { UDP_PAYLOAD_SIZE })
     }
 
-    /// Maximum number of records of one type at a name, for resolvers and secondaries: [`RRSET_MAX`], or
+    /// Maximum number of records of one type at a name, for resolvers and secondaries: [`MAX_RRSET`], or
     /// `a_record_limit` if that is higher.
     pub(crate) fn rrset_max(&self) -> usize {
-        self.a_record_limit.max(RRSET_MAX)
+        self.a_record_limit.max(MAX_RRSET)
     }
 
     /// Whether this is RFC mode, not Consul mode.

@@ -28,7 +28,7 @@ use crate::{
 /// The info code Invalid Query Type (RFC 8914, RFC 9824 section 9).
 const INVALID_TYPE: u16 = 30;
 /// Bytes of a message reserved for the OPT record.
-const OPT_MAX: usize = 64;
+const MAX_OPT: usize = 64;
 /// Bytes of a record without its RDATA, if the owner is a compression pointer.
 const RECORD_MIN: usize = 2 + ResourceRecord::FIXED;
 
@@ -235,7 +235,7 @@ fn fit_with_signatures(
     let Answer { answers, buffer, .. } = answer;
     answers.truncate(limit.answers_max);
     let signatures = signer.signatures_of_data() * (RECORD_MIN + signature_length(zone));
-    let mut length = HEADER + question.len() + 5 + OPT_MAX + signatures;
+    let mut length = HEADER + question.len() + 5 + MAX_OPT + signatures;
     let fitting = answers.iter().take_while(|record| {
         length += RECORD_MIN + record.data.len(question, buffer);
         length <= limit.max_bytes()

@@ -36,13 +36,13 @@ use crate::{
 };
 
 /// The maximum size of a message over a stream, in bytes.
-const TCP_MAX: usize = 65_535;
+const MAX_TCP: usize = 65_535;
 /// The part of it that Consul fills.
 const TCP_FILL: usize = 65_523;
 /// Maximum number of answers over a stream.
-const TCP_ANSWERS_MAX: usize = 4096;
+const MAX_TCP_ANSWERS: usize = 4096;
 /// Maximum number of SRV answers over a stream.
-const TCP_SRV_MAX: usize = 1024;
+const MAX_TCP_SRV: usize = 1024;
 /// Bytes of the smallest answer: a compression pointer, the fixed fields and an IPv4 address.
 const ANSWER_MIN: usize = 16;
 /// The highest offset of a compression pointer. Lengths of smaller messages can be computed without writing them.
@@ -80,10 +80,10 @@ impl MessageLimit {
         let is_resolver = config.policy.is_rfc_mode() && edns.is_some_and(|edns| edns.dnssec_ok);
         let rrset_max = if is_resolver { config.policy.rrset_max() } else { usize::MAX };
         if client.transport != DnsTransport::Udp {
-            let answers_max = if qtype == rtype::SRV { TCP_SRV_MAX } else { TCP_ANSWERS_MAX };
+            let answers_max = if qtype == rtype::SRV { MAX_TCP_SRV } else { MAX_TCP_ANSWERS };
             let signature = client.signature_len();
             return Self {
-                max: TCP_MAX - signature,
+                max: MAX_TCP - signature,
                 max_without_opt: TCP_FILL - signature,
                 opt: 0,
                 answers_max: answers_max.min(rrset_max),

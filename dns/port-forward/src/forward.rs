@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Maximum number of instances that are tried for one connection.
-const TRIES_MAX: usize = 16;
+const MAX_TRIES: usize = 16;
 /// Time for which connections wait until the instances are known after a start.
 const FIRST_INSTANCES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before instances that refused are tried again for a connection that waits.
@@ -207,7 +207,7 @@ impl Forward {
         connection: &'f Connection,
     ) -> Result<InstanceUsage<'f>, String> {
         loop {
-            let may_try = attempts.tried.len() < TRIES_MAX;
+            let may_try = attempts.tried.len() < MAX_TRIES;
             if let Some(instance) = may_try.then(|| self.choose(attempts, connection)).flatten() {
                 return Ok(InstanceUsage { forward: self, instance, connection });
             }

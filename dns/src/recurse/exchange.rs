@@ -31,7 +31,7 @@ use super::upstream_reply::{self, is_answer, is_truncated};
 
 /// The largest datagram accepted; a longer one counts as truncated. This is more than servers are told, because they
 /// may ignore the limit.
-const DATAGRAM_MAX: usize = 4096;
+const MAX_DATAGRAM: usize = 4096;
 
 /// Why there is no reply.
 #[derive(Debug, thiserror::Error)]
@@ -75,13 +75,13 @@ async fn ask_over_udp(server: SocketAddr, query: &[u8]) -> Result<Vec<u8>, Upstr
     // A connected socket receives only from this server, and reports if it is unreachable.
     socket.connect(server).await?;
     socket.send(query).await?;
-    let mut reply = vec![0; DATAGRAM_MAX + 1];
+    let mut reply = vec![0; MAX_DATAGRAM + 1];
     loop {
         let length = socket.recv(&mut reply).await?;
         // The datagram may be forged: keep waiting for the real reply.
         if is_reply(query, reply.get(..length).unwrap_or_default()) {
             reply.truncate(length);
-            if length > DATAGRAM_MAX {
+            if length > MAX_DATAGRAM {
                 truncate_reply(&mut reply, query);
             }
             reply.shrink_to_fit();

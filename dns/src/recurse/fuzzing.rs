@@ -26,7 +26,7 @@ use super::{
     record_frames::{FrameSection, RecordFrame, parse_frames},
     reply_rewrite::{EdnsRewrite, ReplySizeLimit, rewrite_for},
     upstream_query::UpstreamQuery,
-    upstream_reply::{self, CacheableReply, LIFE_MAX},
+    upstream_reply::{self, CacheableReply, MAX_LIFE},
 };
 
 /// The query's name if the reply has none.
@@ -148,7 +148,7 @@ fn check_edns(response: &[u8], edns: EdnsRewrite<'_>) {
 
 /// Checks that a cached reply differs from the original only in TTLs and the AA flag.
 fn check_ages(cached: &CacheableReply, reply: &[u8]) {
-    assert!(cached.life() <= Duration::from_secs(LIFE_MAX.into()) && !cached.life().is_zero(), "{:?}", cached.life());
+    assert!(cached.life() <= Duration::from_secs(MAX_LIFE.into()) && !cached.life().is_zero(), "{:?}", cached.life());
     let before = parse_frames(reply).unwrap_or_default();
     for message in [cached.aged(Duration::ZERO), cached.aged(cached.life() - Duration::from_secs(1)), cached.stale()] {
         let after = parse_frames(&message).unwrap_or_default();

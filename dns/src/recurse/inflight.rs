@@ -12,7 +12,7 @@ use usher_dns_core::client::DnsTransport;
 use super::upstream_query::UpstreamQuery;
 
 /// Maximum number of different queries in flight; further ones fail.
-const INFLIGHT_MAX: usize = 1024;
+const MAX_INFLIGHT: usize = 1024;
 
 /// A reply shared by all waiting callers; `None` if there is none.
 pub(super) type SharedReply = Option<Arc<[u8]>>;
@@ -46,7 +46,7 @@ impl InflightQueries {
         if let Some(receiver) = queries.get(&key) {
             return Some(InflightWaiter(receiver.clone()));
         }
-        if queries.len() >= INFLIGHT_MAX {
+        if queries.len() >= MAX_INFLIGHT {
             return None;
         }
         let (sender, receiver) = watch::channel(None);
@@ -111,13 +111,13 @@ mod tests {
     fn the_number_in_flight_is_limited() {
         let inflight = Arc::new(InflightQueries::default());
         let mut guards = Vec::new();
-        for number in 0..INFLIGHT_MAX {
+        for number in 0..MAX_INFLIGHT {
             let text = format!("\x06{number:06}");
             assert!(inflight.join(&query(text.as_bytes()), DnsTransport::Udp, |guard| guards.push(guard)).is_some());
         }
         assert!(inflight.join(&query(b"\x01x"), DnsTransport::Udp, |guard| guards.push(guard)).is_none());
         assert!(inflight.join(&query(b"\x06000001"), DnsTransport::Udp, |guard| guards.push(guard)).is_some());
-        assert_eq!(guards.len(), INFLIGHT_MAX);
+        assert_eq!(guards.len(), MAX_INFLIGHT);
         guards.pop();
         assert!(inflight.join(&query(b"\x01x"), DnsTransport::Udp, |guard| guards.push(guard)).is_some());
     }

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use usher_dns_core::wire::{NAME_MAX, qname::QName};
+use usher_dns_core::wire::{MAX_NAME, qname::QName};
 
 /// Interval of probes while a recursor loops.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
@@ -95,7 +95,7 @@ pub(super) fn probe_name(token: ProbeToken, domain: &[u8]) -> Vec<u8> {
     let mut labels = vec![32];
     labels.extend(format!("{:032x}", u128::from_be_bytes(token)).into_bytes());
     labels.extend_from_slice(PROBE_LABEL);
-    let has_room = labels.len() + domain.len() < NAME_MAX;
+    let has_room = labels.len() + domain.len() < MAX_NAME;
     labels.extend_from_slice(if has_room && !domain.is_empty() { domain } else { DEFAULT_DOMAIN });
     labels
 }

@@ -11,7 +11,7 @@ use usher_dns_core::client::DnsTransport;
 use super::{Inner, exchange, loop_detection, upstream_query::UpstreamQuery};
 
 /// Maximum time to wait for a probe's reply, whatever `recursor_timeout`. A query in a loop returns much earlier.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// Sends probes until the recursors are dropped.
 pub(super) async fn run(inner: Arc<Inner>) {
@@ -54,7 +54,7 @@ async fn send_probe(inner: Arc<Inner>, at: usize) {
     let token = rand::random();
     upstream.loop_detector.lock().on_probe_sent(token, Instant::now());
     let query = UpstreamQuery::for_probe(&loop_detection::probe_name(token, &upstream.domain)).message;
-    let wait = inner.settings.timeout.min(WAIT_MAX);
+    let wait = inner.settings.timeout.min(MAX_WAIT);
     let recursor = upstream.address;
     if let Err(error) = exchange::exchange_messages(recursor, &query, DnsTransport::Udp, wait).await {
         tracing::debug!(%recursor, %error, "no reply to the probe whether this recursor forwards to this agent");

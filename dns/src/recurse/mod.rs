@@ -75,13 +75,13 @@ use self::{
 };
 
 /// Maximum number of queries in flight to one recursor. Beyond it, the next recursor is tried.
-const QUERIES_PER_RECURSOR_MAX: usize = 512;
+const MAX_QUERIES_PER_RECURSOR: usize = 512;
 /// How long a client waits for a new answer if there is a stale one (RFC 8767 section 5).
 const CLIENT_RESPONSE_TIMEOUT: Duration = Duration::from_millis(1800);
 /// The response code for a name that does not exist, as it is in a message.
 const NXDOMAIN: u16 = rcode::NXDOMAIN as u16;
 /// Maximum duration of a query, whatever the recursors' timeouts. No client waits longer.
-const RESOLVE_TIME_MAX: Duration = Duration::from_secs(15);
+const MAX_RESOLVE_TIME: Duration = Duration::from_secs(15);
 
 /// Settings for recursors and their cache. If one changes, both are created anew.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl Recursors {
         let upstream = |(domain, address): (&Vec<u8>, &SocketAddr)| Upstream {
             domain: domain.clone(),
             address: *address,
-            permits: Semaphore::new(QUERIES_PER_RECURSOR_MAX),
+            permits: Semaphore::new(MAX_QUERIES_PER_RECURSOR),
             loop_detector: Mutex::new(LoopDetector::new(now)),
             health: Mutex::default(),
         };
@@ -279,7 +279,7 @@ impl Inner {
         let waiter = self.inflight.join(&query, transport, |guard| {
             // In a task of its own, so that a caller that gives up does not cancel it for the others.
             self.runtime.spawn(async move {
-                let sending = timeout(RESOLVE_TIME_MAX, inner.ask_in_turn(&sent_query.message, transport));
+                let sending = timeout(MAX_RESOLVE_TIME, inner.ask_in_turn(&sent_query.message, transport));
                 let outcome = tokio::select! {
                     outcome = sending => outcome.unwrap_or(AskOutcome::Failed),
                     () = inner.ending.cancelled() => AskOutcome::NotAsked,

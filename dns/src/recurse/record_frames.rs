@@ -9,9 +9,9 @@ use std::ops::Range;
 use usher_dns_core::wire::{HEADER, read_u16, rtype, skip_name};
 
 /// Maximum number of records in a message: 65,535 bytes have no room for more with 11 bytes each.
-const RECORDS_MAX: usize = 5958;
+const MAX_RECORDS: usize = 5958;
 /// The largest valid TTL. Larger ones count as 0 (RFC 2181 section 8).
-const TTL_MAX: u32 = i32::MAX as u32;
+const MAX_TTL: u32 = i32::MAX as u32;
 
 /// A section with records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(super) struct RecordFrame {
 impl RecordFrame {
     /// The TTL in seconds; `None` for an OPT record.
     pub(super) fn ttl(&self) -> Option<u32> {
-        let seconds = if self.ttl_field > TTL_MAX { 0 } else { self.ttl_field };
+        let seconds = if self.ttl_field > MAX_TTL { 0 } else { self.ttl_field };
         (self.rtype != rtype::OPT).then_some(seconds)
     }
 
@@ -74,7 +74,7 @@ pub(super) fn parse_frames(message: &[u8]) -> Option<Vec<RecordFrame>> {
                 ttl_field,
                 data: start..end,
             });
-            if frames.len() > RECORDS_MAX {
+            if frames.len() > MAX_RECORDS {
                 return None;
             }
             at = end;

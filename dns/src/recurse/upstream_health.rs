@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Timeouts in a row after which a recursor is tried last.
-const SILENT_MAX: u8 = 3;
+const MAX_SILENT: u8 = 3;
 /// How long it is tried last. Then one query tries it in its normal position.
 const LAST: Duration = Duration::from_secs(10);
 /// Failures in a row after which a recursor counts as down, and the time for which it does after the last.
-const FAILURES_MAX: u8 = 5;
+const MAX_FAILURES: u8 = 5;
 const DOWN: Duration = Duration::from_secs(60);
 
 /// The recent failures of a recursor.
@@ -33,7 +33,7 @@ impl UpstreamHealth {
     /// Records a failure without a delay, which does not change the order.
     pub(super) fn on_error(&mut self, now: Instant) {
         self.failures = self.failures.saturating_add(1);
-        self.down_until = (self.failures >= FAILURES_MAX).then(|| now + DOWN);
+        self.down_until = (self.failures >= MAX_FAILURES).then(|| now + DOWN);
     }
 
     /// Whether the recent queries have all failed.
@@ -45,7 +45,7 @@ impl UpstreamHealth {
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.on_error(now);
         self.silent = self.silent.saturating_add(1);
-        if self.silent >= SILENT_MAX {
+        if self.silent >= MAX_SILENT {
             self.last_until = Some(now + LAST);
         }
     }

@@ -17,9 +17,9 @@ use usher_dns_core::wire::{HEADER, flag, rcode, read_u16, rtype};
 use super::record_frames::{FrameSection, RecordFrame, parse_frames, read_u32};
 
 /// Maximum lifetime of an answer in seconds, whatever its TTL.
-pub(super) const LIFE_MAX: u32 = 86_400;
+pub(super) const MAX_LIFE: u32 = 86_400;
 /// Maximum lifetime of a negative answer in seconds. New names are often queried soon after they are created.
-pub(super) const NEGATIVE_LIFE_MAX: u32 = 900;
+pub(super) const MAX_NEGATIVE_LIFE: u32 = 900;
 /// TTL of a stale answer in seconds.
 const STALE_TTL: u32 = 30;
 
@@ -45,9 +45,9 @@ impl CacheableReply {
             frame.section == FrameSection::Answer && (frame.rtype == qtype || qtype == rtype::ANY)
         };
         let negative = rcode(reply) == u16::from(rcode::NXDOMAIN) || !frames.iter().any(is_answer_record);
-        let mut life = frames.iter().filter_map(RecordFrame::ttl).min().unwrap_or(0).min(LIFE_MAX);
+        let mut life = frames.iter().filter_map(RecordFrame::ttl).min().unwrap_or(0).min(MAX_LIFE);
         if negative {
-            life = life.min(minimum(reply, &frames)?).min(NEGATIVE_LIFE_MAX);
+            life = life.min(minimum(reply, &frames)?).min(MAX_NEGATIVE_LIFE);
         }
         let ttls = frames.iter().filter_map(RecordFrame::ttl_at).collect();
         (life > 0).then(|| Self { message: reply.into(), ttls, life, negative })
@@ -166,13 +166,13 @@ mod tests {
             ("an address", reply(0x8180, [1, 0, 0], &[&a(300)]), Some(300)),
             ("the shortest TTL counts", reply(0x8180, [2, 1, 0], &[&a(300), &a(20), &short_soa]), Some(5)),
             ("OPT has none", reply(0x8180, [1, 0, 1], &[&a(300), OPT]), Some(300)),
-            ("a week", reply(0x8180, [1, 0, 0], &[&a(604_800)]), Some(LIFE_MAX)),
+            ("a week", reply(0x8180, [1, 0, 0], &[&a(604_800)]), Some(MAX_LIFE)),
             ("0", reply(0x8180, [1, 0, 0], &[&a(0)]), None),
             ("beyond 31 bits", reply(0x8180, [1, 0, 0], &[&a(1 << 31)]), None),
             ("cut", reply(0x8380, [1, 0, 0], &[&a(300)]), None),
             ("NXDOMAIN", reply(0x8183, [0, 1, 0], &[&soa(100, 60)]), Some(60)),
             ("NXDOMAIN, shorter TTL", reply(0x8183, [0, 1, 0], &[&soa(40, 60)]), Some(40)),
-            ("NXDOMAIN for a day", reply(0x8183, [0, 1, 0], &[&soa(86_400, 86_400)]), Some(NEGATIVE_LIFE_MAX)),
+            ("NXDOMAIN for a day", reply(0x8183, [0, 1, 0], &[&soa(86_400, 86_400)]), Some(MAX_NEGATIVE_LIFE)),
             ("NXDOMAIN without SOA", reply(0x8183, [0, 0, 0], &[]), None),
             ("no such record", reply(0x8180, [0, 1, 0], &[&soa(100, 60)]), Some(60)),
             ("an alias of nothing", reply(0x8180, [1, 1, 0], &[&cname(30), &soa(100, 60)]), Some(30)),

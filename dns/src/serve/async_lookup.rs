@@ -36,15 +36,15 @@ use super::{
 };
 
 /// Maximum duration of a lookup. Clients have given up by then.
-const TIME_MAX: Duration = Duration::from_secs(15);
+const MAX_TIME: Duration = Duration::from_secs(15);
 /// Maximum duration of resolving a host name for a client that follows aliases itself. It then gets the alias.
-const REPLACED_ALIAS_TIME_MAX: Duration = Duration::from_millis(500);
+const MAX_REPLACED_ALIAS_TIME: Duration = Duration::from_millis(500);
 /// Maximum number of names resolved, and of subscriptions made, for one request. An answer follows at most 32 names.
-const NAMES_MAX: usize = 32;
+const MAX_NAMES: usize = 32;
 /// Maximum number of attempts to answer. One name may lead to the next.
-const ROUNDS_MAX: usize = 24;
+const MAX_ROUNDS: usize = 24;
 /// Maximum number of these that resolve external names.
-const NAME_ROUNDS_MAX: usize = 4;
+const MAX_NAME_ROUNDS: usize = 4;
 
 /// Does the lookup, for which the caller has a permit. Returns the response, which is empty if there is to be none.
 pub(super) async fn run(query: ClientQuery<'_>, lookup: AsyncLookup) -> Vec<u8> {
@@ -81,7 +81,7 @@ async fn ask_server(query: ClientQuery<'_>) -> ResponseSource {
     let reply = match query.state.update_route() {
         Some(UpdateRoute::Server(servers)) => {
             let is_stream = query.client.transport != DnsTransport::Udp;
-            timeout(TIME_MAX, servers.forward_query(query.packet, is_stream)).await.ok().flatten()
+            timeout(MAX_TIME, servers.forward_query(query.packet, is_stream)).await.ok().flatten()
         }
         Some(UpdateRoute::Catalog(_)) | None => None,
     };
@@ -150,7 +150,7 @@ impl<'q> LookupRounds<'q> {
         mut attempt: impl FnMut(&Self) -> Result<T, AsyncLookup>,
     ) -> Result<T, LookupFailure> {
         let rounds = async {
-            for _ in 0..ROUNDS_MAX {
+            for _ in 0..MAX_ROUNDS {
                 if let Some(lookup) = lookup.take() {
                     self.fetch(lookup).await?;
                 }
@@ -161,7 +161,7 @@ impl<'q> LookupRounds<'q> {
             }
             Err(LookupFailure::NO_RECURSOR)
         };
-        timeout(TIME_MAX, rounds).await.unwrap_or(Err(LookupFailure::NO_RECURSOR))
+        timeout(MAX_TIME, rounds).await.unwrap_or(Err(LookupFailure::NO_RECURSOR))
     }
 
     /// The response, from the catalogs or from a recursor.
@@ -203,7 +203,7 @@ impl<'q> LookupRounds<'q> {
             self.take_permit(&AsyncLookup::Forward)?;
             state.recursors().forward(packet, client.transport).await
         };
-        let result = timeout(TIME_MAX, forwarding).await.unwrap_or(Err(LookupFailure::NO_RECURSOR));
+        let result = timeout(MAX_TIME, forwarding).await.unwrap_or(Err(LookupFailure::NO_RECURSOR));
         self.with_context(|context| self.query.recursor_source(result, context))
     }
 
@@ -232,7 +232,7 @@ impl<'q> LookupRounds<'q> {
                 let reply = Box::pin(rounds.reply(None)).await;
                 self.progress.external_names.set_alias_target(AliasTarget::read(&reply).unwrap_or_default());
             }
-            AsyncLookup::ResolveNames(_) if self.name_rounds >= NAME_ROUNDS_MAX => {
+            AsyncLookup::ResolveNames(_) if self.name_rounds >= MAX_NAME_ROUNDS => {
                 self.progress.external_names.set_complete();
             }
             AsyncLookup::ResolveNames(names) => self.resolve_names(names).await,
@@ -246,7 +246,7 @@ impl<'q> LookupRounds<'q> {
 
     /// Fails only for the agent's own datacenter. The answer decides what it means that another one is unreachable.
     async fn subscribe(&mut self, missing: Vec<MissingData>) -> Result<(), LookupFailure> {
-        let subscriptions = missing.into_iter().take(NAMES_MAX).map(|MissingData { datacenter, key }| {
+        let subscriptions = missing.into_iter().take(MAX_NAMES).map(|MissingData { datacenter, key }| {
             let source = self.source_of(datacenter.as_deref());
             async move {
                 let pin = async { source.ok_or(NoServers)?.subscribe(key).await };
@@ -287,8 +287,8 @@ impl<'q> LookupRounds<'q> {
     async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
         self.name_rounds += 1;
         let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
-        let time_max = if wants_recursion { TIME_MAX } else { REPLACED_ALIAS_TIME_MAX };
-        names.retain(|name| self.resolved_names.len() < NAMES_MAX && self.resolved_names.insert(name.clone()));
+        let time_max = if wants_recursion { MAX_TIME } else { MAX_REPLACED_ALIAS_TIME };
+        names.retain(|name| self.resolved_names.len() < MAX_NAMES && self.resolved_names.insert(name.clone()));
         let mut lookups = JoinSet::new();
         for (name, qtype) in names {
             let resolvers = self.query.state.resolvers_of_host(&name);

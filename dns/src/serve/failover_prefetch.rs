@@ -19,7 +19,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The interval while no other datacenter is known, which spares most idle agents a wake-up each second.
 const IDLE_LOOK: Duration = Duration::from_secs(4);
 /// Maximum number of subscriptions, each for one service in one datacenter.
-const PREFETCHED_MAX: usize = 1024;
+const MAX_PREFETCHED: usize = 1024;
 /// Service and datacenter.
 type FailoverService = (String, String);
 
@@ -37,7 +37,7 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
             failover_services(context.catalog, context.config, &others)
         };
         subscribed.retain(|key, _| services.contains(key));
-        let room = PREFETCHED_MAX - subscribed.len();
+        let room = MAX_PREFETCHED - subscribed.len();
         let mut subscriptions = JoinSet::new();
         for (service, datacenter) in services.into_iter().filter(|key| !subscribed.contains_key(key)).take(room) {
             let source = datacenters.catalog(&datacenter).map(|catalog| catalog.source);
@@ -62,7 +62,7 @@ fn failover_services(state: &CatalogState, config: &AnswerConfig, others: &[Stri
             Some(_) if candidates().next().is_none() => Vec::new(),
             Some(prefix) => {
                 let names = state.service_entries().map(|entry| entry.name().to_lowercase());
-                names.filter(|name| name.starts_with(prefix)).take(PREFETCHED_MAX).collect()
+                names.filter(|name| name.starts_with(prefix)).take(MAX_PREFETCHED).collect()
             }
         };
         found.extend(

@@ -35,11 +35,11 @@ use super::{
 /// permissions and distances at the next look.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of attempts for one look, while each finds the instances in other data.
-const ATTEMPTS_MAX: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 /// Maximum time for resolving the host names of one look. It allows for a stale answer from the cache.
-const RESOLVE_TIME_MAX: Duration = Duration::from_secs(2);
+const MAX_RESOLVE_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of host names that one look resolves at once.
-const RESOLVING_MAX: usize = 16;
+const MAX_RESOLVING: usize = 16;
 
 /// Follows the instances of a name.
 pub struct InstanceFollower {
@@ -77,7 +77,7 @@ impl InstanceFollower {
         loop {
             attempts += 1;
             let (source, found) = find_instances(&self.state, &self.query).await;
-            if source == self.source || attempts >= ATTEMPTS_MAX {
+            if source == self.source || attempts >= MAX_ATTEMPTS {
                 let mut found = found?;
                 resolve_hosts(&self.state, &mut found.instances).await;
                 return Ok(found);
@@ -129,12 +129,12 @@ pub(super) fn local_client(transport: DnsTransport) -> DnsClient {
 /// Gives instances with host names the addresses that this agent answers with, from its zone files or its recursors.
 /// Those for which it has none in time are left to the resolver of the host that connects.
 pub(super) async fn resolve_hosts(state: &DnsServerState, instances: &mut [ListedInstance]) {
-    let resolving = stream::iter(instances).for_each_concurrent(RESOLVING_MAX, |instance| async move {
+    let resolving = stream::iter(instances).for_each_concurrent(MAX_RESOLVING, |instance| async move {
         if instance.addresses.is_empty() {
             instance.addresses = host_addresses(state, &instance.host).await;
         }
     });
-    let _in_time = timeout(RESOLVE_TIME_MAX, resolving).await;
+    let _in_time = timeout(MAX_RESOLVE_TIME, resolving).await;
 }
 
 /// The addresses that this agent returns for a host name, IPv4 first.

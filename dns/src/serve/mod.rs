@@ -77,7 +77,7 @@ use self::{
 };
 
 /// Maximum number of threads for one address.
-const THREADS_MAX: usize = 16;
+const MAX_THREADS: usize = 16;
 /// Interval of metrics reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
@@ -244,7 +244,7 @@ impl BoundSockets {
         encrypted: Option<&EncryptedListeners>,
         mut inherited: InheritedSockets,
     ) -> Result<Self, DnsListenError> {
-        let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(THREADS_MAX);
+        let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(MAX_THREADS);
         let mut bound = Self { workers, ..Self::default() };
         for &address in addresses {
             let listener = match inherited.take(Type::STREAM, address) {

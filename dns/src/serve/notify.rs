@@ -26,13 +26,13 @@ use super::{secondaries::has_version, server_state::DnsServerState};
 /// The opcode NOTIFY, in its position in the header.
 const NOTIFY: u16 = 4 << 11;
 /// Maximum size of a response in bytes: these have no EDNS.
-const RESPONSE_MAX: usize = 512;
+const MAX_RESPONSE: usize = 512;
 /// How long a response is waited for.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause after the first failed attempt. Each further one is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum pause (RFC 1996 3.6).
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// Notifies `server` of every new version until the future is dropped. `published` signals that there may be one.
 pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut published: watch::Receiver<()>) {
@@ -81,7 +81,7 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
                 Ok(()) => pause = FIRST_PAUSE,
                 Err(_) => return,
             },
-            () = sleep(pause), if !is_accepted || is_behind => pause = (pause * 2).min(PAUSE_MAX),
+            () = sleep(pause), if !is_accepted || is_behind => pause = (pause * 2).min(MAX_PAUSE),
         }
     }
 }
@@ -184,7 +184,7 @@ fn common_bits(one: IpAddr, other: IpAddr) -> u32 {
 }
 
 async fn receive_response(socket: &UdpSocket, id: u16) -> io::Result<Vec<u8>> {
-    let mut reply = vec![0; RESPONSE_MAX];
+    let mut reply = vec![0; MAX_RESPONSE];
     loop {
         let length = socket.recv(&mut reply).await?;
         let response = reply.get(..length).unwrap_or_default();

@@ -52,17 +52,17 @@ use super::{
 };
 
 /// Maximum number of concurrent handshakes with clients whose addresses are not validated.
-const UNPROVEN_MAX: usize = 64;
+const MAX_UNPROVEN: usize = 64;
 /// Maximum number of concurrent queries of one connection.
-const STREAMS_MAX: u32 = 100;
+const MAX_STREAMS: u32 = 100;
 /// Maximum number of bytes that quinn buffers for one connection in each direction.
 const WINDOW: u32 = 64 << 10;
 /// Maximum size of a query with its length, in bytes.
-const FRAME_MAX: usize = 2 + 65_535;
+const MAX_FRAME: usize = 2 + 65_535;
 /// Maximum number of handshakes waiting to start.
-const INCOMING_MAX: usize = 1024;
+const MAX_INCOMING: usize = 1024;
 /// Maximum number of bytes buffered for these.
-const INCOMING_BYTES_MAX: u64 = 1 << 20;
+const MAX_INCOMING_BYTES: u64 = 1 << 20;
 
 /// Error codes for closing connections and streams (RFC 9250 4.3).
 const NO_ERROR: VarInt = VarInt::from_u32(0);
@@ -115,7 +115,7 @@ fn config(identity: &TlsIdentity) -> io::Result<ServerConfig> {
     let crypto = QuicServerConfig::try_from(identity.server_config(b"doq")?).map_err(io::Error::other)?;
     let mut transport = TransportConfig::default();
     transport
-        .max_concurrent_bidi_streams(STREAMS_MAX.into())
+        .max_concurrent_bidi_streams(MAX_STREAMS.into())
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
         .stream_receive_window(WINDOW.into())
@@ -128,8 +128,8 @@ fn config(identity: &TlsIdentity) -> io::Result<ServerConfig> {
     config
         .transport_config(Arc::new(transport))
         .migration(false)
-        .max_incoming(INCOMING_MAX)
-        .incoming_buffer_size_total(INCOMING_BYTES_MAX);
+        .max_incoming(MAX_INCOMING)
+        .incoming_buffer_size_total(MAX_INCOMING_BYTES);
     Ok(config)
 }
 
@@ -162,7 +162,7 @@ impl QuicServer {
             limiter: self.limiter.clone(),
             ending: self.ending.clone(),
             identity,
-            unproven: Arc::new(Semaphore::new(UNPROVEN_MAX)),
+            unproven: Arc::new(Semaphore::new(MAX_UNPROVEN)),
         };
         self.tasks.spawn(supervisor::essential(
             "dns-quic",
@@ -397,12 +397,12 @@ fn set_buffered(buffered: &mut BufferedBytes, bytes: usize) -> Result<(), QuicCl
 async fn receive(stream: &mut RecvStream, buffered: &mut BufferedBytes) -> Result<Option<Vec<u8>>, QuicClose> {
     let mut frame = Vec::new();
     loop {
-        match stream.read_chunk(FRAME_MAX, true).await {
+        match stream.read_chunk(MAX_FRAME, true).await {
             Ok(Some(chunk)) => frame.extend_from_slice(&chunk.bytes),
             Ok(None) => return Ok(Some(frame)),
             Err(_) => return Ok(None),
         }
-        if frame.len() > FRAME_MAX {
+        if frame.len() > MAX_FRAME {
             return Err(QuicClose::by_rules("more data than a query"));
         }
         set_buffered(buffered, frame.capacity())?;

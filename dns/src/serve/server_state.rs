@@ -47,9 +47,9 @@ use crate::recurse::{Recursors, self_detection};
 
 /// Maximum number of concurrent lookups that wait for servers, and of those that wait for recursors. Further requests get
 /// SERVFAIL.
-const LOOKUPS_MAX: u32 = 1024;
+const MAX_LOOKUPS: u32 = 1024;
 /// Maximum number of concurrent zone transfers, as in BIND. Further ones are refused, and the client retries.
-const TRANSFERS_MAX: usize = 10;
+const MAX_TRANSFERS: usize = 10;
 
 /// The sources of a DNS server's answers, and the way of its updates.
 #[derive(Default)]
@@ -152,8 +152,8 @@ impl DnsServerState {
             runtime,
             no_progress: LookupProgress::default(),
             lookup_responder: Responder::new(0).into(),
-            server_lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
-            recursor_lookups: Arc::new(Semaphore::new(LOOKUPS_MAX as usize)),
+            server_lookups: Arc::new(Semaphore::new(MAX_LOOKUPS as usize)),
+            recursor_lookups: Arc::new(Semaphore::new(MAX_LOOKUPS as usize)),
             ending,
             stream_counters: SharedCounters::default(),
             udp_lookup_counters: Arc::default(),
@@ -161,7 +161,7 @@ impl DnsServerState {
             queried_services: parking_lot::Mutex::default(),
             query_log,
             zone_versions: ArcSwap::default(),
-            transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),
+            transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)),
             secondaries: SecondaryTable::default(),
             reloads: watch::Sender::new(()),
         })
@@ -340,8 +340,8 @@ impl DnsServerState {
     /// Cancels all lookups and waits until they have ended, because they hold sockets.
     pub(crate) async fn cancel_lookups(&self) {
         self.ending.cancel();
-        let _for_servers = self.server_lookups.acquire_many(LOOKUPS_MAX).await;
-        let _for_recursors = self.recursor_lookups.acquire_many(LOOKUPS_MAX).await;
+        let _for_servers = self.server_lookups.acquire_many(MAX_LOOKUPS).await;
+        let _for_recursors = self.recursor_lookups.acquire_many(MAX_LOOKUPS).await;
     }
 
     /// A permit for a lookup; `None` if too many of its kind are in progress. Dead servers must not hold up external names,

@@ -30,7 +30,7 @@ use super::{
 /// Names that the record of a refused update has.
 const MAX_RECORDED_NAMES: usize = 16;
 /// How long a client agent waits for the response of a server. Clients repeat an update sooner.
-const FORWARDING_TIME_MAX: Duration = Duration::from_secs(15);
+const MAX_FORWARDING_TIME: Duration = Duration::from_secs(15);
 
 /// An update that is accepted from its client.
 struct AcceptedUpdate {
@@ -86,7 +86,7 @@ async fn forward(servers: &dyn UpdateForwarder, packet: &[u8], is_signed: bool) 
         let reason = "this is a client agent, which forwards only signed updates: sign it, or send it to a server";
         return Err(UpdateRefusal::new(rcode::REFUSED, reason));
     }
-    let response = timeout(FORWARDING_TIME_MAX, servers.forward(packet)).await;
+    let response = timeout(MAX_FORWARDING_TIME, servers.forward(packet)).await;
     response.unwrap_or_else(|_| Err(UpdateRefusal::failed("no server has responded in time")))
 }
 

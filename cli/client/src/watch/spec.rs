@@ -15,7 +15,7 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Default number of bytes that are kept of a handler's output.
 pub const OUTPUT_SIZE: usize = 4096;
 /// Maximum number of bytes that can be configured to be kept.
-const OUTPUT_SIZE_MAX: i64 = 1 << 20;
+const MAX_OUTPUT_SIZE: i64 = 1 << 20;
 
 /// Parameters of a watch before validation. Empty means not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
@@ -314,10 +314,10 @@ impl HttpHandler {
         };
         let output_size = match given.output_max_size {
             0 => OUTPUT_SIZE,
-            size @ 1..=OUTPUT_SIZE_MAX => usize::try_from(size).unwrap_or(OUTPUT_SIZE),
+            size @ 1..=MAX_OUTPUT_SIZE => usize::try_from(size).unwrap_or(OUTPUT_SIZE),
             size => {
                 return Err(wrong(format!(
-                    "http_handler_config.output_max_size cannot be {size}. Must be between 1 and {OUTPUT_SIZE_MAX}"
+                    "http_handler_config.output_max_size cannot be {size}. Must be between 1 and {MAX_OUTPUT_SIZE}"
                 )));
             }
         };

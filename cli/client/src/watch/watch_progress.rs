@@ -9,7 +9,7 @@ use crate::ResultVersion;
 /// Pause after the first error. It grows with the square of the number of errors.
 const RETRY: Duration = Duration::from_secs(5);
 /// Maximum pause after an error.
-const RETRY_MAX: Duration = Duration::from_secs(180);
+const MAX_RETRY: Duration = Duration::from_secs(180);
 /// Pause after a response that came at once and had nothing new. It limits the queries to a server that does not wait.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -66,7 +66,7 @@ impl WatchProgress {
     pub fn on_error(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
         self.last_version = ResultVersion::default();
-        RETRY.saturating_mul(self.failures.saturating_mul(self.failures)).min(RETRY_MAX)
+        RETRY.saturating_mul(self.failures.saturating_mul(self.failures)).min(MAX_RETRY)
     }
 }
 

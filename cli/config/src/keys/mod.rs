@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::{Map, Value};
 use usher_api::{MAX_VALUE_LIMIT, Options as ApiOptions};
 use usher_cluster::agent::Options as AgentOptions;
-use usher_dns_core::policy::{DnsPolicy, UDP_PAYLOAD_MAX, UDP_PAYLOAD_MIN};
+use usher_dns_core::policy::{DnsPolicy, MAX_UDP_PAYLOAD, UDP_PAYLOAD_MIN};
 use usher_model::{
     check::MAX_OUTPUT_BYTES,
     definition::{RawCheck, RawService},
@@ -374,7 +374,7 @@ settings! {
         debug: "DNSUDPAnswerLimit",
         help: "Maximum number of addresses of a service over UDP to clients without EDNS, up to 8. `a_record_limit` overrides it where it applies." }
     udp_payload_size: Option<u16> { default_text: "`1232`; for clients on this host: their own limit",
-        min: Some(UDP_PAYLOAD_MIN as i64), max: Some(UDP_PAYLOAD_MAX as i64), reload: Now,
+        min: Some(UDP_PAYLOAD_MIN as i64), max: Some(MAX_UDP_PAYLOAD as i64), reload: Now,
         help: "Maximum size of a UDP response in bytes, 512 to 65467." }
     enable_truncate: Option<bool> { default_text: "unset", reload: Now, debug: "DNSEnableTruncate",
         help: "Use of the TC flag. Unset: if the size limit has shortened the response. `true`: also if another limit has. `false`: never." }

@@ -14,12 +14,12 @@ use super::{
     negative::{NS_HOST, answer_nodata, soa},
     node,
     read_scope::ReadScope,
-    record_query::{CHASES_MAX, RecordQuery, matches_qtype},
+    record_query::{MAX_CHASES, RecordQuery, matches_qtype},
     rendered::{RenderedNode, node_ips},
     response::{Answer, buffered},
 };
 use crate::wire::{
-    LABEL_MAX, NAME_MAX,
+    MAX_LABEL, MAX_NAME,
     name::{RecordName, encode_name},
     record::{RecordData, ResourceRecord},
     rtype,
@@ -28,9 +28,9 @@ use crate::wire::{
 /// The service whose instances are the cluster's servers.
 const SERVERS: &str = "consul";
 /// Maximum number of NS records in Consul mode.
-const CONSUL_SERVERS_MAX: usize = 3;
+const MAX_CONSUL_SERVERS: usize = 3;
 /// Maximum number of NS records: as many as the root has, and more than a cluster has servers.
-const SERVERS_MAX: usize = 13;
+const MAX_SERVERS: usize = 13;
 
 /// Answers with the SOA record, and with the NS records and their addresses in the authority and additional sections.
 /// For ANY the NS records are answers, too.
@@ -72,8 +72,8 @@ fn add_ns_records<'a>(
     if !configured.is_empty() {
         let record =
             |name| ResourceRecord { owner: query.origin, ttl, data: RecordData::Ns(RecordName::lent(name, &[])) };
-        out.answers.extend(configured.iter().take(SERVERS_MAX).map(|name| record(name)));
-        for name in configured.iter().take(SERVERS_MAX) {
+        out.answers.extend(configured.iter().take(MAX_SERVERS).map(|name| record(name)));
+        for name in configured.iter().take(MAX_SERVERS) {
             let any_query = RecordQuery { qtype: rtype::ANY, ..*query };
             let chased = chase::chase_own_name(name, &any_query, context, picker, out);
             out.additional.extend(chased.records);
@@ -156,7 +156,7 @@ fn for_each_server<'a>(
         servers.shuffle(&mut picker.rng);
     }
     for node in servers {
-        if out.answers.len() >= if is_rfc_mode { SERVERS_MAX } else { CONSUL_SERVERS_MAX } {
+        if out.answers.len() >= if is_rfc_mode { MAX_SERVERS } else { MAX_CONSUL_SERVERS } {
             return;
         }
         if context.read_scope.may_read_node(&node.name) {
@@ -180,7 +180,7 @@ fn add_server<'a>(
     out.buffer.iter_mut().skip(start).for_each(|byte| byte.make_ascii_lowercase());
     out.buffer.extend_from_slice(b"\x04node");
     let owner = RecordName::Parts(buffered(start, out.buffer.len()), query.domain.datacenter_domain());
-    if owner.len(&[], &out.buffer) > NAME_MAX {
+    if owner.len(&[], &out.buffer) > MAX_NAME {
         return;
     }
     out.answers.push(ResourceRecord {
@@ -203,7 +203,7 @@ fn add_server<'a>(
             owner,
             owner_wire: &[],
             qtype: *qtype,
-            chases_left: CHASES_MAX,
+            chases_left: MAX_CHASES,
             has_edns: false,
             answers_max: usize::MAX,
             ..*query
@@ -218,7 +218,7 @@ fn add_server<'a>(
 /// Whether a node's name can be part of a host name. In Consul mode it may have only one label.
 fn is_host_name(name: &str, context: &AnswerContext<'_>) -> bool {
     let is_label = |label: &str| {
-        (1..=LABEL_MAX).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        (1..=MAX_LABEL).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     if context.config.policy.is_rfc_mode() { name.split('.').all(is_label) } else { is_label(name) }
 }

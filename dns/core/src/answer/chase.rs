@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Maximum number of records from following a name, for a client without EDNS in Consul mode.
-pub(super) const CHASED_RECORDS_MAX: usize = 5;
+pub(super) const MAX_CHASED_RECORDS: usize = 5;
 
 impl Answer<'_> {
     /// Adopts the response code of the last name in a chain of aliases (RFC 6604 section 3).

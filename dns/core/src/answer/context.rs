@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Maximum TTL in seconds while the catalog may be stale.
-const STALE_CATALOG_TTL_MAX: u32 = 5;
+const MAX_STALE_CATALOG_TTL: u32 = 5;
 /// Data of another datacenter is considered current up to this age.
 const MAX_CURRENT_AGE: Duration = Duration::from_secs(2);
 
@@ -181,7 +181,7 @@ impl<'a> AnswerContext<'a> {
 
     /// Limits a TTL while the catalog may be stale.
     pub(super) fn cap_ttl(&self, ttl: u32) -> u32 {
-        if self.stale_seconds.is_some() { ttl.min(STALE_CATALOG_TTL_MAX) } else { ttl }
+        if self.stale_seconds.is_some() { ttl.min(MAX_STALE_CATALOG_TTL) } else { ttl }
     }
 }
 

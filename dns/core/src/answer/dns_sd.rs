@@ -21,7 +21,7 @@ use super::{
     service_type::{is_subtype, labels_after},
 };
 use crate::wire::{
-    LABEL_MAX, NAME_MAX,
+    MAX_LABEL, MAX_NAME,
     name::{RecordBytes, RecordName},
     qname::has_no_escapes,
     record::{RecordData, ResourceRecord},
@@ -29,7 +29,7 @@ use crate::wire::{
 };
 
 /// Maximum number of instances whose records are sent along with the PTR records.
-const ALONG_MAX: usize = 64;
+const MAX_ALONG: usize = 64;
 /// Labels of `_services._dns-sd._udp` and similar names.
 const BEFORE_DOMAIN: usize = 3;
 /// The TXT data of an instance without metadata (RFC 6763 6.1).
@@ -69,7 +69,7 @@ pub(super) fn answer_service_types<'a>(query: &RecordQuery<'a>, context: &Answer
     let domain = labels_after(query.owner_wire, BEFORE_DOMAIN);
     let ttl = context.cap_ttl(context.config.node_ttl());
     let is_listed = |name: &&str| {
-        name.len() < LABEL_MAX && has_no_escapes(name.as_bytes()) && context.read_scope.may_read_service(name)
+        name.len() < MAX_LABEL && has_no_escapes(name.as_bytes()) && context.read_scope.may_read_service(name)
     };
     for name in names.iter().filter(is_listed).take(query.list_max()) {
         let start = out.buffer.len();
@@ -77,7 +77,7 @@ pub(super) fn answer_service_types<'a>(query: &RecordQuery<'a>, context: &Answer
         out.buffer.push(b'_');
         out.buffer.extend_from_slice(name.as_bytes());
         out.buffer.extend_from_slice(b"\x04_tcp");
-        if out.buffer.len() - start + domain.len() >= NAME_MAX {
+        if out.buffer.len() - start + domain.len() >= MAX_NAME {
             out.buffer.truncate(start);
             continue;
         }
@@ -116,7 +116,7 @@ impl<'a> ServiceLookup<'a, '_> {
                 });
             }
         }
-        for at in 0..ALONG_MAX {
+        for at in 0..MAX_ALONG {
             let Some(rendered) = self.pick(at, picker) else { break };
             if let Some(name) = instance_name(rendered) {
                 self.add_instance_records(rendered, name, picker, out);

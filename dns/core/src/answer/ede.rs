@@ -24,7 +24,7 @@ pub mod info_code {
 }
 
 /// Maximum length of the text in bytes: it fits into a plain UDP message beside a name and its SOA record.
-const EXTRA_TEXT_MAX: usize = 160;
+const MAX_EXTRA_TEXT: usize = 160;
 
 impl Answer<'_> {
     /// Sets the reason for the answer. The first one is kept: later ones follow from it.
@@ -33,7 +33,7 @@ impl Answer<'_> {
             return;
         }
         let start = self.buffer.len();
-        let mut text = BoundedText { out: &mut self.buffer, end: start + EXTRA_TEXT_MAX };
+        let mut text = BoundedText { out: &mut self.buffer, end: start + MAX_EXTRA_TEXT };
         // The only possible error is a truncated text.
         let _cut = text.write_fmt(message);
         self.ede = Some((code, buffered(start, self.buffer.len())));

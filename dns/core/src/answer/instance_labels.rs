@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use usher_catalog::ServiceInstance;
 use usher_model::HealthStatus;
 
-use crate::wire::{LABEL_MAX, suffix_table::hash_name};
+use crate::wire::{MAX_LABEL, suffix_table::hash_name};
 
 /// Bytes that replace the end of a text too long for a label: `~` and a hash of the whole text.
 const HASH: usize = 9;
@@ -116,10 +116,10 @@ fn folded(text: &[u8]) -> impl Iterator<Item = u8> {
 /// The text as a label after its length byte. Control characters are not allowed, and become spaces.
 fn label(text: &str) -> Box<[u8]> {
     let text = text.replace(char::is_control, " ");
-    let short = if text.len() <= LABEL_MAX {
+    let short = if text.len() <= MAX_LABEL {
         text
     } else {
-        let head = text.get(..text.floor_char_boundary(LABEL_MAX - HASH)).unwrap_or_default();
+        let head = text.get(..text.floor_char_boundary(MAX_LABEL - HASH)).unwrap_or_default();
         format!("{head}~{:08x}", hash_name(text.as_bytes()))
     };
     let length = u8::try_from(short.len()).unwrap_or_default();
@@ -179,7 +179,7 @@ mod tests {
     fn long_ids_are_shortened_and_stay_distinct() {
         let long = "_nomad-task-5a8b1c2d-1234-5678-9abc-def012345678-group-api-web-";
         let shown = shown_labels(&[("n1", &format!("{long}http")), ("n1", &format!("{long}grpc"))]);
-        assert!(shown.iter().all(|label| label.len() == LABEL_MAX && label.starts_with(&long[..50])), "{shown:?}");
+        assert!(shown.iter().all(|label| label.len() == MAX_LABEL && label.starts_with(&long[..50])), "{shown:?}");
         assert_ne!(shown[0], shown[1]);
     }
 
@@ -187,7 +187,7 @@ mod tests {
         #[test]
         fn any_text_becomes_a_valid_label(text in "\\PC{0,40}|.{0,80}") {
             let label = label(&text);
-            prop_assert!(label.len() - 1 <= LABEL_MAX && usize::from(label[0]) == label.len() - 1);
+            prop_assert!(label.len() - 1 <= MAX_LABEL && usize::from(label[0]) == label.len() - 1);
             prop_assert!(!String::from_utf8(label[1..].to_vec()).unwrap().contains(char::is_control));
         }
     }

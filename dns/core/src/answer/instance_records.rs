@@ -22,13 +22,13 @@ use crate::wire::{
 };
 
 /// Maximum number of host names followed for one answer. Further SRV targets are sent without addresses.
-const CHASED_MAX: usize = 32;
+const MAX_CHASED: usize = 32;
 
 /// Maximum number of other instances whose host names are tried if the first one leads to an error.
-const ALIASES_MAX: usize = 3;
+const MAX_ALIASES: usize = 3;
 
 /// Upper bound for the additional records in a message: each takes at least 13 bytes.
-const ADDITIONAL_MAX: usize = 65_535 / 13;
+const MAX_ADDITIONAL: usize = 65_535 / 13;
 
 /// An instance as it is returned.
 #[derive(Clone, Copy)]
@@ -208,7 +208,7 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut best = (host, chased);
         let mut tried = 0;
         for at in 0.. {
-            if best.1.rcode == rcode::NOERROR || tried >= ALIASES_MAX {
+            if best.1.rcode == rcode::NOERROR || tried >= MAX_ALIASES {
                 break;
             }
             let Some(rendered) = self.pick(at, picker) else { break };
@@ -332,7 +332,7 @@ impl<'a> ServiceLookup<'a, '_> {
                     return false;
                 }
                 out.answers.push(self.srv(rendered, RecordName::lent(host, &[])));
-                if out.chased_names < CHASED_MAX {
+                if out.chased_names < MAX_CHASED {
                     out.chased_names += 1;
                     let chased = chase::chase(host, self.query, self.context, picker, out);
                     out.additional.extend(self.chased_records(chased));
@@ -372,7 +372,7 @@ impl<'a> ServiceLookup<'a, '_> {
             .node_name()
             .and_then(|head| RecordName::joined(head, self.query.domain.datacenter_domain()));
         let Some(owner) = owner else { return };
-        for data in rendered.rendering.node_txt().take(ADDITIONAL_MAX.saturating_sub(out.additional.len())) {
+        for data in rendered.rendering.node_txt().take(MAX_ADDITIONAL.saturating_sub(out.additional.len())) {
             out.additional.push(ResourceRecord {
                 owner,
                 ttl: self.ttl,
@@ -401,7 +401,7 @@ impl<'a> ServiceLookup<'a, '_> {
         let max = if self.query.has_edns || self.context.config.policy.is_rfc_mode() {
             usize::MAX
         } else {
-            chase::CHASED_RECORDS_MAX
+            chase::MAX_CHASED_RECORDS
         };
         let records = chased.records.into_iter().filter_map(move |record| match record.data {
             RecordData::A(_) | RecordData::Aaaa(_) => Some(ResourceRecord { ttl, ..record }),

@@ -82,7 +82,7 @@ pub use self::{
 use self::{
     ede::info_code,
     negative::{answer_external_name, answer_parent_side_ds, soa},
-    record_query::{CHASES_MAX, RecordQuery},
+    record_query::{MAX_CHASES, RecordQuery},
 };
 pub(crate) use self::{
     instance_labels::matches_label,
@@ -129,7 +129,7 @@ pub fn answer<'a>(
         qtype: request.qtype,
         origin: origin(&request.qname, request.qtype, config),
         domain: config.answer_domain(config.match_domain(&request.qname)),
-        chases_left: CHASES_MAX,
+        chases_left: MAX_CHASES,
         may_recurse: config.has_recursors() && (request.flags & flag::RD != 0 || !is_rfc_mode),
         replaces_aliases: is_rfc_mode
             && request.flags & flag::RD == 0

@@ -34,7 +34,7 @@ pub(crate) struct RecordQuery<'a> {
 }
 
 /// Maximum length of a chain of own names.
-pub(super) const CHASES_MAX: u8 = 3;
+pub(super) const MAX_CHASES: u8 = 3;
 /// A number of records that exceeds a message of 512 bytes: each has at least 16.
 const LIST_MIN: usize = 33;
 

@@ -25,7 +25,7 @@ use crate::query_target::TagFilter;
 
 /// Maximum size of a service that is checked for duplicate records after each change. Larger services are deduplicated
 /// for each answer, and their answers are not cached.
-const SEARCHED_MAX: usize = 256;
+const MAX_SEARCHED: usize = 256;
 
 /// The chunk of an instance, and its slot there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -279,7 +279,7 @@ impl RenderedService {
             keys.sort_unstable();
             keys.array_windows().any(|[one, next]| one == next)
         };
-        self.len > SEARCHED_MAX || self.has_duplicates.get(kind).and_then(|it| get_or_set(it, search)) != Some(&false)
+        self.len > MAX_SEARCHED || self.has_duplicates.get(kind).and_then(|it| get_or_set(it, search)) != Some(&false)
     }
 
     /// Prefetches all addresses. In a large catalog each random pick is a cache miss, while sequential reads overlap

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The client's query and every alias target take this path. It is bounded: at most
-//! [`CHASES_MAX`](super::record_query::CHASES_MAX) aliases in a row, and for each name one pass over the datacenters of
+//! [`MAX_CHASES`](super::record_query::MAX_CHASES) aliases in a row, and for each name one pass over the datacenters of
 //! its failover. On a cache miss the answer lists the missing data, and the query is resolved again after it is
 //! fetched.
 

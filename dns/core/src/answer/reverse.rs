@@ -154,7 +154,7 @@ fn target<'a>(address: IpAddr, context: &AnswerContext<'a>, bytes: &mut Vec<u8>)
     }
     let start = bytes.len();
     encode_name(&format!("{service}.service"), bytes).ok()?;
-    let fits = bytes.len() - start + dc_domain.len() < crate::wire::NAME_MAX;
+    let fits = bytes.len() - start + dc_domain.len() < crate::wire::MAX_NAME;
     let ttl = context.config.service_ttl(&service.to_ascii_lowercase());
     fits.then(|| (RecordName::Parts(buffered(start, bytes.len()), dc_domain), ttl))
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 /// Maximum length of a character string in bytes (RFC 1035 3.3.14). Longer texts are split.
-const STRING_MAX: usize = 255;
+const MAX_STRING: usize = 255;
 /// Maximum length of RDATA in bytes.
-const RECORD_MAX: usize = 65_535;
+const MAX_RECORD: usize = 65_535;
 /// Keys with this prefix, in any case, are left out of the text.
 const BARE: &str = "rfc1035-";
 
@@ -53,20 +53,20 @@ pub fn encode_one_record(meta: &BTreeMap<String, String>, out: &mut Vec<u8>) {
     for (key, value) in meta {
         text.clear();
         pair(key, value, &mut text);
-        if out.len() - start + encoded_len(&text) <= RECORD_MAX {
+        if out.len() - start + encoded_len(&text) <= MAX_RECORD {
             encode(&text, out);
         }
     }
 }
 
 fn encoded_len(text: &str) -> usize {
-    text.len() + text.len().div_ceil(STRING_MAX).max(1)
+    text.len() + text.len().div_ceil(MAX_STRING).max(1)
 }
 
 fn encode(text: &str, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
     loop {
-        let (string, after) = rest.split_at(rest.len().min(STRING_MAX));
+        let (string, after) = rest.split_at(rest.len().min(MAX_STRING));
         out.push(u8::try_from(string.len()).unwrap_or(u8::MAX));
         out.extend_from_slice(string);
         rest = after;

@@ -16,7 +16,7 @@ pub(crate) const UDP_MIN: usize = 512;
 /// Bytes of a UDP message that Consul leaves free.
 pub(crate) const UDP_FREE: usize = 7;
 /// Maximum number of answers over UDP without EDNS, whatever the settings.
-const UDP_ANSWERS_MAX: usize = 8;
+const MAX_UDP_ANSWERS: usize = 8;
 /// Maximum number of a service's answers over UDP without EDNS. In RFC mode `a_record_limit` replaces this limit if it
 /// is set.
 pub(crate) fn answers_max_without_edns(qtype: u16, config: &AnswerConfig) -> usize {
@@ -24,7 +24,7 @@ pub(crate) fn answers_max_without_edns(qtype: u16, config: &AnswerConfig) -> usi
     if config.policy.is_rfc_mode() && a_record_limit > 0 && matches!(qtype, rtype::A | rtype::AAAA | rtype::ANY) {
         return a_record_limit;
     }
-    udp_answer_limit.min(UDP_ANSWERS_MAX)
+    udp_answer_limit.min(MAX_UDP_ANSWERS)
 }
 
 /// The number of answers that limits do not count. These are meant for instances, and an alias alone leads nowhere.

@@ -14,7 +14,7 @@ use crate::{
     answer_config::AnswerConfig,
     query_target::has_own_names_below,
     wire::{
-        NAME_MAX,
+        MAX_NAME,
         name::{RecordBytes, RecordName},
         rcode,
         record::{RecordData, ResourceRecord},
@@ -121,7 +121,7 @@ impl<'a> ZoneSearch<'_, 'a> {
                     let redirected = self.stored(redirected);
                     let suffix = self.labels_of(target_of(redirection));
                     self.out.answers.push(record(zone, redirected, redirection));
-                    if kept.len() + suffix.len() >= NAME_MAX {
+                    if kept.len() + suffix.len() >= MAX_NAME {
                         self.out.rcode = rcode::YXDOMAIN;
                         return None;
                     }

@@ -12,7 +12,7 @@
 
 use crate::{
     record_types::{RecordSource, TYPES, TypeEntry, add_type_bitmap},
-    wire::{LABEL_MAX, NAME_MAX, rtype},
+    wire::{MAX_LABEL, MAX_NAME, rtype},
 };
 
 /// Types that come with the NSEC record itself.
@@ -33,7 +33,7 @@ pub(crate) enum Nonexistent {
 
 /// Appends the RDATA of the NSEC record at `name` (labels). `None` for the rare name without a successor.
 pub(crate) fn add_nsec(name: &[u8], missing: Nonexistent, out: &mut Vec<u8>) -> Option<()> {
-    if name.len() + 3 <= NAME_MAX {
+    if name.len() + 3 <= MAX_NAME {
         out.extend([1, 0]);
         out.extend(name.iter().map(u8::to_ascii_lowercase));
     } else {
@@ -66,7 +66,7 @@ pub(crate) fn add_covering_nsec(label: &[u8], parent: &[u8], out: &mut Vec<u8>) 
 
 /// Whether the label can have one more byte.
 fn may_grow(label: &[u8], parent: &[u8]) -> bool {
-    label.len() < LABEL_MAX && label.len() + parent.len() + 3 <= NAME_MAX
+    label.len() < MAX_LABEL && label.len() + parent.len() + 3 <= MAX_NAME
 }
 
 /// Appends the labels of the name `label`, `last` below `parent`, in lower case.

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Maximum number of instances that are listed.
-const INSTANCES_MAX: usize = 1000;
+const MAX_INSTANCES: usize = 1000;
 
 /// The conditions of a name.
 #[derive(Clone, Copy)]
@@ -67,11 +67,11 @@ impl InstanceExplainer<'_> {
             None => entry.instances.iter().map(|instance| Err(self.describe_mismatch(instance))).collect(),
         };
         let answerable = verdicts.iter().filter(|verdict| verdict.is_ok()).count();
-        let listed = entry.instances.iter().zip(verdicts).take(INSTANCES_MAX);
+        let listed = entry.instances.iter().zip(verdicts).take(MAX_INSTANCES);
         explanation.instances.extend(listed.map(|(instance, verdict)| explain_instance(instance, verdict)));
         steps.push(format!("{answerable} of {all} may be answered"));
-        if entry.instances.len() > INSTANCES_MAX {
-            steps.push(format!("the first {INSTANCES_MAX} are shown"));
+        if entry.instances.len() > MAX_INSTANCES {
+            steps.push(format!("the first {MAX_INSTANCES} are shown"));
         }
         let limit = context.config.policy.a_record_limit;
         if limit > 0 && limit < answerable && self.qtype != rtype::SRV {

@@ -8,9 +8,9 @@ use usher_model::api::QueryOutcome;
 /// Samples in a second after which the average sampling interval doubles, each time.
 const EACH: u32 = 64;
 /// The maximum sampling interval, as a power of two.
-const DISTANCE_MAX: u32 = 16;
+const MAX_DISTANCE: u32 = 16;
 /// Maximum number of samples not yet drained. Queries beyond it add to the weight of the next sample.
-const SAMPLES_MAX: usize = 64;
+const MAX_SAMPLES: usize = 64;
 
 /// Samples not yet drained.
 #[derive(Debug, Default)]
@@ -52,13 +52,13 @@ impl QuerySamples {
 
     /// Samples the query that was due, with its `name` (labels).
     pub(crate) fn push(&mut self, now: u32, name: &[u8], client: Option<IpAddr>, outcome: QueryOutcome) {
-        if self.samples.len() == SAMPLES_MAX {
+        if self.samples.len() == MAX_SAMPLES {
             return;
         }
         if self.samples.capacity() == 0 {
             // Allocates everything at the first sample, so that later queries do not.
-            self.samples.reserve_exact(SAMPLES_MAX);
-            self.names.reserve_exact(SAMPLES_MAX * crate::wire::NAME_MAX);
+            self.samples.reserve_exact(MAX_SAMPLES);
+            self.names.reserve_exact(MAX_SAMPLES * crate::wire::MAX_NAME);
         }
         if std::mem::replace(&mut self.now, now) != now {
             self.noted = 0;
@@ -68,7 +68,7 @@ impl QuerySamples {
         let queries = std::mem::take(&mut self.since).max(1);
         self.samples.push(QuerySample { end: self.names.len(), client, outcome, weight: queries, at: now });
         // Clients often repeat queries in a fixed order. With equal intervals the same one would be sampled each time.
-        let distance = 1 << (self.noted / EACH).min(DISTANCE_MAX);
+        let distance = 1 << (self.noted / EACH).min(MAX_DISTANCE);
         self.seed = self.seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         self.wait = (self.seed >> 8) % (2 * distance - 1);
     }

@@ -15,10 +15,10 @@ use crate::wire::name::display_name;
 
 /// Maximum numbers of existing and of missing names. A full table drops its least queried quarter; of names with
 /// as many queries, those asked longest ago.
-const NAMES_MAX: usize = 1_000;
-const MISSING_MAX: usize = 250;
+const MAX_NAMES: usize = 1_000;
+const MAX_MISSING: usize = 250;
 /// Maximum number of clients kept for a name. A new one replaces the one with the fewest queries.
-const CLIENTS_MAX: usize = 16;
+const MAX_CLIENTS: usize = 16;
 
 /// Query statistics of the last hour.
 #[derive(Debug, Default)]
@@ -66,8 +66,8 @@ impl QueryStatsTable {
         let mut stats = self.0.lock();
         let StatsByName { names, missing } = &mut *stats;
         samples.drain(|name, sample| match sample.outcome {
-            QueryOutcome::Missing => add(missing, MISSING_MAX, names, name, sample),
-            QueryOutcome::Answered | QueryOutcome::Failed => add(names, NAMES_MAX, missing, name, sample),
+            QueryOutcome::Missing => add(missing, MAX_MISSING, names, name, sample),
+            QueryOutcome::Answered | QueryOutcome::Failed => add(names, MAX_NAMES, missing, name, sample),
         });
     }
 
@@ -151,7 +151,7 @@ impl NameEntry {
         if let Some(at) = self.clients.iter().position(|client| client.address == address) {
             return self.clients.get_mut(at);
         }
-        if self.clients.len() == CLIENTS_MAX {
+        if self.clients.len() == MAX_CLIENTS {
             let (least, _) = self.clients.iter().enumerate().min_by_key(|(_, client)| client.queries)?;
             self.clients.swap_remove(least);
         }
@@ -312,7 +312,7 @@ mod tests {
         }
         let stats = table.stats_at(time(HOUR));
         assert_eq!(names(&stats.missing)[0], ("typo.", 3));
-        assert!(stats.missing.len() <= MISSING_MAX, "{}", stats.missing.len());
+        assert!(stats.missing.len() <= MAX_MISSING, "{}", stats.missing.len());
     }
 
     #[test]
@@ -322,7 +322,7 @@ mod tests {
             ask(&table, HOUR + second, &format!("random{second}"), 1, Missing);
         }
         let stats = table.stats_at(time(HOUR + 1_000));
-        assert!(stats.missing.iter().all(|name| name.last >= time(HOUR + 1_000 - MISSING_MAX as u32)));
+        assert!(stats.missing.iter().all(|name| name.last >= time(HOUR + 1_000 - MAX_MISSING as u32)));
     }
 
     #[test]
@@ -333,7 +333,7 @@ mod tests {
             ask(&table, HOUR, "web", client, Answered);
         }
         let stats = table.stats_at(time(HOUR));
-        assert_eq!(stats.names[0].clients.len(), CLIENTS_MAX);
+        assert_eq!(stats.names[0].clients.len(), MAX_CLIENTS);
         assert_eq!(stats.names[0].clients[0].queries, 100);
     }
 }

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Maximum size of the answers in bytes.
-const BYTES_MAX: usize = 2 << 20;
+const MAX_BYTES: usize = 2 << 20;
 /// Only one in this many cache misses inserts an entry, so that rare or frequently changing names cost little.
 const MISSES_PER_INSERT: u32 = 16;
 
@@ -73,7 +73,7 @@ pub(super) struct CachedAnswer {
 impl Default for AnswerCache {
     fn default() -> Self {
         Self {
-            answers: ClockCache::new(BYTES_MAX),
+            answers: ClockCache::new(MAX_BYTES),
             hasher: DefaultHashBuilder::default(),
             misses: 0,
             followed: Default::default(),

@@ -12,7 +12,7 @@ use crate::wire::rcode;
 /// The code of the EDNS option Update Lease (RFC 9664).
 pub const LEASE_OPTION: u16 = 2;
 /// The longest lease granted, in seconds: 30 days.
-const LEASE_MAX: u32 = 30 * 24 * 60 * 60;
+const MAX_LEASE: u32 = 30 * 24 * 60 * 60;
 
 /// Seconds until added records are removed, unless they are added again.
 pub type LeaseSeconds = u32;
@@ -139,7 +139,7 @@ impl DnsUpdate {
         Ok(Self {
             prerequisites: prerequisites(&message.answers)?,
             changes: message.authorities.clone(),
-            lease: lease.map(|seconds| u32::from_be_bytes(*seconds).clamp(1, LEASE_MAX)),
+            lease: lease.map(|seconds| u32::from_be_bytes(*seconds).clamp(1, MAX_LEASE)),
         })
     }
 }

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Maximum number of TXT records at a name.
-const TEXTS_MAX: usize = 32;
+const MAX_TEXTS: usize = 32;
 /// Type of the checks that record the owner of an entry. Their ids are this word, or begin with it.
 const KIND: &str = "dns";
 /// The name of these checks.
@@ -290,8 +290,8 @@ impl UpdatePlanner<'_> {
                 if !texts.contains(&text) {
                     texts.push(text);
                 }
-                if texts.len() > TEXTS_MAX {
-                    let reason = format!("{name} already has {TEXTS_MAX} TXT records");
+                if texts.len() > MAX_TEXTS {
+                    let reason = format!("{name} already has {MAX_TEXTS} TXT records");
                     return Err(UpdateRefusal::new(rcode::REFUSED, reason));
                 }
             }

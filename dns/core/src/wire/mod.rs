@@ -147,9 +147,9 @@ pub const IN: u16 = 1;
 /// Bytes of the header.
 pub const HEADER: usize = 12;
 /// Maximum length of a name in bytes, including the root label (RFC 1035 2.3.4).
-pub const NAME_MAX: usize = 255;
+pub const MAX_NAME: usize = 255;
 /// Maximum length of a label in bytes (RFC 1035 2.3.4).
-pub const LABEL_MAX: usize = 63;
+pub const MAX_LABEL: usize = 63;
 
 /// The 16-bit number at offset `at`.
 pub fn read_u16(packet: &[u8], at: usize) -> Option<u16> {

@@ -4,7 +4,7 @@
 //! (`node1.node` + `dc1.consul`): the head belongs to an instance, the tail to the configuration. Neither is copied
 //! before the message is written.
 
-use super::{LABEL_MAX, NAME_MAX, suffix_table::hash_name};
+use super::{MAX_LABEL, MAX_NAME, suffix_table::hash_name};
 
 /// Bytes borrowed from the catalog's cache or the configuration, or stored in the answer's buffer.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl<'a> RecordName<'a> {
 
     /// A name of two borrowed parts; `None` if it is too long.
     pub fn joined(head: &'a [u8], tail: &'a [u8]) -> Option<Self> {
-        (head.len() + tail.len() < NAME_MAX).then(|| Self::lent(head, tail))
+        (head.len() + tail.len() < MAX_NAME).then(|| Self::lent(head, tail))
     }
 
     /// Head and tail. `question` is the query's name.
@@ -110,7 +110,7 @@ pub fn encode_name(text: &str, out: &mut Vec<u8>) -> Result<(), InvalidName> {
     let start = out.len();
     let text = text.strip_suffix('.').unwrap_or(text);
     for label in text.split('.') {
-        let len = u8::try_from(label.len()).ok().filter(|len| (1..=LABEL_MAX).contains(&usize::from(*len)));
+        let len = u8::try_from(label.len()).ok().filter(|len| (1..=MAX_LABEL).contains(&usize::from(*len)));
         let Some(len) = len else {
             out.truncate(start);
             return Err(InvalidName);
@@ -118,7 +118,7 @@ pub fn encode_name(text: &str, out: &mut Vec<u8>) -> Result<(), InvalidName> {
         out.push(len);
         out.extend_from_slice(label.as_bytes());
     }
-    if out.len() - start + 1 > NAME_MAX {
+    if out.len() - start + 1 > MAX_NAME {
         out.truncate(start);
         return Err(InvalidName);
     }

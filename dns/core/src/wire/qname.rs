@@ -3,19 +3,19 @@
 //! The text is a copy of the labels with each length byte replaced by a dot. So any run of labels is one slice of it: a
 //! tag of several labels, or a node name with dots, is looked up without building a string.
 
-use super::{LABEL_MAX, NAME_MAX};
+use super::{MAX_LABEL, MAX_NAME};
 
 /// Maximum number of labels in a name of 255 bytes.
-const LABELS_MAX: usize = 127;
+const MAX_LABELS: usize = 127;
 /// Maximum number of compression pointers followed in one name.
-const POINTERS_MAX: usize = 126;
+const MAX_POINTERS: usize = 126;
 
 /// A name parsed from a message. Reused for each query.
 #[derive(Clone)]
 pub struct QName {
-    wire: [u8; NAME_MAX],
-    text: [u8; NAME_MAX],
-    starts: [u8; LABELS_MAX],
+    wire: [u8; MAX_NAME],
+    text: [u8; MAX_NAME],
+    starts: [u8; MAX_LABELS],
     len: u8,
     label_count: u8,
     has_escapes: bool,
@@ -24,9 +24,9 @@ pub struct QName {
 impl Default for QName {
     fn default() -> Self {
         Self {
-            wire: [0; NAME_MAX],
-            text: [0; NAME_MAX],
-            starts: [0; LABELS_MAX],
+            wire: [0; MAX_NAME],
+            text: [0; MAX_NAME],
+            starts: [0; MAX_LABELS],
             len: 0,
             label_count: 0,
             has_escapes: false,
@@ -52,7 +52,7 @@ impl QName {
                 0xc0 => {
                     let low = usize::from(*packet.get(at + 1)?);
                     pointers += 1;
-                    if pointers > POINTERS_MAX {
+                    if pointers > MAX_POINTERS {
                         return None;
                     }
                     after.get_or_insert(at + 2);
@@ -133,7 +133,7 @@ impl QName {
     fn push(&mut self, label: &[u8]) -> Option<()> {
         let start = usize::from(self.len);
         let end = start + 1 + label.len();
-        if label.is_empty() || label.len() > LABEL_MAX || end >= NAME_MAX {
+        if label.is_empty() || label.len() > MAX_LABEL || end >= MAX_NAME {
             return None;
         }
         let (length, wire) = self.wire.get_mut(start..end)?.split_first_mut()?;

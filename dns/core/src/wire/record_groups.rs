@@ -13,7 +13,7 @@ use super::{
 /// The bits that mark a compression pointer.
 const POINTER: u16 = 0xc000;
 /// Maximum size of all groups in bytes. With header and question they are within the reach of compression pointers.
-const BYTES_MAX: usize = 16_000;
+const MAX_BYTES: usize = 16_000;
 
 /// Groups of records whose RDATA has no compressed name.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl RecordGroups {
             writer.record(MessageSection::Answer, answer);
             let middle = writer.len();
             additional.iter().for_each(|record| writer.record(MessageSection::Additional, record));
-            if bytes.len() + writer.finish() - start > BYTES_MAX {
+            if bytes.len() + writer.finish() - start > MAX_BYTES {
                 return None;
             }
             // Pointers become offsets in `bytes`.

@@ -16,12 +16,12 @@ use super::{
 };
 
 /// Maximum number of labels whose suffixes are added. Longer names (reverse names) share few suffixes with others.
-const LABELS_MAX: usize = 16;
+const MAX_LABELS: usize = 16;
 /// Number of recent names, a power of two.
 const RECENT: usize = 64;
 /// Maximum number of pointers followed when suffixes are compared. Pointers written here nest at most as deep as a name
 /// has labels.
-const POINTERS_MAX: usize = 128;
+const MAX_POINTERS: usize = 128;
 /// A pointer to the question's name.
 const TO_QUESTION: u16 = 0xc000 | HEADER as u16;
 
@@ -293,14 +293,14 @@ impl<'w> MessageWriter<'w> {
     }
 }
 
-/// The offset and hash of each suffix of `name`. If there are more than [`LABELS_MAX`], the longest ones are left out.
-fn suffixes(name: &[u8]) -> ([(u8, u32); LABELS_MAX], usize) {
-    let mut suffixes = [(0, 0); LABELS_MAX];
+/// The offset and hash of each suffix of `name`. If there are more than [`MAX_LABELS`], the longest ones are left out.
+fn suffixes(name: &[u8]) -> ([(u8, u32); MAX_LABELS], usize) {
+    let mut suffixes = [(0, 0); MAX_LABELS];
     let mut at = 0;
     let mut count = 0;
     while let Some(len) = name.get(at) {
         let Ok(start) = u8::try_from(at) else { break };
-        if count == LABELS_MAX {
+        if count == MAX_LABELS {
             suffixes.rotate_left(1);
             count -= 1;
         }
@@ -328,7 +328,7 @@ fn label(name: &[u8], at: usize) -> &[u8] {
 fn is_suffix_at(message: &[u8], offset: usize, suffix: &[u8]) -> bool {
     let mut at = offset;
     let mut rest = suffix;
-    for _ in 0..POINTERS_MAX {
+    for _ in 0..MAX_POINTERS {
         let Some(head) = message.get(at) else { return false };
         match head {
             0 => return rest.is_empty(),

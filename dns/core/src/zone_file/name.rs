@@ -2,7 +2,7 @@
 
 use hickory_proto::rr::Name;
 
-use crate::wire::{LABEL_MAX, NAME_MAX};
+use crate::wire::{MAX_LABEL, MAX_NAME};
 
 /// Appends the labels of a name without the root label. A name without a final dot is relative to `origin`.
 pub(super) fn encode(text: &[u8], origin: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
@@ -49,8 +49,8 @@ fn end_label(text: &[u8], label: usize, out: &mut [u8]) -> Result<(), String> {
     let name = String::from_utf8_lossy(text);
     let len = match out.len() - label - 1 {
         0 => return Err(format!("{name:?} has an empty label: two dots follow each other, or one begins the name")),
-        len if len > LABEL_MAX => {
-            return Err(format!("{name:?} has a label of {len} bytes, but the maximum is {LABEL_MAX}"));
+        len if len > MAX_LABEL => {
+            return Err(format!("{name:?} has a label of {len} bytes, but the maximum is {MAX_LABEL}"));
         }
         len => u8::try_from(len).unwrap_or_default(),
     };
@@ -62,10 +62,10 @@ fn end_label(text: &[u8], label: usize, out: &mut [u8]) -> Result<(), String> {
 
 fn check_length(text: &[u8], start: usize, out: &[u8]) -> Result<(), String> {
     let len = out.len() - start + 1;
-    if len <= NAME_MAX {
+    if len <= MAX_NAME {
         return Ok(());
     }
-    Err(format!("{:?} has {len} bytes with its origin, but the maximum is {NAME_MAX}", String::from_utf8_lossy(text)))
+    Err(format!("{:?} has {len} bytes with its origin, but the maximum is {MAX_NAME}", String::from_utf8_lossy(text)))
 }
 
 /// The ASCII form of an internationalised name (RFC 5891), which is what clients ask for.

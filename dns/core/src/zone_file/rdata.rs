@@ -20,7 +20,7 @@ use super::{
 use crate::record_types::{Field, TypeEntry, add_type_bitmap, by_code, code_of};
 
 /// Maximum length of RDATA.
-const RDATA_MAX: usize = u16::MAX as usize;
+const MAX_RDATA: usize = u16::MAX as usize;
 
 /// Appends the RDATA of a record of type `code`.
 pub(super) fn encode(
@@ -47,8 +47,8 @@ pub(super) fn encode(
         return Err(words.error(format!("{text:?} is one value too many; quote a string that contains spaces")));
     }
     let len = out.len() - start;
-    if len > RDATA_MAX {
-        return Err(words.error(format!("the record has {len} bytes, but the maximum is {RDATA_MAX}")));
+    if len > MAX_RDATA {
+        return Err(words.error(format!("the record has {len} bytes, but the maximum is {MAX_RDATA}")));
     }
     Ok(())
 }

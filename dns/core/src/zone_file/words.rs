@@ -5,7 +5,7 @@ use std::str::{FromStr, from_utf8};
 use super::{LineError, lexer::Word, name};
 
 /// Maximum length of a `<character-string>` (RFC 1035 section 3.3).
-const STRING_MAX: usize = 255;
+const MAX_STRING: usize = 255;
 
 /// The values that are left of a record.
 pub(super) struct Words<'w, 't> {
@@ -86,7 +86,7 @@ impl<'w, 't> Words<'w, 't> {
         let bytes = out.len() - length - 1;
         let value = u8::try_from(bytes).map_err(|_| {
             self.error(format!(
-                "a string has {bytes} bytes, but the maximum is {STRING_MAX}: divide it into several, as in ( \"part \
+                "a string has {bytes} bytes, but the maximum is {MAX_STRING}: divide it into several, as in ( \"part \
                  one \" \"part two\" ), which clients concatenate"
             ))
         })?;

@@ -24,7 +24,7 @@ const DAY: u32 = 24 * 60 * 60;
 /// Time after which the signatures of a name are renewed, in seconds.
 const RENEWAL: u32 = 7 * DAY;
 /// Maximum time in seconds for which a secondary may answer without a refresh, as far as signatures cover it.
-const EXPIRE_MAX: u32 = 365 * DAY;
+const MAX_EXPIRE: u32 = 365 * DAY;
 
 /// A hash of everything that a signature depends on.
 pub(super) type SignatureFingerprint = [u8; 32];
@@ -69,7 +69,7 @@ impl TransferSigner {
         let delegations: Vec<Vec<u8>> = context.config.cuts_below(origin).map(<[u8]>::to_vec).collect();
         let terms = SigningTerms {
             keys_index: keys.index,
-            expire: soa.expire.min(EXPIRE_MAX),
+            expire: soa.expire.min(MAX_EXPIRE),
             negative_ttl: soa.min_ttl,
             cuts: delegations.iter().map(|cut| order_key(cut)).collect(),
         };

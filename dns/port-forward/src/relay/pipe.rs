@@ -12,7 +12,7 @@ use usher_platform::net::KernelPipe;
 /// Bytes that a pipe holds, if the system allows it. The default is 64 KiB.
 const PIPE_SIZE: usize = 256 * 1024;
 /// Maximum number of unused pipes that a thread keeps.
-const KEPT_MAX: usize = 4;
+const MAX_KEPT: usize = 4;
 
 /// Pipes of this process, and their limit.
 static OPEN: AtomicUsize = AtomicUsize::new(0);
@@ -65,7 +65,7 @@ impl Pipe {
     pub(super) fn keep(self) {
         debug_assert!(self.is_empty(), "the next connection would get these bytes");
         KEPT.with_borrow_mut(|kept| {
-            if kept.len() < KEPT_MAX {
+            if kept.len() < MAX_KEPT {
                 kept.push(self);
             }
         });

@@ -40,7 +40,7 @@ const READ: usize = 16 << 10;
 /// Responses are collected up to this many bytes before they are written. The last one may exceed it.
 const BATCH: usize = 32 << 10;
 /// Maximum number of concurrent lookups of one connection. At the limit no more requests are read.
-const LOOKUPS_MAX: usize = 128;
+const MAX_LOOKUPS: usize = 128;
 /// Number of steps in one poll, before other connections have their turn.
 const STEPS_PER_POLL: usize = 8;
 
@@ -162,7 +162,7 @@ impl<S: MessageStream> StreamConnection<S> {
     fn make_progress(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         for _ in 0..STEPS_PER_POLL {
             ready!(self.send_pending(cx))?;
-            if self.lookups.len() >= LOOKUPS_MAX {
+            if self.lookups.len() >= MAX_LOOKUPS {
                 return Poll::Pending;
             }
             if frames::next(&self.unanswered).is_some() {
@@ -288,7 +288,7 @@ impl<S: MessageStream> StreamConnection<S> {
             match (ClientQuery { state, packet: request, client }).answer(responder, &context, reply) {
                 None if reply.is_empty() => {}
                 None => frames::push(batch, reply),
-                Some(_) if self.lookups.len() >= LOOKUPS_MAX => break,
+                Some(_) if self.lookups.len() >= MAX_LOOKUPS => break,
                 Some(PendingLookup { lookup, permit }) => {
                     let state = state.clone();
                     let packet = request.to_vec();
@@ -345,7 +345,7 @@ impl<S: MessageStream> StreamConnection<S> {
             return Some(self.last + DRAIN);
         }
         let waits_for_lookups = !self.lookups.is_empty() && !self.is_behind() && self.unanswered.is_empty();
-        let is_at_limit = self.lookups.len() >= LOOKUPS_MAX && !self.is_behind();
+        let is_at_limit = self.lookups.len() >= MAX_LOOKUPS && !self.is_behind();
         if waits_for_lookups || is_at_limit { None } else { Some(self.last + IDLE) }
     }
 }

@@ -46,14 +46,14 @@ const PATH: &str = "/dns-query";
 /// The media type of DNS messages (RFC 8484 6).
 const MESSAGE: &str = "application/dns-message";
 /// Maximum size of a message in bytes.
-const MESSAGE_MAX: usize = 65_535;
+const MAX_MESSAGE: usize = 65_535;
 /// Maximum number of concurrent requests of one connection; the client waits with further ones. Clients assume a limit
 /// of at least 100 until they receive ours (RFC 9113 6.5.2).
-const STREAMS_MAX: u32 = 100;
+const MAX_STREAMS: u32 = 100;
 /// Maximum size of a request's headers in bytes, including the message of a GET. HTTP/2 refuses larger ones with 431.
-const HEAD_MAX: u32 = 16 << 10;
+const MAX_HEAD: u32 = 16 << 10;
 /// Maximum number of bytes of a response buffered by HTTP/2. The rest stays with the request's task.
-const SEND_MAX: usize = 16 << 10;
+const MAX_SEND: usize = 16 << 10;
 
 /// Serves one connection until it closes.
 pub(super) async fn serve(
@@ -110,7 +110,7 @@ async fn open(
 ) -> io::Result<(Connection<TlsStream<TcpStream>, Bytes>, DnsClient)> {
     let (stream, client) = handshaker.handshake(stream, client).await?;
     let mut http = h2::server::Builder::new();
-    http.max_concurrent_streams(STREAMS_MAX).max_header_list_size(HEAD_MAX).max_send_buffer_size(SEND_MAX);
+    http.max_concurrent_streams(MAX_STREAMS).max_header_list_size(MAX_HEAD).max_send_buffer_size(MAX_SEND);
     Ok((http.handshake(stream).await.map_err(io::Error::other)?, client))
 }
 
@@ -165,7 +165,7 @@ async fn body(mut body: RecvStream, buffered: &mut BufferedBytes) -> Result<Vec<
     let mut message = Vec::new();
     while let Some(part) = body.data().await {
         let part = part.map_err(|_| StatusCode::BAD_REQUEST)?;
-        if message.len() + part.len() > MESSAGE_MAX {
+        if message.len() + part.len() > MAX_MESSAGE {
             return Err(StatusCode::PAYLOAD_TOO_LARGE);
         }
         if !buffered.set(message.len() + part.len()) {

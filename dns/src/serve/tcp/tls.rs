@@ -18,7 +18,7 @@ use super::connection::{MessageStream, StreamConnection};
 use crate::serve::{TlsIdentity, connection_limits::ConnectionPermit, server_state::DnsServerState};
 
 /// Maximum number of bytes that rustls buffers before they are sent.
-const UNSENT_MAX: usize = 64 << 10;
+const MAX_UNSENT: usize = 64 << 10;
 
 /// Accepts clients of one protocol.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl TlsHandshaker {
         stream: TcpStream,
         client: DnsClient,
     ) -> io::Result<(TlsStream<TcpStream>, DnsClient)> {
-        let stream = self.acceptor.accept_with(stream, |session| session.set_buffer_limit(Some(UNSENT_MAX))).await?;
+        let stream = self.acceptor.accept_with(stream, |session| session.set_buffer_limit(Some(MAX_UNSENT))).await?;
         let session = stream.get_ref().1;
         let is_fresh = session.handshake_kind() != Some(HandshakeKind::Resumed);
         let client = self.identity.recognize(client, session.peer_certificates().unwrap_or_default(), is_fresh);
@@ -66,6 +66,6 @@ pub(super) async fn serve(
 
 impl MessageStream for TlsStream<TcpStream> {
     fn unsent(&self) -> usize {
-        if self.get_ref().1.wants_write() { UNSENT_MAX } else { 0 }
+        if self.get_ref().1.wants_write() { MAX_UNSENT } else { 0 }
     }
 }

@@ -79,7 +79,7 @@ const OPTIONS: &[u16] = &[3, 8, 10, 11, 12, 15, 65_001];
 /// Options whose data can be malformed.
 const FALLIBLE_OPTIONS: [u16; 2] = [8, 10];
 /// Maximum length of a name in bytes, without the root label.
-const NAME_MAX: usize = 254;
+const MAX_NAME: usize = 254;
 
 /// Reads the input from the front. At its end it returns zeros.
 struct ByteSource<'b>(&'b [u8]);
@@ -161,7 +161,7 @@ fn name(bytes: &mut ByteSource<'_>, labels: usize) -> Vec<u8> {
 }
 
 fn push(name: &mut Vec<u8>, label: &[u8]) {
-    if name.len() + 1 + label.len() <= NAME_MAX {
+    if name.len() + 1 + label.len() <= MAX_NAME {
         name.push(u8::try_from(label.len()).unwrap());
         name.extend_from_slice(label);
     }

@@ -20,7 +20,7 @@ use super::{catalog, memory};
 use crate::common::DnsFixture;
 
 /// Maximum number of bytes that a responder and its output buffer may hold.
-const HELD_MAX: isize = 4 << 20;
+const MAX_HELD: isize = 4 << 20;
 /// A response over a stream may have TC only if it is larger than this.
 const STREAM_FULL: usize = 32 << 10;
 
@@ -107,7 +107,7 @@ impl FuzzedServer {
         let before = memory::held();
         let outcome = self.respond(packet, client);
         self.held += memory::held() - before;
-        assert!(self.held <= HELD_MAX, "{} bytes are held", self.held);
+        assert!(self.held <= MAX_HELD, "{} bytes are held", self.held);
         match outcome {
             ResponderOutcome::Dropped => {
                 assert!(self.reply.is_empty(), "dropped, and written");

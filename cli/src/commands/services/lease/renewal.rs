@@ -7,7 +7,7 @@ const RENEWALS: u32 = 3;
 /// Number of retries during a lease while renewals fail. The pause between them has limits that spare the agent.
 const RETRIES: u32 = 20;
 const RETRY_MIN: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_secs(1);
+const MAX_RETRY: Duration = Duration::from_secs(1);
 
 /// Request to the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl LeaseRenewal {
     fn retry(&mut self, request: LeaseRequest, reason: &str) -> LeaseStep {
         let message = self
             .message_if_new(format!("Error renewing the lease of service \"{}\": {reason}. Trying again.", self.id));
-        LeaseStep { wait: (self.lease / RETRIES).clamp(RETRY_MIN, RETRY_MAX), request, message }
+        LeaseStep { wait: (self.lease / RETRIES).clamp(RETRY_MIN, MAX_RETRY), request, message }
     }
 
     fn message_if_new(&mut self, text: String) -> Option<String> {

@@ -11,7 +11,7 @@ use super::{CompiledPattern, MAX_FOLDED_CLASSES, MAX_PATTERN_STEPS};
 /// Characters from which a range counts as a large class.
 const LARGE_RANGE: u32 = 0x4000;
 /// Go's limit of a repeat count.
-const REPEAT_MAX: u32 = 1000;
+const MAX_REPEAT: u32 = 1000;
 /// Go's named character classes.
 const NAMED: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "word",
@@ -119,7 +119,7 @@ impl RegexTranslator<'_> {
         }
         count.push('}');
         for number in numbers.iter().filter(|number| !number.is_empty()) {
-            if number.parse::<u32>().map_or(true, |number| number > REPEAT_MAX) {
+            if number.parse::<u32>().map_or(true, |number| number > MAX_REPEAT) {
                 return Err(format!("invalid repeat count: `{count}`"));
             }
         }

@@ -21,11 +21,11 @@ use super::{
 
 /// Longest reply that is grouped: with headers it fits the minimum MTU of IPv6 (RFC 8200 section 5). Longer ones are
 /// sent alone, because the kernel refuses to split and to fragment at once.
-const SEGMENT_MAX: usize = 1232;
+const MAX_SEGMENT: usize = 1232;
 /// Maximum number of replies in one message, a limit of the kernel (`UDP_MAX_SEGMENTS`).
-const SEGMENTS_MAX: usize = 64;
+const MAX_SEGMENTS: usize = 64;
 /// Maximum size of a message in bytes: it is one IPv4 packet until it is split.
-const MESSAGE_MAX: usize = 65_507;
+const MAX_MESSAGE: usize = 65_507;
 /// The socket option for the length of a message's datagrams (`linux/udp.h`; not in every libc).
 const UDP_SEGMENT: libc::c_int = 103;
 /// Words of its control message: a header and, padded, a 16-bit number.
@@ -105,11 +105,11 @@ impl GsoSender {
         peer: &'o DatagramPeer,
         length: usize,
     ) -> usize {
-        if self.segments && length <= SEGMENT_MAX {
+        if self.segments && length <= MAX_SEGMENT {
             let fits = |group: &ReplyGroup<'_>| {
                 group.length == length
-                    && group.count < SEGMENTS_MAX
-                    && (group.count + 1) * length <= MESSAGE_MAX
+                    && group.count < MAX_SEGMENTS
+                    && (group.count + 1) * length <= MAX_MESSAGE
                     && group.peer.is_same(peer)
             };
             let existing = groups.iter_mut().take(*group_count).flatten().enumerate().find(|(_, group)| fits(group));

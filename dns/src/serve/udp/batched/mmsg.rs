@@ -8,13 +8,13 @@
 use std::{io, net::UdpSocket, os::fd::AsRawFd, ptr};
 
 use super::{
-    BATCH, REQUEST_MAX,
+    BATCH, MAX_REQUEST,
     peer::{CONTROL, DatagramPeer, NAME, empty_header},
 };
 
 /// Memory that the kernel writes to. Accessed through a raw pointer, because the message headers point into it.
 struct MmsgBuffers {
-    packets: [[u8; REQUEST_MAX]; BATCH],
+    packets: [[u8; MAX_REQUEST]; BATCH],
     peers: [DatagramPeer; BATCH],
 }
 
@@ -36,8 +36,8 @@ impl MmsgBatch {
         let mut receive_into = Vec::with_capacity(BATCH);
         for at in 0..BATCH {
             // SAFETY: `buffers` is a live allocation that only this batch uses, and `at` is below BATCH.
-            let packet = unsafe { (&raw mut (*buffers).packets).cast::<[u8; REQUEST_MAX]>().add(at) };
-            receive_into.push(libc::iovec { iov_base: packet.cast(), iov_len: REQUEST_MAX });
+            let packet = unsafe { (&raw mut (*buffers).packets).cast::<[u8; MAX_REQUEST]>().add(at) };
+            receive_into.push(libc::iovec { iov_base: packet.cast(), iov_len: MAX_REQUEST });
         }
         let control_max = if wildcard { CONTROL * size_of::<u64>() } else { 0 };
         let header = libc::mmsghdr { msg_hdr: empty_header(), msg_len: 0 };
@@ -70,7 +70,7 @@ impl MmsgBatch {
     /// The bytes of datagram `at` of the last batch.
     pub(super) fn packet(&self, at: usize) -> &[u8] {
         let length = self.received.get(at).map_or(0, |header| header.msg_len as usize);
-        // SAFETY: the kernel wrote at most REQUEST_MAX bytes there; it writes only within `receive`, which takes `&mut
+        // SAFETY: the kernel wrote at most MAX_REQUEST bytes there; it writes only within `receive`, which takes `&mut
         // self`. `at` is below BATCH where `received` has it, and with length 0 nothing is read.
         let packets = unsafe { &(*self.buffers).packets };
         packets.get(at).and_then(|packet| packet.get(..length)).unwrap_or_default()

@@ -32,7 +32,7 @@ use std::{
 
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
-    policy::UDP_REQUEST_MAX,
+    policy::MAX_UDP_REQUEST,
     responder::Responder,
 };
 use usher_platform::optional_call::{RECVMMSG, SIOCGSTAMPNS};
@@ -55,7 +55,7 @@ const LOOK_UP: Duration = Duration::from_secs(1);
 /// Maximum number of datagrams received at once.
 const BATCH: usize = 64;
 /// Maximum number of bytes read of a request.
-const REQUEST_MAX: usize = UDP_REQUEST_MAX as usize;
+const MAX_REQUEST: usize = MAX_UDP_REQUEST as usize;
 /// Delay after an unexpected receive error.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// Reply buffers larger than this are freed after use.
