@@ -19,7 +19,7 @@ use super::{
 use crate::output::{Output, columns::columns};
 
 /// Time between looks at the instances.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Forward ports of this host to services
 ///
@@ -136,7 +136,7 @@ async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> R
         for (spec, feed) in &feeds {
             follow(client, spec, feed, &mut known, out).await;
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

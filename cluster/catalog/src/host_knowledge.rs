@@ -15,7 +15,7 @@ pub struct HostKnowledge {
     pub own_node: Option<Arc<NodeEntry>>,
     /// Nodes whose agents are gone, in lower case.
     pub dead_nodes: BTreeSet<String>,
-    /// Nodes that gossip has as alive and that may have been healthy when the doubt began, in lower case. Servers that
+    /// Nodes that gossip has as alive and that may have been healthy when the staleness began, in lower case. Servers that
     /// were cut off from them may have marked them as failed.
     pub living_nodes: BTreeSet<String>,
     /// The changes that other hosts list in gossip, by their names in lower case.

@@ -6,7 +6,7 @@
 //!   HostKnowledge ─┴─► CatalogState::overruled_by ─► a state, read like any other ─► Catalog::known
 //! ```
 //!
-//! While the cache is current there is no [`CatalogDoubt`], and readers get the copy itself.
+//! While the cache is current there is no [`CatalogStaleness`], and readers get the copy itself.
 
 use std::{
     collections::BTreeSet,
@@ -35,7 +35,7 @@ use super::{
 
 /// Reasons why the cached catalog may be stale or need corrections.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct CatalogDoubt {
+pub struct CatalogStaleness {
     /// Time since the copy was last known to be current; `None` if it is.
     pub age: Option<Duration>,
     /// Whether other servers are known to have newer data, so that clients are better served by them.
@@ -50,12 +50,12 @@ pub struct KnownCatalog {
     pub age: Option<Duration>,
 }
 
-/// A catalog's current [`CatalogDoubt`], and the last corrected state that was derived from it.
+/// A catalog's current [`CatalogStaleness`], and the last corrected state that was derived from it.
 #[derive(Default)]
-pub(crate) struct DoubtSlot {
-    /// Fast path: while this is false, readers do not load `doubt`.
+pub(crate) struct StalenessSlot {
+    /// Fast path: while this is false, readers do not load `staleness`.
     is_set: AtomicBool,
-    doubt: ArcSwapOption<CatalogDoubt>,
+    staleness: ArcSwapOption<CatalogStaleness>,
     /// A copy, and that copy with its corrections.
     corrected: ArcSwapOption<(Arc<CatalogState>, Arc<CatalogState>)>,
     is_cut_off: Sender<bool>,
@@ -63,16 +63,16 @@ pub(crate) struct DoubtSlot {
 
 impl Catalog {
     /// Marks this catalog as possibly stale. `None` marks it as current.
-    pub fn set_doubt(&self, doubt: Option<CatalogDoubt>) {
-        let slot = &self.doubt;
-        let knowledge = |doubt: &CatalogDoubt| doubt.knowledge.clone();
-        let (before, after) = (slot.doubt.load().as_deref().map(knowledge), doubt.as_ref().map(knowledge));
-        let doubt = doubt.map(|doubt| match &before {
+    pub fn set_staleness(&self, staleness: Option<CatalogStaleness>) {
+        let slot = &self.staleness;
+        let knowledge = |staleness: &CatalogStaleness| staleness.knowledge.clone();
+        let (before, after) = (slot.staleness.load().as_deref().map(knowledge), staleness.as_ref().map(knowledge));
+        let staleness = staleness.map(|staleness| match &before {
             // Reuse the `Arc` if nothing changed, so that the cached corrected state stays valid.
-            Some(known) if *known == doubt.knowledge => CatalogDoubt { knowledge: known.clone(), ..doubt },
-            _ => doubt,
+            Some(known) if *known == staleness.knowledge => CatalogStaleness { knowledge: known.clone(), ..staleness },
+            _ => staleness,
         });
-        slot.doubt.store(doubt.map(Arc::new));
+        slot.staleness.store(staleness.map(Arc::new));
         slot.is_set.store(after.is_some(), Ordering::Release);
         if before == after {
             return;
@@ -82,38 +82,42 @@ impl Catalog {
         self.watchers.wake_topic(&super::Topic::Knowledge);
     }
 
-    /// The current doubt, if there is one.
-    pub fn doubt(&self) -> Option<Arc<CatalogDoubt>> {
-        self.doubt.doubt.load_full()
+    /// Why this catalog may be stale; `None` if it is current.
+    pub fn staleness(&self) -> Option<Arc<CatalogStaleness>> {
+        self.staleness.staleness.load_full()
     }
 
     /// Waits until no server is reachable, so that missing data cannot be fetched.
     pub async fn wait_until_cut_off(&self) {
         // The sender lives in `self`: the wait cannot fail.
-        let _reached = self.doubt.is_cut_off.subscribe().wait_for(|is_cut_off| *is_cut_off).await.is_ok();
+        let _reached = self.staleness.is_cut_off.subscribe().wait_for(|is_cut_off| *is_cut_off).await.is_ok();
     }
 
     /// The catalog as this agent knows it (`Topic::Knowledge`). A copy that is older than `max_age` is left out.
     pub fn known(&self, max_age: Duration) -> KnownCatalog {
-        let doubt = if self.doubt.is_set.load(Ordering::Acquire) { self.doubt() } else { None };
-        let Some(doubt) = doubt else { return KnownCatalog { state: self.load(), age: None } };
-        if doubt.is_outdated {
-            return KnownCatalog { state: Guard::from_inner(Arc::new(CatalogState::new_subscribed())), age: doubt.age };
+        let staleness = if self.staleness.is_set.load(Ordering::Acquire) { self.staleness() } else { None };
+        let Some(staleness) = staleness else { return KnownCatalog { state: self.load(), age: None } };
+        if staleness.is_outdated {
+            return KnownCatalog {
+                state: Guard::from_inner(Arc::new(CatalogState::new_subscribed())),
+                age: staleness.age,
+            };
         }
         let copy = self.state();
-        let is_too_old = doubt.age.is_some_and(|age| age > max_age);
+        let is_too_old = staleness.age.is_some_and(|age| age > max_age);
         let is_usable = |(base, corrected): &&(Arc<CatalogState>, Arc<CatalogState>)| {
-            let fits =
-                |it: &Arc<CopyCorrections>| Arc::ptr_eq(&it.knowledge, &doubt.knowledge) && it.is_too_old == is_too_old;
+            let fits = |it: &Arc<CopyCorrections>| {
+                Arc::ptr_eq(&it.knowledge, &staleness.knowledge) && it.is_too_old == is_too_old
+            };
             Arc::ptr_eq(base, &copy) && corrected.corrections.as_ref().is_some_and(fits)
         };
-        let cached = self.doubt.corrected.load().as_deref().filter(is_usable).map(|(_, state)| state.clone());
+        let cached = self.staleness.corrected.load().as_deref().filter(is_usable).map(|(_, state)| state.clone());
         let state = cached.unwrap_or_else(|| {
-            let state = Arc::new(copy.overruled_by(&doubt.knowledge, is_too_old));
-            self.doubt.corrected.store(Some(Arc::new((copy.clone(), state.clone()))));
+            let state = Arc::new(copy.overruled_by(&staleness.knowledge, is_too_old));
+            self.staleness.corrected.store(Some(Arc::new((copy.clone(), state.clone()))));
             state
         });
-        KnownCatalog { state: Guard::from_inner(state), age: doubt.age }
+        KnownCatalog { state: Guard::from_inner(state), age: staleness.age }
     }
 }
 

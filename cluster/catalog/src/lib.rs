@@ -133,7 +133,7 @@ pub struct Catalog {
     revisions: OnceLock<Arc<RevisionFeed>>,
     /// See [`Catalog::last_revision`].
     last_revision: Sender<Option<u64>>,
-    doubt: knowledge::DoubtSlot,
+    staleness: knowledge::StalenessSlot,
 }
 
 /// Fetches data that a partial catalog does not hold.

@@ -65,7 +65,7 @@ pub struct CatalogState {
     pub(super) signing_keys: Arc<SigningKeys>,
     pub(super) fail_open: FailOpenTable,
     pub(super) rotations: Arc<RotationTable>,
-    /// The agent's corrections in this state, if it doubts its copy.
+    /// The agent's corrections in this state, if its copy may be stale.
     pub(super) corrections: Option<Arc<CopyCorrections>>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.

@@ -23,7 +23,7 @@ use super::{
 use crate::ServerIdentity;
 
 /// Maximum wait for an earlier change, or for a new leader to commit its first entry.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Deadline for a quorum to commit a change. A voter may have died too recently for the quorum check to know.
 const AGREEMENT: Duration = Duration::from_secs(10);
 /// Pauses between attempts.
@@ -204,7 +204,7 @@ impl Consensus {
         change: ConfigurationChange,
         retain: bool,
     ) -> Result<(), ConfigurationChangeError> {
-        let mut retries = Retries::within(PATIENCE, PAUSES);
+        let mut retries = Retries::within(READY_TIMEOUT, PAUSES);
         loop {
             // A change that times out in the joint configuration is completed by `finish_change`.
             let error = match timeout(AGREEMENT, self.raft.change_membership(change.clone(), retain)).await {

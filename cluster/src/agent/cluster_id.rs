@@ -37,10 +37,10 @@ use crate::context::NodeContext;
 /// File in the data directory that keeps the id.
 const FILE: &str = "cluster-id";
 /// Interval at which a server checks who leads.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Members appear one by one after a start. Once servers are there, a client agent waits this long for one of its own
 /// cluster.
-const PATIENCE: Duration = Duration::from_secs(10);
+const OWN_SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the presence of another cluster is logged again.
 const TELL_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -142,7 +142,7 @@ impl ClusterIdTracker {
                 *before = visible;
                 differs
             });
-            let pause = if consensus.is_some() { LOOK_INTERVAL } else { TELL_INTERVAL };
+            let pause = if consensus.is_some() { POLL_INTERVAL } else { TELL_INTERVAL };
             let leadership = async {
                 match &consensus {
                     Some(consensus) => consensus.leadership_changed(is_leader).await,
@@ -177,7 +177,7 @@ impl ClusterIdTracker {
         if servers.any(|it| cluster_of(it) == Some(own)) {
             self.grace_until = Some(now);
         }
-        now < *self.grace_until.get_or_insert(now + PATIENCE)
+        now < *self.grace_until.get_or_insert(now + OWN_SERVER_TIMEOUT)
     }
 
     /// Whether this server would create the id (`is_creator`), but has to wait for a restore. Reports that.
@@ -439,8 +439,11 @@ mod tests {
         let mut waiting = client();
         assert!(waiting.may_miss_own_servers(&[], start), "nobody is there yet");
         assert!(waiting.may_miss_own_servers(std::slice::from_ref(&other), start), "the others came first");
-        assert!(waiting.may_miss_own_servers(std::slice::from_ref(&other), start + PATIENCE / 2));
-        assert!(!waiting.may_miss_own_servers(std::slice::from_ref(&other), start + PATIENCE), "there are no more");
+        assert!(waiting.may_miss_own_servers(std::slice::from_ref(&other), start + OWN_SERVER_TIMEOUT / 2));
+        assert!(
+            !waiting.may_miss_own_servers(std::slice::from_ref(&other), start + OWN_SERVER_TIMEOUT),
+            "there are no more"
+        );
         let mut joined = client();
         assert!(joined.may_miss_own_servers(std::slice::from_ref(&other), start));
         assert!(!joined.may_miss_own_servers(&[other.clone(), own], start), "of_client() judges");

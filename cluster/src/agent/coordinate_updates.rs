@@ -29,10 +29,10 @@ const MIN_INTERVAL: Duration = Duration::from_secs(15);
 /// Random delay of up to this much is added, so that agents that start together do not report together.
 const SPREAD: Duration = Duration::from_secs(5);
 /// For this long after an update only a move by more than a whole round trip is written again; later a tenth of one is
-/// enough. Doubles with each update, from `MIN_PATIENCE` to `MAX_PATIENCE`: on a busy host the coordinate never
+/// enough. Doubles with each update, from `MIN_UPDATE_DELAY` to `MAX_UPDATE_DELAY`: on a busy host the coordinate never
 /// settles.
-const MIN_PATIENCE: Duration = Duration::from_secs(15);
-const MAX_PATIENCE: Duration = Duration::from_secs(600);
+const MIN_UPDATE_DELAY: Duration = Duration::from_secs(15);
+const MAX_UPDATE_DELAY: Duration = Duration::from_secs(600);
 /// Smallest change worth writing, in seconds.
 const MIN_CHANGE: f64 = 100.0e-6;
 /// Reports of all agents together, per second (Consul's rate).
@@ -120,7 +120,7 @@ impl CoordinateReports {
         let min_change = if is_soon { coordinates.round_trip } else { coordinates.round_trip / 10.0 }.max(MIN_CHANGE);
         if self.last_sent.is_none_or(|(last, _)| last.displacement_to(&coordinates.own) >= min_change) {
             self.last_sent = Some((coordinates.own, now));
-            self.patience = (2 * self.patience).clamp(MIN_PATIENCE, MAX_PATIENCE);
+            self.patience = (2 * self.patience).clamp(MIN_UPDATE_DELAY, MAX_UPDATE_DELAY);
         }
         min_change
     }

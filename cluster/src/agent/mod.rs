@@ -299,7 +299,12 @@ impl Agent {
     /// The reason why this client agent reaches no server; `None` if it does, and on a server.
     pub fn server_outage(&self) -> Option<String> {
         let AgentRole::Client(client) = &self.inner.role else { return None };
-        self.inner.node.catalog.doubt().filter(|doubt| doubt.knowledge.is_cut_off).map(|_| client.describe_outage())
+        self.inner
+            .node
+            .catalog
+            .staleness()
+            .filter(|staleness| staleness.knowledge.is_cut_off)
+            .map(|_| client.describe_outage())
     }
 
     /// The error of this agent's last call to a server, with the server's address, if that call got no response.

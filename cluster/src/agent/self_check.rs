@@ -109,7 +109,7 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
 
 /// Looks up the agent's own tokens in a current catalog.
 async fn test_tokens(agent: &Inner) {
-    if agent.node.catalog.doubt().is_some_and(|doubt| doubt.age.is_some()) {
+    if agent.node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some()) {
         return;
     }
     let tokens = Arc::clone(&agent.node.acl_resolver.agent_tokens());

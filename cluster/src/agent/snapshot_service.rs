@@ -45,7 +45,7 @@ const CHUNK: usize = 64 * 1024;
 /// Chunks, or pieces to be committed, that are queued.
 const WAITING: usize = 4;
 /// How long one step of a restore is retried while the leader changes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -242,7 +242,7 @@ fn not_done(failure: RestoreStepError) -> SnapshotRestoreError {
 async fn commit(forwarder: &LeaderForwarder, step: RestoreStep) -> Result<Vec<String>, RestoreStepError> {
     let note = |result| if let OperationResult::Note(note) = result { Some(note) } else { None };
     let notes = |results: Vec<OperationResult>| results.into_iter().filter_map(note).collect();
-    let mut retries = Retries::within(PATIENCE, Backoff::constant(PAUSE));
+    let mut retries = Retries::within(STEP_RETRY_TIMEOUT, Backoff::constant(PAUSE));
     loop {
         let error = match forwarder.propose(Command::Restore(step.clone())).await {
             Ok(applied) => return applied.outcome.map(notes).map_err(RestoreStepError::Refused),

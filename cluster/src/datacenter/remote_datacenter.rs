@@ -32,11 +32,11 @@ use crate::{
 /// Time limit for a request of the HTTP API: the longest wait of a blocking query, and a little more.
 const API_TIME: Duration = Duration::from_secs(11 * 60);
 /// How long servers are tried. With one last attempt the total stays within seven seconds.
-const PATIENCE: Duration = Duration::from_secs(4);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 /// A call that failed after this long met a silent server, or was a blocking query that had been waiting.
 const SILENT: Duration = Duration::from_secs(3);
 /// How long other servers are tried after such a call.
-const LAST_PATIENCE: Duration = Duration::from_secs(1);
+const LAST_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a server to say the key of its signatures.
 const KEY_TIME: Duration = Duration::from_secs(2);
 /// Pause between attempts.
@@ -128,7 +128,7 @@ impl RemoteDatacenter {
         let only_reads = request.method == "GET";
         let request = RpcRequest::Api { request, leader_only: false };
         // If gossip has all of them as failed, one attempt shows whether they are back.
-        let time_limit = if self.servers.has_alive() { PATIENCE } else { Duration::ZERO };
+        let time_limit = if self.servers.has_alive() { RETRY_TIMEOUT } else { Duration::ZERO };
         let mut retries = Retries::within(time_limit, PAUSES);
         let mut is_last = false;
         loop {
@@ -156,7 +156,7 @@ impl RemoteDatacenter {
                 return Err(ClusterError::Lost(text));
             }
             if sent_at.elapsed() >= SILENT && !std::mem::replace(&mut is_last, true) {
-                retries = Retries::within(LAST_PATIENCE, PAUSES);
+                retries = Retries::within(LAST_RETRY_TIMEOUT, PAUSES);
             }
             if !retries.wait().await {
                 return Err(self.unreachable(&error.to_string()));

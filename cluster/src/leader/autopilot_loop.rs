@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Interval between two evaluations.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Deadline for a server to identify itself.
 const IDENTIFY_DEADLINE: Duration = Duration::from_secs(2);
 /// Pause before a server is identified again.
@@ -47,7 +47,7 @@ pub(super) async fn run_autopilot(context: &LeaderContext) {
         }
         tokio::select! {
             changed = members.changed() => if changed.is_err() { return std::future::pending().await },
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }

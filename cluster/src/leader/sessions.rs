@@ -23,13 +23,13 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Pause before an instance that fail-open returns is looked at again.
 const FAIL_OPEN_RETRY: Duration = Duration::from_secs(10);
 /// Delay of a wake-up that shows that the process stood still, so that clients could not renew.
-const STOOD_STILL: Duration = Duration::from_secs(1);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 /// Longest sleep while there are timers: the delay of its end is the time that the process stood still.
 const LONGEST_SLEEP: Duration = Duration::from_millis(500);
 /// Commands in flight at once.
 const MAX_WRITES: usize = 32;
 /// Maximum time that a renewal waits for this server to become the leader.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Renews sessions and leases while this server is the leader. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,7 @@ impl RenewalService {
         renew: impl FnOnce(&mut ExpirationTimers, Instant) -> T,
     ) -> Result<T, NotLeading> {
         let mut receiver = self.0.subscribe();
-        let timers = tokio::time::timeout(PATIENCE, receiver.wait_for(Option::is_some)).await;
+        let timers = tokio::time::timeout(LEADERSHIP_TIMEOUT, receiver.wait_for(Option::is_some)).await;
         let timers = timers.ok().and_then(Result::ok).and_then(|timers| timers.clone()).ok_or(NotLeading)?;
         let now = Instant::now();
         let mut timers = timers.lock();
@@ -121,7 +121,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
         let ended = {
             let mut timers = guard.timers.lock();
             let late = wake_up.map_or(Duration::ZERO, |wake_up| now.saturating_duration_since(wake_up));
-            if late >= STOOD_STILL {
+            if late >= PAUSE_THRESHOLD {
                 timers.postpone(late);
             }
             log_preservation(timers.review_leases(*holds_back.borrow_and_update(), now));

@@ -256,7 +256,7 @@ impl SubscriptionSource for SubscriptionCache {
             {
                 return Ok(pin);
             }
-            let is_cut_off = catalog.published().doubt().is_some_and(|doubt| doubt.knowledge.is_cut_off);
+            let is_cut_off = catalog.published().staleness().is_some_and(|staleness| staleness.knowledge.is_cut_off);
             if is_cut_off || !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
                 return self.pin_saved_rights(&key);
             }

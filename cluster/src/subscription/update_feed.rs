@@ -20,7 +20,7 @@ use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUp
 use crate::rpc::message::PROGRESS_HOLD;
 
 /// Pause after a list was made, for each item in it: a long one that changes constantly is made less often.
-const REST_FOR_EACH: Duration = Duration::from_micros(20);
+const DELAY_PER_ITEM: Duration = Duration::from_micros(20);
 /// Longest such pause.
 const MAX_REST: Duration = Duration::from_millis(500);
 /// Pause after an update that has only changes, for each subscriber of its key. It is about what sending the update to one of
@@ -241,7 +241,7 @@ impl CatalogUpdates {
             SubscriptionKey::Service(_) | SubscriptionKey::Node(_) | SubscriptionKey::Services => {
                 (REST_FOR_EACH_SUBSCRIBER, self.watches.first().map_or(0, TopicWatch::watcher_count))
             }
-            _ => (REST_FOR_EACH, update.content.item_count()),
+            _ => (DELAY_PER_ITEM, update.content.item_count()),
         };
         let rest = each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
         rest.clamp(MIN_REST, MAX_REST)

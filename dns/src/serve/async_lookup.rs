@@ -265,7 +265,7 @@ impl<'q> LookupRounds<'q> {
             }
         }
         // This host's own knowledge may answer by now.
-        let may_retry = self.query.state.catalog().doubt().is_some() && !self.has_failed;
+        let may_retry = self.query.state.catalog().staleness().is_some() && !self.has_failed;
         self.has_failed |= has_own_failed;
         if has_own_failed && !may_retry {
             return Err(self.cut_off_failure().unwrap_or(LookupFailure::NO_SERVER_REACHABLE));

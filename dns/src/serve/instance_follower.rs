@@ -33,7 +33,7 @@ use super::{
 
 /// Maximum time between looks at the instances. Changes of the service and of prepared queries are seen at once, those of
 /// permissions and distances at the next look.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of attempts for one look, while each finds the instances in other data.
 const MAX_ATTEMPTS: usize = 3;
 /// Maximum time for resolving the host names of one look. It allows for a stale answer from the cache.
@@ -70,7 +70,7 @@ impl InstanceFollower {
             tokio::select! {
                 _ = select_all(self.changes.iter_mut().map(|watch| Box::pin(watch.changed()))) => {}
                 _ = self.reloads.changed() => {}
-                () = sleep(LOOK_INTERVAL) => {}
+                () = sleep(POLL_INTERVAL) => {}
             }
         }
         let mut attempts = 0;

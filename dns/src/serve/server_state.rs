@@ -300,7 +300,7 @@ impl DnsServerState {
 
     /// A snapshot with an earlier state of the catalog.
     pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot<'_> {
-        let age = self.sources.catalog.doubt().and_then(|doubt| doubt.age);
+        let age = self.sources.catalog.staleness().and_then(|staleness| staleness.age);
         self.snapshot_of(KnownCatalog { state: Guard::from_inner(state), age }, self.config.load())
     }
 

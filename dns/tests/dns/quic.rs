@@ -25,7 +25,8 @@ use usher_tests::backends::tls::TestCa;
 use crate::{
     common::{DnsFixture, free_address, render},
     tcp::{
-        IDLE, PATIENCE, SilentRecursor, encrypted, fixture, framed, numbered, send_nxdomain, serve, with_running_clock,
+        IDLE, MAX_TEST_WAIT, SilentRecursor, encrypted, fixture, framed, numbered, send_nxdomain, serve,
+        with_running_clock,
     },
 };
 
@@ -77,7 +78,7 @@ struct QuicTestClient(Connection);
 impl QuicTestClient {
     /// Opens a stream and writes to it.
     async fn write(&self, bytes: &[u8]) -> (SendStream, RecvStream) {
-        let (mut sending, receiving) = timeout(PATIENCE, self.0.open_bi()).await.expect("a stream").unwrap();
+        let (mut sending, receiving) = timeout(MAX_TEST_WAIT, self.0.open_bi()).await.expect("a stream").unwrap();
         sending.write_all(bytes).await.unwrap();
         (sending, receiving)
     }
@@ -95,7 +96,7 @@ impl QuicTestClient {
 
     /// Waits for the server to close the connection, and returns the error code.
     async fn end(&self) -> u32 {
-        match timeout(PATIENCE, self.0.closed()).await.expect("the end") {
+        match timeout(MAX_TEST_WAIT, self.0.closed()).await.expect("the end") {
             ConnectionError::ApplicationClosed(close) => u64::from(close.error_code).try_into().unwrap(),
             other => panic!("{other}"),
         }
@@ -103,7 +104,7 @@ impl QuicTestClient {
 }
 
 async fn read(mut stream: RecvStream) -> Vec<u8> {
-    let framed = timeout(PATIENCE, stream.read_to_end(usize::MAX)).await.expect("a reply").unwrap();
+    let framed = timeout(MAX_TEST_WAIT, stream.read_to_end(usize::MAX)).await.expect("a reply").unwrap();
     let (length, reply) = framed.split_first_chunk().expect("a reply");
     assert_eq!(usize::from(u16::from_be_bytes(*length)), reply.len());
     reply.to_vec()
@@ -169,7 +170,7 @@ async fn abandoned_handshakes_do_not_block_others() {
     let mut retries = 0;
     for socket in vanished {
         let mut packet = [0; 2048];
-        timeout(PATIENCE, socket.recv(&mut packet)).await.expect("an answer").unwrap();
+        timeout(MAX_TEST_WAIT, socket.recv(&mut packet)).await.expect("an answer").unwrap();
         // The type of a packet with a long header (RFC 9000 17.2): 3 is Retry, which costs the server nothing.
         retries += usize::from(packet[0] >> 4 & 3 == 3);
     }
@@ -230,7 +231,7 @@ async fn queries_can_be_cancelled() {
     let framed_query = framed(&[numbered("web.service.consul A", 0)]);
     let (mut sending, mut receiving) = client.write(&framed_query[..20]).await;
     sending.reset(REQUEST_CANCELLED.into()).unwrap();
-    let read = timeout(PATIENCE, receiving.read_to_end(usize::MAX)).await.expect("the end");
+    let read = timeout(MAX_TEST_WAIT, receiving.read_to_end(usize::MAX)).await.expect("the end");
     assert_eq!(read, Err(ReadToEndError::Read(ReadError::Reset(REQUEST_CANCELLED.into()))));
 
     // As many as a connection may have. Another query is answered only if these are no longer in progress.
@@ -257,7 +258,7 @@ async fn pending_responses_are_sent_before_shutdown() {
     send_nxdomain(held).await;
     assert!(reply(slow).await.starts_with("NON-EXISTENT DOMAIN"));
     assert_eq!(waiting.end().await, NO_ERROR);
-    timeout(PATIENCE, ending).await.unwrap().unwrap();
+    timeout(MAX_TEST_WAIT, ending).await.unwrap().unwrap();
     UdpSocket::bind(test_server.address).await.expect("the port is free");
 }
 

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Maximum time to wait for a response before the test fails.
-const PATIENCE: Duration = Duration::from_secs(20);
+const MAX_TEST_WAIT: Duration = Duration::from_secs(20);
 
 /// A DNS server with recursors.
 pub(crate) struct RecursingAgent {
@@ -78,7 +78,7 @@ impl RecursingAgent {
         socket.connect(self.address).await.unwrap();
         socket.send(packet).await.unwrap();
         let mut reply = vec![0; 65_535];
-        let length = timeout(PATIENCE, socket.recv(&mut reply)).await.expect("a reply").unwrap();
+        let length = timeout(MAX_TEST_WAIT, socket.recv(&mut reply)).await.expect("a reply").unwrap();
         assert_eq!(reply[..2], packet[..2], "the id comes back");
         reply.truncate(length);
         reply
@@ -89,14 +89,14 @@ impl RecursingAgent {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_u16(packet.len().try_into().unwrap()).await.unwrap();
         stream.write_all(&packet).await.unwrap();
-        let mut reply = vec![0; timeout(PATIENCE, stream.read_u16()).await.expect("a reply").unwrap().into()];
+        let mut reply = vec![0; timeout(MAX_TEST_WAIT, stream.read_u16()).await.expect("a reply").unwrap().into()];
         stream.read_exact(&mut reply).await.unwrap();
         render(&Message::from_vec(&reply).unwrap())
     }
 
     /// Repeats the query until the response meets the condition. Returns the last response.
     async fn ask_until(&self, query_text: &str, condition: impl Fn(&str) -> bool) -> String {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + MAX_TEST_WAIT;
         loop {
             let reply = self.ask(query_text).await;
             if condition(&reply) || Instant::now() > end {
@@ -131,7 +131,7 @@ fn with_edns(ttl: u32) -> String {
 }
 
 async fn until(description: &str, condition: impl Fn() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + MAX_TEST_WAIT;
     while !condition() {
         assert!(Instant::now() < end, "{description}");
         tokio::task::yield_now().await;

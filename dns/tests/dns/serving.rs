@@ -17,7 +17,7 @@ use usher_dns_core::policy::DnsPolicy;
 use crate::common::{DnsFixture, free_address, query, render, service};
 
 /// Maximum time to wait for a response before the test fails.
-const PATIENCE: Duration = Duration::from_secs(10);
+const MAX_TEST_WAIT: Duration = Duration::from_secs(10);
 
 fn catalog(fixture: &DnsFixture) -> Arc<Catalog> {
     let catalog = Catalog::default();
@@ -54,7 +54,7 @@ async fn udp(server: SocketAddr, packet: Vec<u8>) -> Option<Vec<u8>> {
             if server.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
         let socket = UdpSocket::bind(client_address).unwrap();
         socket.connect(server).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(MAX_TEST_WAIT)).unwrap();
         socket.send(&packet).unwrap();
         let mut reply = [0; 65_535];
         let length = socket.recv(&mut reply).ok()?;
@@ -67,7 +67,7 @@ async fn udp(server: SocketAddr, packet: Vec<u8>) -> Option<Vec<u8>> {
 async fn tcp(server: SocketAddr, packets: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(server).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(MAX_TEST_WAIT)).unwrap();
         for packet in &packets {
             stream.write_all(&u16::try_from(packet.len()).unwrap().to_be_bytes()).unwrap();
             stream.write_all(packet).unwrap();
@@ -144,8 +144,8 @@ async fn queries_between_two_processes_are_answered_by_the_second(backend: Datag
     let next = DnsServer::start_with(backend, listeners, policy, catalog(&fixture()).into()).await.unwrap();
     let replies = tokio::task::spawn_blocking(move || {
         let (mut datagram, mut frame) = ([0; 512], [0; 512]);
-        by_udp.set_read_timeout(Some(PATIENCE)).unwrap();
-        by_tcp.set_read_timeout(Some(PATIENCE)).unwrap();
+        by_udp.set_read_timeout(Some(MAX_TEST_WAIT)).unwrap();
+        by_tcp.set_read_timeout(Some(MAX_TEST_WAIT)).unwrap();
         let length = by_udp.recv(&mut datagram).unwrap();
         by_tcp.read_exact(&mut frame[..length + 2]).unwrap();
         [datagram[..length].to_vec(), frame[2..length + 2].to_vec()]
@@ -351,9 +351,9 @@ async fn external_names_are_forwarded(backend: DatagramBackend) {
     let server = start(backend, &[address], with_recursors(&[refusing, good]), &fixture()).await;
     let want = "NO ERROR rd ra\nan www.example.com. 300 A 192.0.2.80";
     assert_eq!(ask(address, "www.example.com A").await, want);
-    assert!(refused_queries.recv_timeout(PATIENCE).is_ok() && !queries.recv_timeout(PATIENCE).unwrap());
+    assert!(refused_queries.recv_timeout(MAX_TEST_WAIT).is_ok() && !queries.recv_timeout(MAX_TEST_WAIT).unwrap());
     assert_eq!(ask_tcp(address, "www.example.com A").await, want);
-    assert!(queries.recv_timeout(PATIENCE).unwrap(), "as the client asked: by TCP");
+    assert!(queries.recv_timeout(MAX_TEST_WAIT).unwrap(), "as the client asked: by TCP");
     let opt = ask(address, "www.example.com A edns=1232").await;
     assert_eq!(opt, want.replace("ra", "ra opt"));
     assert!(ask(address, "9.9.9.9.in-addr.arpa PTR").await.starts_with("NO ERROR rd ra"));
@@ -369,7 +369,7 @@ async fn host_names_are_followed(backend: DatagramBackend) {
 an ext.service.consul. 0 CNAME www.example.com.
 an www.example.com. 0 A 192.0.2.80";
     assert_eq!(ask(address, "ext.service.consul A").await, cname);
-    let transports: Vec<bool> = (0..2).map(|_| queries.recv_timeout(PATIENCE).unwrap()).collect();
+    let transports: Vec<bool> = (0..2).map(|_| queries.recv_timeout(MAX_TEST_WAIT).unwrap()).collect();
     assert_eq!(transports, [false, true], "cut over UDP, asked again over TCP");
     let srv = "NO ERROR aa rd ra
 an ext.service.consul. 0 SRV 1 1 443 www.example.com.
@@ -404,8 +404,8 @@ async fn lookups_are_cancelled_at_shutdown(backend: DatagramBackend) {
     let server = start(backend, &[address], policy, &fixture()).await;
     let (packet, _) = query("www.example.com A");
     UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().send_to(&packet, address).unwrap();
-    tokio::task::spawn_blocking(move || queries.recv_timeout(PATIENCE)).await.unwrap().unwrap();
-    tokio::time::timeout(PATIENCE, stop(server, backend)).await.expect("not an hour");
+    tokio::task::spawn_blocking(move || queries.recv_timeout(MAX_TEST_WAIT)).await.unwrap().unwrap();
+    tokio::time::timeout(MAX_TEST_WAIT, stop(server, backend)).await.expect("not an hour");
     // The port is completely free: a socket without SO_REUSEPORT can bind to it.
     UdpSocket::bind(address).unwrap();
 }

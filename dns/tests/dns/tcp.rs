@@ -31,7 +31,7 @@ use usher_tests::backends::tls::TestCa;
 use crate::common::{DnsFixture, free_address, instance, query, render, service};
 
 /// Maximum time to wait for anything before the test fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const MAX_TEST_WAIT: Duration = Duration::from_secs(60);
 /// The idle timeout of a connection.
 pub(crate) const IDLE: Duration = Duration::from_secs(10);
 
@@ -73,7 +73,7 @@ impl TcpTestClient {
 
     /// The next response; `None` at the end of the connection.
     async fn reply(&mut self) -> Option<Vec<u8>> {
-        timeout(PATIENCE, read_message(&mut self.0)).await.expect("a reply or the end")
+        timeout(MAX_TEST_WAIT, read_message(&mut self.0)).await.expect("a reply or the end")
     }
 
     async fn ask(&mut self, query_text: &str) -> String {
@@ -83,7 +83,7 @@ impl TcpTestClient {
 
     /// Waits until the server closes the connection, over TLS with a close_notify.
     async fn end(&mut self) {
-        let read = timeout(PATIENCE, self.0.read(&mut [0])).await.expect("the end");
+        let read = timeout(MAX_TEST_WAIT, self.0.read(&mut [0])).await.expect("the end");
         assert_eq!(read.unwrap(), 0, "the end, without another reply");
     }
 }
@@ -200,7 +200,7 @@ impl SilentRecursor {
     }
 
     pub(crate) async fn next(&mut self) -> TcpStream {
-        timeout(PATIENCE, self.queries.recv()).await.expect("the recursor is asked").unwrap()
+        timeout(MAX_TEST_WAIT, self.queries.recv()).await.expect("the recursor is asked").unwrap()
     }
 }
 
@@ -363,7 +363,7 @@ async fn pending_responses_are_sent_before_shutdown() {
     let reply = waiting.reply().await.unwrap();
     assert_eq!((id(&reply), reply[3] & 15), (1, 3), "what the recursor said");
     waiting.end().await;
-    timeout(PATIENCE, ending).await.unwrap().unwrap();
+    timeout(MAX_TEST_WAIT, ending).await.unwrap().unwrap();
     assert_eq!(
         TcpStream::connect(test_server.address).await.err().map(|error| error.kind()),
         Some(ErrorKind::ConnectionRefused)

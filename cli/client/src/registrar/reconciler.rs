@@ -185,7 +185,7 @@ impl<I: RegistrarInstance> Reconciler<I> {
     pub(super) fn state(&self) -> Option<RegistrarState> {
         Some(match (&self.source, self.refused.values().next(), self.skipped.values().next()) {
             (SourceState::NotListed, ..) => return None,
-            (SourceState::Lost(reason), ..) => RegistrarState::Blind(reason.clone()),
+            (SourceState::Lost(reason), ..) => RegistrarState::SourceUnreachable(reason.clone()),
             (_, Some(refused), _) => RegistrarState::Refused(refused.reason.clone()),
             (_, None, Some(reason)) => RegistrarState::Skipping(reason.clone()),
             (_, None, None) => RegistrarState::Current,
@@ -277,7 +277,7 @@ mod tests {
         assert!(reconciler.lose_source("away".to_owned()));
         assert!(!reconciler.lose_source("away".to_owned()));
         assert!(write(&mut reconciler, now).is_empty());
-        assert_eq!(reconciler.state(), Some(RegistrarState::Blind("away".to_owned())));
+        assert_eq!(reconciler.state(), Some(RegistrarState::SourceUnreachable("away".to_owned())));
 
         reconciler.replace_all([group("a:", &["a:1"])]);
         assert!(write(&mut reconciler, now).is_empty());

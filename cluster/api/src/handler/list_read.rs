@@ -38,7 +38,7 @@ pub(crate) async fn read(
     // Stale reads of a service have the corrections that DNS makes to an old catalog.
     let is_corrected = meta.consistency == Consistency::Stale
         && matches!(topic, Topic::Service(_))
-        && cx.datacenter()?.catalog().doubt().is_some();
+        && cx.datacenter()?.catalog().staleness().is_some();
     let request = format!("{name} {is_corrected} {}", describe(&cx));
     let render_current = move |cx: &RequestContext| {
         let read = |state: &CatalogState| Indexed { index: index_of(state), value: state.clone() };

@@ -178,8 +178,8 @@ fn as_dns_knows_it<T>(
     read: impl Fn(&CatalogState) -> Indexed<T>,
 ) -> Indexed<T> {
     let catalog = datacenter.catalog();
-    match (consistency, topic, catalog.doubt()) {
-        (Consistency::Stale, Topic::Service(_), Some(doubt)) if !doubt.is_outdated => {
+    match (consistency, topic, catalog.staleness()) {
+        (Consistency::Stale, Topic::Service(_), Some(staleness)) if !staleness.is_outdated => {
             Indexed { value: read(&catalog.known(Duration::MAX).state).value, ..found }
         }
         _ => found,

@@ -28,7 +28,7 @@ pub(super) fn examine<'a>(facts: &ClusterFacts<'_>, entry: &'a NodeEntry, groups
         Some(RegistrarState::Current) => return,
         Some(RegistrarState::Skipping(reason)) => (Notice, shown(&reason)),
         Some(RegistrarState::Refused(reason)) => (Warning, shown(&reason)),
-        Some(RegistrarState::Blind(reason)) => (Critical, shown(&reason)),
+        Some(RegistrarState::SourceUnreachable(reason)) => (Critical, shown(&reason)),
         None => (Critical, "no registrar is running".to_owned()),
     };
     groups.entry(severity, ProblemKind::Registrar, node, &cause).nodes.insert(node);

@@ -235,7 +235,7 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// The reasons to doubt the whole page.
+    /// Warnings that the whole page may be stale.
     fn warnings(&self) -> Markup {
         html! {
             @if let Some(leaderless) = self.leaderless { (out_of_date(leaderless.last_contact)) }

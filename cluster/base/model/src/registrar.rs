@@ -17,7 +17,7 @@ pub enum RegistrarState {
     /// Some of its writes are refused.
     Refused(String),
     /// It cannot read its source.
-    Blind(String),
+    SourceUnreachable(String),
 }
 
 impl RegistrarState {
@@ -26,7 +26,7 @@ impl RegistrarState {
             Self::Current => format!("{SESSION_PREFIX}current"),
             Self::Skipping(reason) => format!("{SESSION_PREFIX}skipping: {reason}"),
             Self::Refused(reason) => format!("{SESSION_PREFIX}refused: {reason}"),
-            Self::Blind(reason) => format!("{SESSION_PREFIX}blind: {reason}"),
+            Self::SourceUnreachable(reason) => format!("{SESSION_PREFIX}blind: {reason}"),
         }
     }
 
@@ -35,7 +35,7 @@ impl RegistrarState {
         Some(match name.strip_prefix(SESSION_PREFIX)?.split_once(": ") {
             Some(("skipping", reason)) => Self::Skipping(reason.to_owned()),
             Some(("refused", reason)) => Self::Refused(reason.to_owned()),
-            Some(("blind", reason)) => Self::Blind(reason.to_owned()),
+            Some(("blind", reason)) => Self::SourceUnreachable(reason.to_owned()),
             _ => Self::Current,
         })
     }

@@ -41,7 +41,7 @@ async fn serve_connection(stream: TcpStream, consensus: Consensus) -> io::Result
 }
 
 /// Timeout of a write before it is tried again.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A server with its port.
 pub(super) struct Host {
@@ -191,7 +191,7 @@ impl Cluster {
             'tries: loop {
                 for host in &self.hosts {
                     let tried =
-                        tokio::time::timeout(PATIENCE, host.consensus().try_propose(registration(number))).await;
+                        tokio::time::timeout(WRITE_TIMEOUT, host.consensus().try_propose(registration(number))).await;
                     match tried.unwrap_or(Err(ClusterError::OutcomeUnknown)) {
                         Ok(applied) => {
                             assert_eq!(applied.outcome, Ok(Vec::new()));

@@ -86,7 +86,8 @@ impl AvailabilityCheck {
             let deadline = if asked == host { OWN_DEADLINE } else { OTHERS_DEADLINE };
             let is_overdue = self.known_dead.get(&(asked, host)).is_some_and(|since| now >= *since + deadline);
             // A server that knows that others have newer data leaves the answer to them.
-            let is_behind = agent.is_server() && agent.catalog().doubt().is_none_or(|doubt| doubt.is_outdated);
+            let is_behind =
+                agent.is_server() && agent.catalog().staleness().is_none_or(|staleness| staleness.is_outdated);
             let wrong = match answer(agent, host) {
                 InstanceAnswer::Denied if is_working => "denies the working",
                 InstanceAnswer::Unknown if is_working && has_started && !is_behind => "has forgotten the working",

@@ -72,7 +72,7 @@ fn reports_a_problem(agent: &Agent, host: Host) -> bool {
     });
     is_restored
         || !agent.conditions().active().is_empty()
-        || agent.catalog().doubt().is_some_and(|doubt| doubt.age.is_some())
+        || agent.catalog().staleness().is_some_and(|staleness| staleness.age.is_some())
         || datacenter.is_held_back()
         || !datacenter.cut_off_agents().is_empty()
 }

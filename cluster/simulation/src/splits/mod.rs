@@ -36,7 +36,7 @@ use super::{
 /// Step of the simulation: the network delivers at this granularity.
 const TICK: Duration = Duration::from_millis(10);
 /// Interval at which the driver applies the plan, and looks at agents and interfaces.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time after which a service manager starts an agent that has ended.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// Deadline of each phase that waits for the cluster. It allows for several rounds of the default `retry_interval`.
@@ -210,10 +210,10 @@ impl SplitSimulation {
         Violated
     }
 
-    /// Runs for one [`LOOK_INTERVAL`], and checks its effects.
+    /// Runs for one [`POLL_INTERVAL`], and checks its effects.
     fn advance(&mut self) -> Result<(), Violated> {
         self.manage_processes();
-        let until = self.sim.elapsed() + LOOK_INTERVAL;
+        let until = self.sim.elapsed() + POLL_INTERVAL;
         while self.sim.elapsed() < until {
             self.sim.step().map_err(|error| self.violate(format!("a host ended: {error}")))?;
             self.shared.set_now(self.sim.elapsed());

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_catalog::knowledge::{CatalogDoubt, HostKnowledge};
+use usher_catalog::knowledge::{CatalogStaleness, HostKnowledge};
 use usher_platform::backoff::Backoff;
 
 use super::LeaderContact;
@@ -82,10 +82,10 @@ impl ClientContact {
                 self.is_old_file = age >= OLD_FILE_AGE;
                 let knowledge = Arc::new(HostKnowledge { is_old_file: self.is_old_file, ..HostKnowledge::default() });
                 // Readers must not take the copy for current, even for a moment.
-                agent.node.catalog.set_doubt(Some(CatalogDoubt {
+                agent.node.catalog.set_staleness(Some(CatalogStaleness {
                     age: Some(age),
                     knowledge,
-                    ..CatalogDoubt::default()
+                    ..CatalogStaleness::default()
                 }));
                 self.is_from_file = true;
             }

@@ -21,23 +21,23 @@ const SAMPLE_SIZE: usize = 8;
 /// Interval at which undecided hosts are probed again, and the copy is searched for further ones.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Keeps the names in `dead`, in lower case, up to date while the agent `is_doubting`. Runs until it is dropped.
+/// Keeps the names in `dead`, in lower case, up to date while the agent `is_stale`. Runs until it is dropped.
 pub(super) async fn run(
     agent: &Inner,
     mut members: watch::Receiver<Arc<MemberList>>,
-    mut is_doubting: watch::Receiver<bool>,
+    mut is_stale: watch::Receiver<bool>,
     dead: watch::Sender<BTreeSet<String>>,
 ) {
     loop {
-        if *is_doubting.borrow_and_update() {
+        if *is_stale.borrow_and_update() {
             let current = members.borrow_and_update().clone();
             review(agent, &current, &dead).await;
         } else {
             dead.send_if_modified(|dead| !std::mem::take(dead).is_empty());
         }
-        let is_idle = !*is_doubting.borrow();
+        let is_idle = !*is_stale.borrow();
         tokio::select! {
-            Ok(()) = is_doubting.changed() => {}
+            Ok(()) = is_stale.changed() => {}
             Ok(()) = members.changed(), if !is_idle => {}
             () = tokio::time::sleep(REVIEW_INTERVAL), if !is_idle => {}
             else => return,

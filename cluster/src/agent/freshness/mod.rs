@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   client_contact | server_contact: the age of the copy ─┐
-//!   local registrations and check results ────────────────┼─► CatalogDoubt ─► Catalog::known ─► DNS, forwards, page
+//!   local registrations and check results ────────────────┼─► CatalogStaleness ─► Catalog::known ─► DNS, forwards, page
 //!   gossip ─► dead_hosts, the changes that hosts list ────┘
 //!
 //!   local registrations × the copy ─► unreported ─► gossip
@@ -18,7 +18,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     Catalog, NodeEntry, SubscriptionKey,
-    knowledge::{CatalogDoubt, HostKnowledge, network_of},
+    knowledge::{CatalogStaleness, HostKnowledge, network_of},
     unreported::UnreportedChanges,
 };
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
@@ -32,7 +32,7 @@ use crate::{outage::tags, role::AgentRole};
 
 /// Interval between looks while all is well, and otherwise or just after the start.
 const INTERVAL: Duration = Duration::from_secs(1);
-const DOUBT_INTERVAL: Duration = Duration::from_millis(250);
+const OUTAGE_INTERVAL: Duration = Duration::from_millis(250);
 /// Shortest pause between looks, however often members and checks change.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 /// Time after an outage in which the agent's own knowledge still goes first: the servers have not heard of it yet.
@@ -49,7 +49,7 @@ const AGE_GAUGE: &str = "usher.catalog.stale_seconds";
 struct LeaderContact {
     /// Time since the copy was last known to be current; `None` if it is.
     age: Option<Duration>,
-    /// See [`CatalogDoubt::is_outdated`].
+    /// See [`CatalogStaleness::is_outdated`].
     is_outdated: bool,
     /// See [`HostKnowledge::is_cut_off`].
     is_cut_off: bool,
@@ -91,9 +91,9 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             ContactSource::Server(Box::new(ServerContact::new(&agent, server.consensus.clone()).await))
         }
     };
-    let ((doubts, is_doubting), (dead_sender, mut dead_nodes)) =
+    let ((stale_sender, is_stale), (dead_sender, mut dead_nodes)) =
         (watch::channel(false), watch::channel(BTreeSet::new()));
-    let finding = dead_hosts::run(&agent, members.clone(), is_doubting, dead_sender);
+    let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
         let mut tracker = FreshnessTracker { agent: &agent, outage: None, own_node: None };
@@ -105,17 +105,17 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Server(server) => server.look(),
             };
             let dead = dead_nodes.borrow_and_update().clone();
-            agent.node.catalog.set_doubt(tracker.doubt(contact, &current, &local, dead));
+            agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, dead));
             tracker.announce_changes(contact, &local);
             metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.outage.is_some();
-            doubts.send_if_modified(|doubts| std::mem::replace(doubts, has_outage) != has_outage);
+            stale_sender.send_if_modified(|is_stale| std::mem::replace(is_stale, has_outage) != has_outage);
             match &mut source {
                 ContactSource::Client(client) => client.save_if_due().await,
                 ContactSource::Server(server) => server.save_if_due().await,
             }
             let looked = Instant::now();
-            let pause = if has_outage || looked < started + 2 * INTERVAL { DOUBT_INTERVAL } else { INTERVAL };
+            let pause = if has_outage || looked < started + 2 * INTERVAL { OUTAGE_INTERVAL } else { INTERVAL };
             let next_index = agent.node.catalog.load().applied_index() + 1;
             tokio::select! {
                 () = sleep_to_tick(pause) => {}
@@ -140,18 +140,21 @@ pub(super) fn with_true_age(leadership: Leadership, catalog: &Catalog) -> Leader
     if leadership.is_known {
         return leadership;
     }
-    Leadership { last_contact: leadership.last_contact.max(catalog.doubt().and_then(|doubt| doubt.age)), ..leadership }
+    Leadership {
+        last_contact: leadership.last_contact.max(catalog.staleness().and_then(|staleness| staleness.age)),
+        ..leadership
+    }
 }
 
 impl FreshnessTracker<'_> {
-    /// The doubt about the catalog; `None` while all is well.
-    fn doubt(
+    /// Why the catalog may be stale; `None` while all is well.
+    fn staleness(
         &mut self,
         contact: LeaderContact,
         members: &MemberList,
         local: &Arc<LocalState>,
         dead_nodes: BTreeSet<String>,
-    ) -> Option<CatalogDoubt> {
+    ) -> Option<CatalogStaleness> {
         self.follow_outage(contact, Instant::now());
         let mut knowledge = HostKnowledge { is_held_back: tags::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
@@ -177,7 +180,7 @@ impl FreshnessTracker<'_> {
             (knowledge.dead_nodes, knowledge.own_node) = (BTreeSet::new(), None);
             knowledge.unreported.clear();
         }
-        Some(CatalogDoubt { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
+        Some(CatalogStaleness { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
     }
 
     /// Lists in gossip what this agent cannot report, once its outage has lasted.

@@ -70,7 +70,7 @@ impl ServerContact {
         let time = clock::unix_time().saturating_sub(self.age());
         let write = move || StagedFile::write_unsynced(&path, time.as_secs().to_string().as_bytes())?.publish();
         // A disk that hangs must not hold up the looks. Without the file the data only seems older.
-        let _unwritten = tokio::time::timeout(super::DOUBT_INTERVAL, blocking::run(write)).await;
+        let _unwritten = tokio::time::timeout(super::OUTAGE_INTERVAL, blocking::run(write)).await;
     }
 
     fn age(&self) -> Duration {

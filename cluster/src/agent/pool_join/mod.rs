@@ -29,7 +29,7 @@ use super::{
 };
 
 /// Interval at which the leader is looked for. Changes of members count at once.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// First pauses: after a failed join at the start, before a round of the configuration, and before one of known peers.
 const START_PAUSE: Duration = Duration::from_millis(250);
 const CONFIGURED_PAUSE: Duration = Duration::from_secs(2);
@@ -101,7 +101,7 @@ impl PoolJoin {
             let changed = tokio::select! {
                 changed = members.changed() => changed,
                 changed = lan.changed(), if self.pool == GossipPool::Wan => changed,
-                () = sleep_to_tick(LOOK_INTERVAL) => Ok(()),
+                () = sleep_to_tick(POLL_INTERVAL) => Ok(()),
             };
             if changed.is_err() {
                 return;
@@ -116,7 +116,7 @@ impl PoolJoin {
         }
         let (has_leader, peers) = match role.consensus() {
             Some(consensus) => (consensus.leader().is_some(), consensus.status().peers),
-            None => (node.catalog.doubt().is_none_or(|doubt| doubt.age.is_none()), Vec::new()),
+            None => (node.catalog.staleness().is_none_or(|staleness| staleness.age.is_none()), Vec::new()),
         };
         missing::in_lan(&lan.members(), &node.options.node_name, has_leader, &peers)
     }

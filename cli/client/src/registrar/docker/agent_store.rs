@@ -100,7 +100,7 @@ impl InstanceStore for AgentStore<'_> {
 
     /// Renews the checks that expire when the engine or the registrar has stopped.
     async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
-        if matches!(state, RegistrarState::Blind(_)) {
+        if matches!(state, RegistrarState::SourceUnreachable(_)) {
             return Ok(HeartbeatResult::Renewed);
         }
         let mut result = HeartbeatResult::Renewed;
@@ -149,7 +149,7 @@ mod tests {
             (RegistrarState::Current, 1),
             (RegistrarState::Skipping(String::new()), 1),
             (RegistrarState::Refused(String::new()), 1),
-            (RegistrarState::Blind(String::new()), 0),
+            (RegistrarState::SourceUnreachable(String::new()), 0),
         ] {
             let before = agent.count();
             assert!(runtime.block_on(store.heartbeat(&state)).unwrap() == HeartbeatResult::Renewed);

@@ -33,7 +33,7 @@ pub(crate) async fn ready(cx: AgentContext) -> Result<Reply, ApiError> {
 fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     let view = |ready, reason: &str| ReadinessView { ready, current: reason.is_empty(), reason: reason.to_owned() };
     let state = agent.catalog().state();
-    let doubt = agent.catalog().doubt().unwrap_or_default();
+    let staleness = agent.catalog().staleness().unwrap_or_default();
     let has_leader = agent.leadership().is_known;
     if !agent.is_server() && state.subscription_index(&SubscriptionKey::Services).is_none() {
         return view(false, "this agent has no catalog yet: it has not reached a server that has one");
@@ -42,10 +42,10 @@ fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     if agent.is_server() && (!state.is_complete() || state.agent_nodes().next().is_none()) {
         return view(false, "this server has no catalog yet: it waits for a leader");
     }
-    if doubt.is_outdated {
+    if staleness.is_outdated {
         return view(false, "this server lacks changes that the other servers have");
     }
-    match doubt.age {
+    match staleness.age {
         Some(age) if age > max_stale => view(false, "the catalog of this agent is older than dns_config.max_stale"),
         Some(age) => view(true, &format!("no leader or no reachable server for {} s", age.as_secs())),
         None if agent.is_server() && !has_leader => view(true, "no leader"),

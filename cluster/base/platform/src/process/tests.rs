@@ -9,7 +9,7 @@ use tokio::{
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const MAX_TEST_WAIT: Duration = Duration::from_secs(120);
 /// Tells the program its role, and the address of the test.
 const ROLE: &str = "USHER_TEST_ROLE";
 const ADDRESS: &str = "USHER_TEST_ADDRESS";
@@ -37,11 +37,11 @@ async fn play(role: &str) {
 async fn started(role: &str, start: fn(&mut Command) -> io::Result<ChildProcess>) -> (ChildProcess, Connection) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let child = start(program(role).env(ADDRESS, listener.local_addr().unwrap().to_string())).unwrap();
-    (child, timeout(PATIENCE, listener.accept()).await.unwrap().unwrap().0)
+    (child, timeout(MAX_TEST_WAIT, listener.accept()).await.unwrap().unwrap().0)
 }
 
 async fn assert_ends(mut leaf: Connection) {
-    let read = timeout(PATIENCE, leaf.read(&mut [0])).await.expect("the leaf ends");
+    let read = timeout(MAX_TEST_WAIT, leaf.read(&mut [0])).await.expect("the leaf ends");
     assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
 }
 
