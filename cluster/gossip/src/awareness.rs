@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-/// Shorter delays do not count.
+/// Minimum delay that counts as a sign that this host is overloaded.
 pub(super) const LATE: Duration = Duration::from_millis(250);
 /// Highest score: timeouts are then nine times their base length. Consul's limit is eight times.
 const WORST: u32 = 8;

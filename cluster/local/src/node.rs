@@ -18,7 +18,7 @@ pub struct OwnNode {
     pub datacenter: String,
     pub tagged_addresses: BTreeMap<String, String>,
     pub meta: BTreeMap<String, String>,
-    /// The place of its instances. The catalog has it with these, not with the node.
+    /// Default region of this node's instances; stored on each instance.
     pub region: String,
     pub zone: String,
 }

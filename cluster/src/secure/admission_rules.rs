@@ -80,8 +80,12 @@ pub(crate) fn admit(
     }
     let proof = state.token_by_secret(ticket).or_else(|| state.token_by_secret(&AclToken::return_secret(node, ticket)));
     let proof = proof.filter(|proof| proof.until.is_none_or(|until| until > now));
-    if revocation.is_some_and(|it| proof.as_ref().is_none_or(|proof| !is_named_ticket(proof) && !is_later(proof, it))) {
-        return revoked();
+    if let Some(revocation) = revocation {
+        // The host may have kept older tickets for any name, so these do not let it return.
+        let may_return = proof.as_ref().is_some_and(|proof| is_named_ticket(proof) || is_later(proof, revocation));
+        if !may_return {
+            return revoked();
+        }
     }
     if token == ticket {
         let gone = || match awaited_restore(state) {

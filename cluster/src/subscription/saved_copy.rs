@@ -139,7 +139,7 @@ impl CopyFile {
     /// Records that the copy is current.
     pub(crate) fn mark_current(&mut self) {
         self.tokens = tokens_of(&self.acl_resolver);
-        // A server knows better.
+        // Drop the saved permissions: a server can resolve tokens again.
         self.cache.saved_rights.replace([]);
     }
 

@@ -36,7 +36,6 @@ use crate::{
     wire::{
         flag, rcode,
         request::{DnsRequest, RequestVerdict},
-        tsig::TsigRecord,
     },
 };
 
@@ -177,9 +176,11 @@ impl Responder {
         let Self { request, write_buffers, .. } = self;
         let reply = if rcode == rcode::NOTIMP && has_question && takes_update(request, context) {
             // A client agent passes an update on with its signature, whatever keys it has itself.
-            let is_unknown = |tsig: &&TsigRecord| !context.config.tsig_keys.has_key_of(tsig);
-            let tsig = request.tsig.as_deref().filter(is_unknown).filter(|_| context.catalog.is_complete());
-            EmptyReply::unknown_key(request, tsig.ok_or(AsyncLookup::Update)?, client, context)
+            if !context.catalog.is_complete() {
+                return Err(AsyncLookup::Update);
+            }
+            let unknown = request.tsig.as_deref().filter(|tsig| !context.config.tsig_keys.has_key_of(tsig));
+            EmptyReply::unknown_key(request, unknown.ok_or(AsyncLookup::Update)?, client, context)
         } else {
             let bad_cookie = rcode == rcode::NOERROR && has_bad_cookie(request.edns.as_ref(), client, context);
             let rcode = if bad_cookie { rcode::BADCOOKIE } else { rcode };

@@ -12,7 +12,7 @@ pub fn notify(_: OwnState) -> io::Result<()> {
 }
 
 /// The state of a daemon by its label, or of any service by its domain and label (`gui/501/LABEL`). Dropping the future
-/// ends the question.
+/// cancels the query.
 pub async fn status_of(name: &str) -> io::Result<ServiceStatus> {
     let target = if name.contains('/') && !name.starts_with('-') { name.to_owned() } else { format!("system/{name}") };
     let mut command = Command::new("launchctl");

@@ -46,7 +46,7 @@ fn send(message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     Ok(())
 }
 
-/// The state of a unit. Dropping the future ends the question.
+/// The state of a unit. Dropping the future cancels the query.
 pub async fn status_of(unit: &str) -> io::Result<ServiceStatus> {
     let mut command = Command::new("systemctl");
     let output = command.args(["is-active", "--", unit]).stdin(Stdio::null()).kill_on_drop(true).output().await?;
