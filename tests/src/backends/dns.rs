@@ -1,4 +1,4 @@
-//! A DNS server over UDP with one changeable zone, for health checks that use a resolver.
+//! A resolver over UDP and TCP that answers from a changeable table of records.
 
 use std::{
     collections::BTreeMap,
@@ -6,40 +6,63 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use anyhow::{Context as _, bail};
 use hickory_proto::{
-    op::{Message, MessageType, ResponseCode},
-    rr::{RData, Record, RecordType, rdata::A},
+    op::{Edns, Message, ResponseCode},
+    rr::{
+        RData, Record,
+        rdata::{MX, TXT},
+    },
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
 };
 
-use super::{lock, udp::UdpBackend};
-use crate::dns::name_text;
+use super::{TcpBackend, lock, udp::UdpBackend};
+use crate::{dns, ports::free_port};
 
-/// The addresses of each name. Names are in lower case and end in a dot.
-type ARecords = Arc<Mutex<BTreeMap<String, Vec<Ipv4Addr>>>>;
+const TTL: u32 = 300;
+/// Maximum length of a CNAME chain.
+const MAX_CHAIN: usize = 8;
+/// Maximum size of a UDP response without EDNS.
+const PLAIN_UDP: usize = 512;
 
 /// A running server.
 #[derive(Debug)]
 pub struct DnsBackend {
-    zone: ARecords,
+    zone: Arc<Mutex<ZoneRecords>>,
     udp: UdpBackend,
+    _tcp: TcpBackend,
 }
 
+/// Record data by name (in lower case, with the final dot) and type.
+type ZoneRecords = BTreeMap<(String, String), Vec<String>>;
+
 impl DnsBackend {
-    /// Starts a server with an empty zone.
+    /// Starts a server without records.
     pub fn start() -> Self {
-        let zone = ARecords::default();
-        let shared = Arc::clone(&zone);
-        Self { zone, udp: UdpBackend::start(move |packet| answer(&shared, packet)) }
+        Self::start_at(free_port(), &BTreeMap::new())
     }
 
-    /// Sets the addresses of a name; an empty list removes the name.
+    /// The keys of `records` have the form `name TYPE`; with the type `RCODE` the name fails with that code.
+    pub(crate) fn start_at(port: u16, records: &BTreeMap<String, Vec<String>>) -> Self {
+        let zone: ZoneRecords = records.iter().map(|(key, data)| (parse_key(key), data.clone())).collect();
+        let zone = Arc::new(Mutex::new(zone));
+        let [over_udp, over_tcp] = [zone.clone(), zone.clone()];
+        let udp = UdpBackend::start_at(port, move |packet| answer_datagram(&lock(&over_udp), packet).ok());
+        let tcp = TcpBackend::start_at(port, move |stream| {
+            let zone = over_tcp.clone();
+            async move {
+                let _disconnected = serve_tcp(&zone, stream).await;
+            }
+        });
+        Self { zone, udp, _tcp: tcp }
+    }
+
+    /// Sets the addresses of a name.
     pub fn set(&self, name: &str, addresses: &[Ipv4Addr]) {
-        let name = format!("{}.", name.to_lowercase().trim_end_matches('.'));
-        let mut zone = lock(&self.zone);
-        match addresses {
-            [] => zone.remove(&name),
-            some => zone.insert(name, some.to_vec()),
-        };
+        lock(&self.zone).insert(parse_key(&format!("{name} A")), addresses.iter().map(ToString::to_string).collect());
     }
 
     /// The UDP port it listens on.
@@ -48,36 +71,116 @@ impl DnsBackend {
     }
 }
 
-fn answer(zone: &ARecords, packet: &[u8]) -> Option<Vec<u8>> {
-    let question = Message::from_vec(packet).ok()?;
-    let query = question.queries.first()?;
-    let mut response = Message::new(question.metadata.id, MessageType::Response, question.metadata.op_code);
-    response.metadata.recursion_available = true;
-    response.metadata.recursion_desired = question.metadata.recursion_desired;
-    response.add_query(query.clone());
-    match lock(zone).get(&name_text(query.name()).to_lowercase()) {
-        None => response.metadata.response_code = ResponseCode::NXDomain,
-        Some(addresses) if query.query_type() == RecordType::A => {
-            let record = |address: &Ipv4Addr| Record::from_rdata(query.name().clone(), 60, RData::A(A(*address)));
-            response.add_answers(addresses.iter().map(record));
-        }
-        Some(_) => {}
+fn parse_key(key: &str) -> (String, String) {
+    let (name, kind) = key.split_once(' ').expect("a zone entry is `name TYPE`");
+    (format!("{}.", name.to_lowercase().trim_end_matches('.')), kind.to_owned())
+}
+
+fn answer_datagram(zone: &ZoneRecords, packet: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let question = Message::from_vec(packet)?;
+    let mut response = answer(zone, &question)?;
+    let room = question.edns.as_ref().map_or(PLAIN_UDP, |edns| edns.max_payload().into());
+    if response.to_vec()?.len() > room {
+        response.answers.clear();
+        response.metadata.truncation = true;
     }
-    response.to_vec().ok()
+    Ok(response.to_vec()?)
+}
+
+async fn serve_tcp(zone: &Mutex<ZoneRecords>, mut stream: TcpStream) -> anyhow::Result<()> {
+    loop {
+        let mut packet = vec![0; stream.read_u16().await?.into()];
+        stream.read_exact(&mut packet).await?;
+        let response = answer(&lock(zone), &Message::from_vec(&packet)?)?.to_vec()?;
+        stream.write_all(&[&u16::try_from(response.len())?.to_be_bytes()[..], &response].concat()).await?;
+    }
+}
+
+fn answer(zone: &ZoneRecords, question: &Message) -> anyhow::Result<Message> {
+    let asked = question.queries.first().context("no question")?;
+    let mut response = Message::response(question.metadata.id, question.metadata.op_code);
+    response.metadata.recursion_desired = question.metadata.recursion_desired;
+    response.metadata.recursion_available = true;
+    response.add_query(asked.clone());
+    if question.edns.is_some() {
+        response.set_edns(Edns::new());
+    }
+    let kind = dns::type_text(asked.query_type);
+    let mut name = dns::name_text(&asked.name).to_lowercase();
+    let known = zone.keys().any(|(known, _)| *known == name);
+    for _ in 0..MAX_CHAIN {
+        let entry = |kind: &str| zone.get(&(name.clone(), kind.to_owned()));
+        if let Some(code) = entry("RCODE").and_then(|codes| codes.first()) {
+            response.metadata.response_code = parse_code(code)?;
+            return Ok(response);
+        }
+        if let Some(data) = entry(&kind) {
+            for data in data {
+                response.add_answer(record(&name, &kind, data)?);
+            }
+            return Ok(response);
+        }
+        let Some(target) = entry("CNAME").and_then(|targets| targets.first()) else { break };
+        response.add_answer(record(&name, "CNAME", target)?);
+        name = target.to_lowercase();
+    }
+    if !known {
+        response.metadata.response_code = ResponseCode::NXDomain;
+    }
+    Ok(response)
+}
+
+fn parse_code(text: &str) -> anyhow::Result<ResponseCode> {
+    match text {
+        "SERVFAIL" => Ok(ResponseCode::ServFail),
+        "REFUSED" => Ok(ResponseCode::Refused),
+        "NXDOMAIN" => Ok(ResponseCode::NXDomain),
+        other => bail!("no such code: {other}"),
+    }
+}
+
+fn record(name: &str, kind: &str, data: &str) -> anyhow::Result<Record> {
+    use hickory_proto::rr::rdata::{CNAME, PTR};
+    let data = match kind {
+        "A" => RData::A(data.parse()?),
+        "AAAA" => RData::AAAA(data.parse()?),
+        "CNAME" => RData::CNAME(CNAME(dns::parse_name(data)?)),
+        "PTR" => RData::PTR(PTR(dns::parse_name(data)?)),
+        "TXT" => RData::TXT(TXT::try_new([data.trim_matches('"').as_bytes()].into_iter())?),
+        "MX" => {
+            let (preference, exchange) = data.split_once(' ').context("MX has two parts")?;
+            RData::MX(MX::new(preference.parse()?, dns::parse_name(exchange)?))
+        }
+        other => bail!("no such type here: {other}"),
+    };
+    Ok(Record::from_rdata(dns::parse_name(name)?, TTL, data))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dns::{ask, code_text, lines};
 
     #[test]
-    fn the_zone_can_be_changed() {
-        let server = DnsBackend::start();
-        let port = server.udp().address().port();
-        assert_eq!(code_text(ask(port, "db.test A").unwrap().metadata.response_code), "NXDOMAIN");
-        server.set("db.test", &[Ipv4Addr::new(192, 0, 2, 7)]);
-        assert_eq!(lines(&ask(port, "DB.test A").unwrap().answers), ["db.test. 60 A 192.0.2.7"]);
-        assert!(ask(port, "db.test AAAA").unwrap().answers.is_empty());
+    fn answers_from_its_table() {
+        let port = free_port();
+        let zone = [("b.test CNAME", "a.test."), ("c.test RCODE", "REFUSED")];
+        let zone = zone.map(|(key, data)| (key.to_owned(), vec![data.to_owned()])).into();
+        let server = DnsBackend::start_at(port, &zone);
+        server.set("a.test", &[Ipv4Addr::new(192, 0, 2, 1)]);
+        let table = [
+            ("A.test A", "NOERROR", vec!["a.test. 300 A 192.0.2.1"]),
+            ("b.test A", "NOERROR", vec!["b.test. 300 CNAME a.test.", "a.test. 300 A 192.0.2.1"]),
+            ("a.test AAAA", "NOERROR", vec![]),
+            ("c.test A", "REFUSED", vec![]),
+            ("d.test A", "NXDOMAIN", vec![]),
+        ];
+        for (question, code, wanted) in table {
+            for tcp in [false, true] {
+                let answer =
+                    dns::ask_with(port, question, &dns::QuestionOptions { tcp, ..Default::default() }).unwrap();
+                assert_eq!(dns::code_text(answer.metadata.response_code), code, "{question}");
+                assert_eq!(dns::lines(&answer.answers), wanted, "{question}");
+            }
+        }
     }
 }

@@ -8,6 +8,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use http_body_util::BodyExt as _;
@@ -16,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{TcpBackend, lock, response_body::BackendBody, tls::TestCa};
+use crate::ports::free_port;
 
 /// Maximum number of recorded requests. Later ones are not recorded.
 const KEPT: usize = 10_000;
@@ -27,6 +29,8 @@ pub enum HttpBehavior {
     Status(u16, String),
     /// These statuses in turn, repeated.
     Cycle(Vec<u16>),
+    /// 200 and `ok`, after this time.
+    Delay(Duration),
     /// No response.
     Hang,
     /// 200 and an endless body, one byte at a time.
@@ -61,9 +65,18 @@ impl fmt::Display for ReceivedRequest {
     }
 }
 
+/// Chooses the response to a request.
+struct Script(Box<dyn FnMut(&ReceivedRequest) -> HttpBehavior + Send>);
+
+impl fmt::Debug for Script {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Script")
+    }
+}
+
 #[derive(Debug)]
 struct State {
-    mode: Mutex<HttpBehavior>,
+    script: Mutex<Script>,
     /// Responses for single paths.
     at: Mutex<BTreeMap<String, HttpBehavior>>,
     seen: Mutex<Vec<ReceivedRequest>>,
@@ -83,9 +96,13 @@ pub struct HttpBackend {
 impl HttpBackend {
     /// Starts a server that responds with 200.
     pub fn start() -> Self {
+        Self::start_at(free_port())
+    }
+
+    pub(crate) fn start_at(port: u16) -> Self {
         let state = Arc::new(State::new());
         let shared = Arc::clone(&state);
-        let acceptor = TcpBackend::start(move |stream| serve(Arc::clone(&shared), stream));
+        let acceptor = TcpBackend::start_at(port, move |stream| serve(Arc::clone(&shared), stream));
         Self { state, acceptor, scheme: "http" }
     }
 
@@ -107,7 +124,12 @@ impl HttpBackend {
 
     /// Sets the response to all requests without one of their own.
     pub fn set(&self, mode: HttpBehavior) {
-        *lock(&self.state.mode) = mode;
+        self.set_script(move |_| mode.clone());
+    }
+
+    /// Has `script` choose the response to all requests without one of their own.
+    pub fn set_script(&self, script: impl FnMut(&ReceivedRequest) -> HttpBehavior + Send + 'static) {
+        *lock(&self.state.script) = Script(Box::new(script));
     }
 
     /// Sets the response for one path and query.
@@ -159,7 +181,7 @@ impl HttpBackend {
 impl State {
     fn new() -> Self {
         Self {
-            mode: Mutex::new(HttpBehavior::Status(200, "answer 200".to_owned())),
+            script: Mutex::new(Script(Box::new(|_| HttpBehavior::Status(200, "answer 200".to_owned())))),
             at: Mutex::default(),
             seen: Mutex::default(),
             count: AtomicUsize::new(0),
@@ -168,9 +190,9 @@ impl State {
         }
     }
 
-    fn mode_of(&self, target: &str) -> HttpBehavior {
-        let single = lock(&self.at).get(target).cloned();
-        single.unwrap_or_else(|| lock(&self.mode).clone())
+    fn mode_of(&self, request: &ReceivedRequest) -> HttpBehavior {
+        let single = lock(&self.at).get(&request.target).cloned();
+        single.unwrap_or_else(|| (lock(&self.script).0)(request))
     }
 }
 
@@ -183,7 +205,7 @@ async fn serve(state: Arc<State>, stream: impl AsyncRead + AsyncWrite + Unpin + 
 async fn answer(state: Arc<State>, request: Request<Incoming>) -> Result<Response<BackendBody>, Infallible> {
     let _under_way = RequestInProgress::enter(&state);
     let seen = seen(request).await;
-    let mode = state.mode_of(&seen.target);
+    let mode = state.mode_of(&seen);
     let turn = state.count.fetch_add(1, Ordering::Relaxed);
     {
         let mut kept = lock(&state.seen);
@@ -196,6 +218,10 @@ async fn answer(state: Arc<State>, request: Request<Incoming>) -> Result<Respons
         HttpBehavior::Cycle(statuses) => {
             let turn = turn % statuses.len().max(1);
             (statuses.get(turn).copied().unwrap_or(200), None, BackendBody::whole("in turn"))
+        }
+        HttpBehavior::Delay(time) => {
+            tokio::time::sleep(time).await;
+            (200, None, BackendBody::whole("ok"))
         }
         HttpBehavior::Hang => std::future::pending().await,
         HttpBehavior::Slow => (200, None, BackendBody::drip()),

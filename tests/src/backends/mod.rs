@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   TcpBackend ─► HttpBackend (plain, TLS), GrpcBackend (gRPC health, HTTP/2)
-//!   Unix socket ─► DockerBackend      UdpBackend ─► DnsBackend
+//!   Unix socket ─► DockerBackend      UdpBackend, TcpBackend ─► DnsBackend
 //!   CheckScript: a file that a check runs
 //! ```
 //!
@@ -86,8 +86,15 @@ impl TcpBackend {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        Self::start_at(free_port(), serve)
+    }
+
+    pub(crate) fn start_at<F>(port: u16, serve: impl Fn(TcpStream) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         let serve: Serve = Arc::new(move |stream| Box::pin(serve(stream)));
-        let acceptor = Self { port: free_port(), serve, task: Mutex::new(None) };
+        let acceptor = Self { port, serve, task: Mutex::new(None) };
         acceptor.up();
         acceptor
     }

@@ -35,7 +35,11 @@ impl UdpBackend {
 
     /// Replies to each datagram with the result of `reply`, if any.
     pub fn start(reply: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
-        let udp = Self { port: free_port(), reply: Arc::new(reply), count: Arc::default(), task: Mutex::default() };
+        Self::start_at(free_port(), reply)
+    }
+
+    pub(crate) fn start_at(port: u16, reply: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
+        let udp = Self { port, reply: Arc::new(reply), count: Arc::default(), task: Mutex::default() };
         udp.up();
         udp
     }

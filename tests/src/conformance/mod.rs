@@ -13,7 +13,7 @@ pub mod case;
 mod certificate_info;
 pub mod compare;
 mod diff;
-mod fixture;
+mod http_target;
 pub mod mask;
 pub mod observe;
 pub mod pending;

@@ -15,10 +15,11 @@ use tempfile::TempDir;
 use super::{
     bindings::{Bindings, SavedValue},
     case::{CaseStep, RecordedCase, StepAction},
-    fixture::{dns_upstream::DnsUpstream, http_target::HttpTarget},
+    http_target,
     observe::http::TOKEN,
 };
 use crate::{
+    backends::{dns::DnsBackend, http::HttpBackend},
     binary::is_ours,
     environment::clean_command,
     http::{HttpClient, Request},
@@ -84,8 +85,8 @@ pub struct Sandbox {
     base: Map<String, Value>,
     wait_factor: f64,
     // Dropped after the process. Otherwise the agent's last requests would fail.
-    _http_target: Option<HttpTarget>,
-    _dns_upstream: Option<DnsUpstream>,
+    _http_target: Option<HttpBackend>,
+    _dns_upstream: Option<DnsBackend>,
     folder: TempDir,
 }
 
@@ -208,9 +209,8 @@ impl Sandbox {
         let folder = tempfile::Builder::new().prefix("usher-case-").tempdir()?;
         let ports: HashMap<String, u16> = PORTS.iter().map(|name| ((*name).to_owned(), free_port())).collect();
         let fixtures = &case.fixtures;
-        let http_target = if fixtures.http_target { Some(HttpTarget::start(ports["target"])?) } else { None };
-        let dns_upstream =
-            fixtures.dns_upstream.as_ref().map(|zone| DnsUpstream::start(ports["upstream"], zone)).transpose()?;
+        let http_target = fixtures.http_target.then(|| http_target::start(ports["target"]));
+        let dns_upstream = fixtures.dns_upstream.as_ref().map(|zone| DnsBackend::start_at(ports["upstream"], zone));
         let sandbox = Self {
             base: base_config(&ports, &case.omit_base),
             bindings: Bindings { ports, vars: HashMap::new(), folder: folder.path().to_path_buf() },
