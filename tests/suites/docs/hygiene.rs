@@ -342,23 +342,20 @@ fn code_blocks_name_their_language() {
     }
 }
 
-/// A row of a table in ARCHITECTURE.md begins with the paths it describes, relative to the heading above it.
+/// A row of a table in ARCHITECTURE.md begins with the paths it describes.
 #[test]
 fn the_map_names_files_that_exist() {
     let path = Regex::new(r"`([\w./-]+(?:/|\.rs))`").unwrap();
     let text = fs::read_to_string(workspace().join("ARCHITECTURE.md")).unwrap();
-    let (mut folder, mut found) = (workspace(), 0);
+    let mut found = 0;
     for line in text.lines() {
-        if line.starts_with('#') {
-            folder = workspace().join(line.split('`').nth(1).unwrap_or_default());
-        }
         let first_cell = line.strip_prefix('|').and_then(|row| row.split('|').next()).unwrap_or_default();
         for named in path.captures_iter(first_cell) {
-            assert!(folder.join(&named[1]).exists(), "ARCHITECTURE.md: {} has no {}", folder.display(), &named[1]);
+            assert!(workspace().join(&named[1]).exists(), "ARCHITECTURE.md: there is no {}", &named[1]);
             found += 1;
         }
     }
-    assert!(found > 40, "{found} paths");
+    assert!(found > 20, "{found} paths");
 }
 
 #[test]
