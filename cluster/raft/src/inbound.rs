@@ -101,7 +101,9 @@ impl Consensus {
             wire::DUPLICATE_ID => {
                 let consensus = self.clone();
                 let stopped = async move { consensus.stop_as_copy(&String::from_utf8_lossy(&body)).await };
-                Ok(stopped.map(|()| Ok(Bytes::new())).boxed())
+                // In a task of its own: if the connection closes, the server must not run on with a stored refusal.
+                usher_platform::tasks::spawn(stopped);
+                Ok(ready(Ok(Bytes::new())).boxed())
             }
             kind => {
                 let reason = format!("a message of kind {kind} is not known");

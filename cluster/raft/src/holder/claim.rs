@@ -91,12 +91,17 @@ impl Consensus {
         ))
     }
 
+    /// Whether this server has a leader, and the configuration lists it as it runs.
+    pub(super) fn is_established(&self) -> bool {
+        self.leadership().is_known && self.addresses.lists(self.addresses.own())
+    }
+
     async fn review_claim(&self) {
         let has_leader = self.leadership().is_known;
         if has_leader {
             self.addresses.update_renaming(|accepted| accepted.filter(|it| it.is_confirmed));
         }
-        if has_leader && self.addresses.lists(self.addresses.own()) {
+        if self.is_established() {
             return;
         }
         let answers = self.introduce_to_all(false).await;

@@ -53,6 +53,9 @@ pub(crate) struct IntroductionAnswer {
     /// The running server that this configuration lists under the caller's Raft id, if that is not the caller.
     pub(super) rival: Option<RaftNode>,
     pub(super) renaming: Option<Renaming>,
+    /// See [`Consensus::is_established`].
+    #[serde(default)]
+    pub(super) is_established: bool,
 }
 
 /// Reason why a request has no response.
@@ -113,6 +116,7 @@ impl Consensus {
             log_end: self.log_end(),
             rival,
             renaming: self.addresses.renaming(),
+            is_established: self.is_established(),
         };
         Ok(codec::encode(RecordKind::IntroductionAnswer, &answer)?.into())
     }
@@ -144,17 +148,32 @@ impl Consensus {
         })
     }
 
-    /// Refuses a server if the holder of its Raft id runs beside it, and returns whether it has. The copy stops with an
-    /// error that says how to go on.
+    /// Whether the quorum of a claimant goes before this one. Two leaders that meet would stop each other, so the one with the
+    /// later configuration yields: a copy has written its new name into it.
+    fn yields_to(&self, other: &IntroductionAnswer) -> bool {
+        (other.configuration_index, &other.server.address)
+            < (self.addresses.configuration_index(), &self.addresses.own().address)
+    }
+
+    /// Returns whether a server may not take over its Raft id. If the holder runs beside it, the copy stops with an error
+    /// that says how to go on.
     pub fn refuse_if_copy<'a>(&'a self, found: &'a ServerIdentity) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let claimant = RaftNode::from(found);
             let Some(listed) = self.addresses.settled_entry(found.raft_id) else { return false };
+            let copy = (found.raft_id, found.address.as_str());
+            let answer = self.introduce(copy, &Introduction::default(), PROBE_TIME).await;
+            let in_other_quorum = answer.as_ref().ok().filter(|answer| answer.is_established);
             if !self.runs_beside(found.raft_id, &listed, &claimant).await {
-                return false;
+                // Its log may have other entries with the same terms and indexes.
+                return in_other_quorum.is_some();
+            }
+            // A slow response must not stop the wrong server. The leader asks again.
+            let is_undecided = matches!(answer, Err(NoAnswer::Absent));
+            if is_undecided || in_other_quorum.is_some_and(|other| self.yields_to(other)) {
+                return true;
             }
             self.refused_copies.record(&claimant, &listed);
-            let copy = (found.raft_id, found.address.as_str());
             if self.request_once(copy, wire::DUPLICATE_ID, listed.to_string().into(), PROBE_TIME).await.is_err() {
                 tracing::debug!(target: "agent.server.raft", "{claimant} was not notified");
             }
