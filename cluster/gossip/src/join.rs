@@ -37,6 +37,12 @@ impl JoinError {
     }
 }
 
+/// An agent of any pool, as it names itself.
+pub struct IdentifiedAgent {
+    pub name: String,
+    pub node_id: String,
+}
+
 impl Gossip {
     /// Joins the pool of the member at `address` for an operator, whichever cluster it has.
     pub fn join(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), JoinError>> {
@@ -85,11 +91,11 @@ impl Gossip {
         self.exchange_states(reason, address).await
     }
 
-    /// The name of the member at `address`.
-    pub fn name_at(&self, address: SocketAddr) -> BoxFuture<'_, Result<String, JoinError>> {
+    /// Asks the agent at `address` who it is, without joining it.
+    pub fn identify(&self, address: SocketAddr) -> BoxFuture<'_, Result<IdentifiedAgent, JoinError>> {
         Box::pin(async move {
             match self.shared.transport.exchange(address, &ExchangeRequest::Identify, self.timing.exchange).await {
-                Ok(ExchangeReply::Identity { name, .. }) => Ok(name),
+                Ok(ExchangeReply::Identity { name, id }) => Ok(IdentifiedAgent { name, node_id: id }),
                 Ok(_) => Err(mismatch(address)),
                 Err(error) => Err(join_error(address, error)),
             }

@@ -89,7 +89,7 @@ pub use self::{
     core::ForceLeaveError,
     core::PoolCoordinates,
     envelope::EncryptionPolicy,
-    join::JoinError,
+    join::{IdentifiedAgent, JoinError},
     keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
     known_peers::{KnownPeers, KnownServer},
     leave_guard::{ANNOUNCEMENT_TAG, LeaveGuard},

@@ -224,6 +224,63 @@ fn an_only_server_and_its_copy_in_one_pool_report_each_other() {
     wait_until_no_duplicate(&cluster["copy"]);
 }
 
+/// Gossip admits both, so client agents would use two leaders.
+#[test]
+fn the_copy_of_an_only_server_with_another_node_id_stops_when_they_meet() {
+    let mut cluster = TestCluster::loopback().servers(1);
+    cluster.wait_until_formed();
+    cluster["s1"].stop(Signal::TERM);
+    clone_of(&mut cluster, "s1", "copy");
+    cluster["copy"].start();
+    cluster.wait_until_formed();
+    cluster["s1"].start();
+    assert!(ended(&mut cluster, "copy").contains("has this one's Raft id"));
+    wait_for_status(&cluster["s1"], "has the data directory of s1");
+    write(&cluster["s1"], "after");
+    assert!(!cluster["s1"].data_dir().join("raft/refused").exists());
+}
+
+/// Each side has all its servers and a leader, so neither misses anything.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn copies_of_all_servers_report_originals_that_return() {
+    let mut cluster = TestCluster::namespaces().with(json!({"retry_interval": "2s"})).servers(3);
+    cluster.wait_until_formed();
+    let originals = ["s1", "s2", "s3"];
+    let copies = ["copy-s1", "copy-s2", "copy-s3"];
+    for (original, copy) in originals.into_iter().zip(copies) {
+        cluster[original].stop(Signal::TERM);
+        let from = cluster[original].data_dir();
+        copy_tree(&from, &cluster.prepare(copy, HostRole::Server { bootstrap_expect: 0 }, json!({})).data_dir());
+    }
+    let sides = [originals, copies].map(|side| side.map(|name| cluster.address(name)));
+    cluster.network().partition(&sides[0], &sides[1]);
+    for copy in copies {
+        cluster[copy].change_settings(json!({"retry_join": sides.concat()}));
+        cluster[copy].start();
+    }
+    cluster.wait_until_formed();
+    all_there(&cluster, &write(&cluster["copy-s1"], "copies"));
+    originals.into_iter().for_each(|server| cluster[server].start());
+    cluster.wait_for_members(&originals, &originals.map(|name| (name, "alive")));
+    write(&cluster["s1"], "originals");
+    cluster.network().heal();
+    wait_for_status(&cluster["copy-s1"], "has the node ID of copy-");
+
+    // An operator links the pools while an original is down. Its copy does not take its place.
+    cluster["s1"].kill();
+    let join = format!("/v1/agent/join/{}", cluster.address("s2"));
+    eventually("the join", || cluster["copy-s1"].try_put(&join, &json!(null)));
+    eventually("the refusal", || {
+        let logs = cluster["s2"].log() + &cluster["s3"].log();
+        if logs.contains("has a copy of the data directory of s1") { Ok(()) } else { Err("not in the logs") }
+    });
+    assert!(!cluster["s2"].json("/v1/operator/raft/configuration?stale").to_string().contains("copy"));
+
+    ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
+    wait_until_no_duplicate(&cluster["copy-s1"]);
+}
+
 /// Their originals might run elsewhere, and be a quorum.
 #[test]
 #[ignore = "needs time"]

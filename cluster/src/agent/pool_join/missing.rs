@@ -49,7 +49,7 @@ pub(super) fn servers_of_datacenters(known: &KnownPeers, missing: &BTreeSet<Miss
     known.servers.iter().filter(|it| is_missing(&it.name)).map(|it| it.address).collect()
 }
 
-fn live_servers(members: &MemberList) -> impl Iterator<Item = &Member> {
+pub(super) fn live_servers(members: &MemberList) -> impl Iterator<Item = &Member> {
     members.servers().iter().filter(|it| it.status == MemberStatus::Alive)
 }
 

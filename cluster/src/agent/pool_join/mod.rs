@@ -9,6 +9,7 @@
 //! configuration goes first. Gossip decides which peers are known, and refuses a join that would link two clusters.
 
 mod missing;
+mod originals;
 
 use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -81,11 +82,14 @@ impl PoolJoin {
 
     /// Runs until the agent leaves or stops. Ends the agent if the start uses up its attempts.
     pub(super) async fn run(self) {
+        let node = &self.agent.node;
+        let is_lan_server = self.pool == GossipPool::Lan && node.options.server;
         tokio::select! {
             () = self.agent.leaving.cancelled() => {}
             () = self.follow_missing() => {}
-            Err(error) = self.join_configured() => self.agent.node.fail(error.to_string()),
+            Err(error) = self.join_configured() => node.fail(error.to_string()),
             never = self.join_known() => match never {},
+            never = originals::watch(&self.gossip, &node.conditions, self.interval()), if is_lan_server => match never {},
         }
     }
 
@@ -330,7 +334,7 @@ impl PoolJoin {
     /// Joins the agent at a server's former address, unless it has a name that no known server had. One with other gossip
     /// keys tells no name, and is joined only if the keys were changed meanwhile.
     async fn join_by_name(&self, known: &KnownPeers, address: SocketAddr) -> Result<(), JoinError> {
-        match self.gossip.name_at(address).await {
+        match self.gossip.identify(address).await.map(|agent| agent.name) {
             Ok(name) if known.servers.iter().any(|server| server.name == name) => {
                 self.gossip.join_for(JoinReason::Configured, address).await
             }
