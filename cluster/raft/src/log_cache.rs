@@ -337,4 +337,34 @@ mod tests {
         cache.lock().evict_durable();
         assert_eq!(records_start(&cache), 50);
     }
+
+    /// Each entry has one byte.
+    #[test]
+    fn a_batch_ends_at_its_limit_but_has_an_entry() {
+        let cache = cache(0..20);
+        cache.lock().purge(log_id(1, 4));
+        for (start, end, limit, expected) in [(5, 20, 3, 8), (10, 12, 3, 12), (10, 20, 0, 11), (18, 30, 9, 20)] {
+            assert_eq!(cache.lock().end_of_batch(start, end, limit), expected, "{start}..{end}, {limit} bytes");
+        }
+        assert_eq!([0, 3, 14, 15].map(|limit| cache.last_beyond(limit)), [Some(19), Some(16), Some(5), None]);
+    }
+
+    #[test]
+    fn durable_records_are_evicted_by_their_bytes_unless_there_is_no_disk() {
+        let record: Arc<[u8]> = vec![0; MAX_CACHED_RECORD_BYTES / 2].into();
+        for (has_disk, expected) in [(true, 2), (false, 0)] {
+            let cache = LogCache::new(RecoveredLog::default(), has_disk);
+            cache.lock().append(log_id(1, 5), &Vec::from_iter((0..6).map(|index| (index, record.clone()))), Vec::new());
+            cache.lock().truncate_from(4, Some(log_id(1, 3)));
+            cache.mark_flushed(3);
+            assert_eq!(records_start(&cache), expected);
+        }
+    }
+
+    #[test]
+    fn the_first_entry_can_be_purged() {
+        let cache = cache(0..2);
+        cache.lock().purge(log_id(1, 0));
+        assert_eq!((cache.len(), records_start(&cache)), (1, 1));
+    }
 }

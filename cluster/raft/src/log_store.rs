@@ -420,4 +420,18 @@ mod tests {
         assert_eq!(recovered.last, Some(log_id(1, 9)));
         wal.close();
     }
+
+    /// Each save costs a sync.
+    #[tokio::test(start_paused = true)]
+    async fn the_committed_index_is_saved_once_it_rests() {
+        let (jobs, mut queue) = mpsc::channel(8);
+        let mut store = LogStore { jobs: Some(jobs), ..LogStore::in_memory(u64::MAX) };
+        for index in 0..5 {
+            store.save_committed(Some(log_id(1, index))).await.unwrap();
+            tokio::time::sleep(COMMITTED_SAVE_DELAY / 2).await;
+            assert!(queue.is_empty());
+        }
+        let job = tokio::time::timeout(3 * COMMITTED_SAVE_DELAY, queue.recv()).await;
+        assert!(matches!(job, Ok(Some(WalJob::SaveCommitted))));
+    }
 }

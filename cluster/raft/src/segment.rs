@@ -297,12 +297,17 @@ pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
     }
     let missing = (SEGMENT_BYTES as u64).saturating_sub(fs::allocated_bytes(&metadata));
     // Checked first, since a file system may allocate all free space before it reports an error.
-    if missing > 0 && free_space(folder)?.is_some_and(|free| free < missing + SPARE_BYTES) {
+    if missing > 0 && free_space(folder)?.is_some_and(|free| !has_room(free, missing)) {
         return Err(error_codes::disk_full());
     }
     allocate(&file, SEGMENT_BYTES as u64)?;
     fs::sync_all(&file)?;
     Ok(file)
+}
+
+/// Whether `needed` of the `free` bytes of a disk may be allocated.
+fn has_room(free: u64, needed: u64) -> bool {
+    free >= needed + SPARE_BYTES
 }
 
 /// Path of segment `number`.
@@ -326,6 +331,32 @@ mod tests {
             [(60, 64, 0), (64, 65, 63), (63, 66, 62), (65, 70, 0), (1, 130, 0), (191, 193, 7), (191, 200, 0)]
         {
             assert_eq!(zeros_after(start << 10..end << 10, 200 << 10), zeros << 10, "{start} to {end}");
+        }
+    }
+
+    #[test]
+    fn a_segment_leaves_two_mebibytes_to_other_files() {
+        assert_eq!([0, (10 << 20) - 1, 10 << 20].map(|free| has_room(free, 8 << 20)), [false, false, true]);
+    }
+
+    /// A torn write of synced sectors could damage acknowledged entries.
+    #[test]
+    fn only_batches_after_the_mark_are_written_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let space = DiskSpace::of(directory.path().to_owned());
+        let batch = || {
+            let mut buffer = BatchBuffer::default();
+            buffer.clear();
+            buffer.push(b"record").unwrap();
+            buffer
+        };
+        let file = preallocate(directory.path()).unwrap();
+        let (mut segment, _) = Segment::create(directory.path(), file, 0, (&mut batch(), 5), &space).unwrap();
+        segment.append(&mut batch(), 6, &space).unwrap();
+        let bytes = std::fs::read(path(directory.path(), 0)).unwrap();
+        for (mark, first_sector, sectors) in [(4, 1, 2), (5, 2, 1), (6, 3, 0)] {
+            let unsynced = parse(&bytes).unwrap().batches_after(mark, &bytes);
+            assert_eq!((unsynced.start, unsynced.bytes.len()), (first_sector * SECTOR, sectors * SECTOR));
         }
     }
 }

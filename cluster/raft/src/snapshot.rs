@@ -276,7 +276,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        snapshot_format::MAGIC,
+        snapshot_format::{MAGIC, from_bytes, is_portable_state, read_portable_state, to_bytes, write_portable_state},
         tests::{registered, registration},
         types::{Membership, RaftNode, StoredMembership, log_id},
     };
@@ -404,5 +404,49 @@ mod tests {
         fs::write(&path, whole).unwrap();
         let error = SnapshotStore::load_newest(directory.path()).unwrap_err().to_string();
         assert!(error.contains("has format 9"), "{error}");
+    }
+
+    #[test]
+    fn a_portable_state_has_its_index_and_is_refused_if_its_stream_ends_early() {
+        let mut bytes = Vec::new();
+        write_portable_state(&mut bytes, 2, 7, &state(3)).unwrap();
+        assert!(is_portable_state(&bytes) && !is_portable_state(&bytes[1..]));
+        let read = |mut input: &[u8]| read_portable_state(&mut input, bytes.len() as u64, &mut |_, _| Ok(()));
+        assert_eq!(read(&bytes).unwrap(), 7);
+        assert_eq!(
+            read(&bytes[..bytes.len() / 2]).unwrap_err().to_string(),
+            "the state ends too early: it was truncated"
+        );
+    }
+
+    #[test]
+    fn another_snapshot_than_the_announced_one_is_refused() {
+        let (_directory, path) = saved_snapshot(1);
+        let bytes = to_bytes(&meta(2), &state(1)).unwrap();
+        for (announced, is_accepted) in [(meta(2), true), (meta(3), false)] {
+            assert_eq!(from_bytes(&announced, &bytes).is_ok(), is_accepted);
+            assert_eq!(SnapshotData::Received(path.clone()).into_state(&announced).is_ok(), is_accepted);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[cfg(target_os = "linux")]
+    async fn a_full_disk_costs_the_older_snapshot_and_then_pauses_further_ones() {
+        let (directory, _) = saved_snapshot(1);
+        let store = SnapshotStore::in_directory(directory.path().to_owned()).unwrap();
+        // One write fails, and removes the link.
+        let save_on_full_disk = |index| {
+            let unfinished = directory.path().join(file_name(&meta(index))).with_extension(UNFINISHED);
+            std::os::unix::fs::symlink("/dev/full", unfinished).unwrap();
+            store.save_if_space(&meta(index), state(1)).unwrap().unwrap().0
+        };
+        assert_eq!(save_on_full_disk(3), meta(2), "the only snapshot stays");
+        assert!(!store.may_have_space());
+        tokio::time::advance(FULL_DISK_PAUSE).await;
+        assert!(store.may_have_space());
+        store.save(&meta(4), state(1)).unwrap();
+        assert_eq!(save_on_full_disk(5), meta(5));
+        store.close();
+        assert!(store.save_if_space(&meta(6), state(1)).is_err());
     }
 }

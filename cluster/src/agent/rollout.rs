@@ -88,16 +88,8 @@ mod tests {
     use super::*;
     use crate::agent::{
         Agent,
-        tests::{options, start},
+        tests::{options, start, until},
     };
-
-    async fn until(description: &str, condition: impl AsyncFn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !condition().await {
-            assert!(Instant::now() < deadline, "never: {description}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
 
     async fn join(agent: &Agent, other: &Agent) {
         agent.join(&[format!("127.0.0.1:{}", other.options().serf_lan_port)], false).await.unwrap();

@@ -45,10 +45,19 @@ impl ApiHandler for NoApi {
     }
 }
 
-pub(super) async fn start(options: Options) -> Agent {
+pub(crate) async fn start(options: Options) -> Agent {
     let (agent, server_port) = Agent::start(options).await.unwrap();
     server_port.serve(Arc::new(NoApi));
     agent
+}
+
+/// Polls until `condition` holds.
+pub(crate) async fn until(description: &str, condition: impl AsyncFn() -> bool) {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    while !condition().await {
+        assert!(tokio::time::Instant::now() < deadline, "never: {description}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }
 
 async fn refusal(options: Options) -> String {

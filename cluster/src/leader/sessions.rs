@@ -170,3 +170,53 @@ fn log_preservation(change: Option<HoldChange>) {
         None => {}
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use usher_catalog::{authz::Authorizer, command::Registration, lease, session::SessionChange};
+    use usher_model::Service;
+
+    use super::*;
+    use crate::agent::tests::{options, start, until};
+
+    #[tokio::test]
+    async fn sessions_and_leases_can_be_renewed_until_they_expire() {
+        let agent = start(options("n1")).await;
+        let datacenter = agent.datacenter("dc1", &Authorizer::allow_all()).unwrap();
+        let [lasting, brief] = [1, 2].map(Uuid::from_u128);
+        for (id, time) in [(lasting, Duration::from_secs(3600)), (brief, Duration::from_millis(10))] {
+            let registration = Registration {
+                node: "n".into(),
+                address: "10.0.0.1".into(),
+                service: Some(Service { id: id.to_string(), name: "web".into(), ..Service::default() }),
+                checks: vec![lease::new_check(&id.to_string(), time)],
+                ..Registration::default()
+            };
+            let session = Session { id, node: "n".into(), ttl_time: time, ..Session::default() };
+            for command in [Command::Register(registration), Command::Session(SessionChange::Create(session))] {
+                datacenter.write_and_apply(command).await.unwrap().outcome.unwrap();
+            }
+        }
+        until("the brief ones expire", async || {
+            let state = agent.catalog().state();
+            state.session_table().len() == 1 && state.leases().len() == 1
+        })
+        .await;
+        for (id, is_renewed) in [(lasting, true), (brief, false)] {
+            assert_eq!(datacenter.renew_session(&id).await.unwrap().map(|it| it.id), is_renewed.then_some(id));
+            let lease = datacenter.renew_lease("n", &id.to_string()).await.unwrap();
+            assert_eq!(lease.map(|it| it.service_id.clone()), is_renewed.then(|| id.to_string()));
+        }
+        agent.shutdown().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_former_leader_renews_nothing() {
+        let renewals = RenewalService::default();
+        let renew = async || renewals.renew_session(&Uuid::nil(), &Catalog::default()).await;
+        let leadership = renewals.begin(HoldBackOptions::default());
+        assert_eq!(renew().await, Ok(None));
+        drop(leadership);
+        assert_eq!(renew().await, Err(NotLeading));
+    }
+}

@@ -117,7 +117,7 @@ impl SubscriberAcl {
         }
     }
 
-    fn read_classes(&self) -> ReadClasses {
+    pub(super) fn read_classes(&self) -> ReadClasses {
         self.authorizers.iter().map(Authorizer::read_class).collect()
     }
 

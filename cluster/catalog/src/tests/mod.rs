@@ -7,6 +7,7 @@ mod prepared_queries;
 mod random_commands;
 mod reference_catalog;
 mod registration_rules;
+mod sessions;
 mod snapshot_records;
 mod snapshot_restore;
 mod stored_names;

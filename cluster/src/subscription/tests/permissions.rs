@@ -7,6 +7,7 @@ use usher_catalog::{
 use uuid::Uuid;
 
 use super::*;
+use crate::subscription::shared_filters::SharedFilters;
 
 const POLICY: Uuid = Uuid::from_u128(100);
 
@@ -74,4 +75,15 @@ async fn the_filter_is_skipped_only_for_data_that_the_subscriber_may_read_entire
         tokio::time::timeout(Duration::from_secs(60), acl.changed(&server.catalog)).await.unwrap();
         assert_eq!(keys.each_ref().map(|key| acl.is_unfiltered(key)), expected, "{rules:?}");
     }
+}
+
+#[test]
+fn a_subscriber_holds_its_result_where_others_find_it() {
+    let (server, acl) = server_and_subscriber();
+    let filters = SharedFilters::default();
+    let key = SubscriptionKey::service("web");
+    let mut acl = acl.sharing(&filters);
+    let shared = filters.result_of(&key, acl.read_classes());
+    acl.filter(current_update(&server.catalog, key));
+    assert_eq!(Arc::strong_count(&shared), 2);
 }

@@ -113,6 +113,22 @@ fn files_that_are_not_needed_go() {
     assert_eq!(recovered.entry_sizes.len(), 299);
 }
 
+#[test]
+fn a_segment_stays_until_its_last_entry_is_purged() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut wal = new_log(temp.path());
+    let first_of_second = (0..1000).find(|index| {
+        wal.commit(WalBatch { changes: vec![entry(*index)], ..WalBatch::default() }).unwrap();
+        wal.newest.number == 1
+    });
+    let last = first_of_second.unwrap() - 1;
+    for (purged, segments) in [(last - 1, 2), (last, 1)] {
+        wal.commit(WalBatch { purge: Some(log_id(1, purged)), ..WalBatch::default() }).unwrap();
+        assert_eq!(image(&temp.path().join("log")).len(), segments);
+        assert_eq!(wal.reader().read(0..1000).unwrap()[0].0, purged + 1);
+    }
+}
+
 /// After a snapshot from another server the log continues behind it.
 #[test]
 fn entries_may_go_on_behind_what_a_snapshot_covers() {

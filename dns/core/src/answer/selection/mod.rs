@@ -319,3 +319,40 @@ fn sortable(number: f64) -> i64 {
     let bits = number.to_bits().cast_signed();
     if bits < 0 { bits ^ i64::MAX } else { bits }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One class of groups in one chunk, each with its members and their weight.
+    fn selection(groups: &[(u64, u16)]) -> InstanceSelection {
+        let place = |&(members, weight): &(u64, u16)| {
+            let rank = SrvRank { priority: 1, weight };
+            PlacedGroup { chunk: 0, members, rank, pool: None, tier: (1, 0), class: 0 }
+        };
+        let mut selection = InstanceSelection::default();
+        selection.add_class(&groups.iter().map(place).collect::<Vec<_>>(), &FormerList::default(), true);
+        selection
+    }
+
+    #[test]
+    fn a_class_has_the_order_of_the_catalog_and_keeps_only_unbroken_runs() {
+        let mixed = selection(&[(0b101, 2), (0b010, 3)]);
+        assert_eq!(mixed.instances.iter().map(|it| it.rank.weight).collect::<Vec<_>>(), [2, 3, 2]);
+        assert_eq!([mixed, selection(&[(0b1, 2)]), selection(&[(0b101, 2)])].map(|it| it.runs.len()), [0, 0, 1]);
+    }
+
+    /// The limit of the cache rests on it.
+    #[test]
+    fn the_size_counts_each_list_once() {
+        fn reserve<T>(list: &mut Vec<T>) -> usize {
+            list.reserve_exact(3);
+            list.capacity() * size_of::<T>()
+        }
+        let mut selection = InstanceSelection::default();
+        let InstanceSelection { matches, instances, runs, classes, tiers, pools, .. } = &mut selection;
+        let lists =
+            [reserve(matches), reserve(instances), reserve(runs), reserve(classes), reserve(tiers), reserve(pools)];
+        assert_eq!(selection.heap_bytes(), size_of::<InstanceSelection>() + lists.iter().sum::<usize>());
+    }
+}

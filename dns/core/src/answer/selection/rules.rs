@@ -158,3 +158,16 @@ impl SelectionRules {
         self.address_kind(traits) == if self.has_family { AddressKind::Matching } else { AddressKind::HostName }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::CompatMode;
+
+    #[test]
+    fn consul_mode_selects_for_txt_as_for_addresses() {
+        let purpose = |qtype, compat| SelectionPurpose::of(qtype, &DnsPolicy { compat, ..DnsPolicy::default() });
+        assert_eq!(purpose(rtype::TXT, CompatMode::Rfc), SelectionPurpose::Metadata);
+        assert_eq!(purpose(rtype::TXT, CompatMode::Consul), purpose(rtype::ANY, CompatMode::Consul));
+    }
+}

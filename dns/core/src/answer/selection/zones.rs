@@ -138,3 +138,27 @@ impl ZoneArea {
         self.share * weight / self.weight
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn area(zones: u32, weight: f64) -> ZoneArea {
+        ZoneArea { zones, weight, ..ZoneArea::default() }
+    }
+
+    /// An even share of two zones among four is 50 of 100.
+    #[test]
+    fn an_area_of_several_zones_needs_the_weight_for_each() {
+        for (weight, share) in [(50.0, 1.0), (35.0, 1.0), (17.5, 0.5), (0.0, 0.0)] {
+            let region = area(2, weight);
+            assert_eq!(region.share_among(&[region, area(2, 100.0 - weight)]), share, "{weight}");
+        }
+    }
+
+    #[test]
+    fn local_health_is_the_own_part_of_all_zones() {
+        let shares = ZoneShares { own: LocalityId::default(), areas: [area(1, 2.0), area(2, 5.0), area(1, 1.0)] };
+        assert_eq!(shares.local_health(), (0.25, 4));
+    }
+}

@@ -1,5 +1,9 @@
 //! Tests of rule precedence, of the permissions that commands need, and of token lookups.
 
+mod checks_and_transactions;
+mod read_classes;
+mod settings_and_tokens;
+
 use std::sync::Arc;
 
 use usher_model::{
@@ -187,6 +191,24 @@ fn authorizer_with(state: &mut CatalogState, rules: &[&str]) -> Authorizer {
     resolver(true).resolve_token(state, &secret, EntryPoint::Http).unwrap()
 }
 
+/// Asserts that these rules permit the command, and that none of them may be missing.
+#[track_caller]
+fn assert_needs(state: &mut CatalogState, command: &Command, needed: &[&str]) {
+    assert_eq!(authorizer_with(state, needed).authorize_command(command, state), Ok(()), "{command:?}");
+    for missing in 0..needed.len() {
+        let mut others = needed.to_vec();
+        others.remove(missing);
+        let refused = authorizer_with(state, &others).authorize_command(command, state);
+        assert!(refused.is_err(), "{command:?} with {others:?} alone");
+    }
+}
+
+fn resolver_with(change: impl FnOnce(&mut AclSettings), tokens: AgentTokens) -> Arc<AclResolver> {
+    let mut settings = resolver(true).settings().clone();
+    change(&mut settings);
+    Arc::new(AclResolver::new(settings, tokens))
+}
+
 #[test]
 fn commands_need_permission_for_all_they_touch() {
     let mut state = state();
@@ -231,7 +253,12 @@ fn commands_need_permission_for_all_they_touch() {
             }),
             vec!["node m write", "node n write"],
         ),
-        // So does the node's own id in other letters change the node.
+        // The beginning of its id does not.
+        (
+            Command::Register(Registration { node: "m".to_owned(), node_id: "id-".to_owned(), ..registration.clone() }),
+            vec!["node m write"],
+        ),
+        // The node's own id in other letters changes the node.
         (
             Command::Register(Registration {
                 node_id: "ID-1".to_owned(),
@@ -258,13 +285,7 @@ fn commands_need_permission_for_all_they_touch() {
         ),
         (Command::Access(AclChange::DeleteTokens(Vec::new())), vec!["acl write"]),
     ] {
-        assert!(authorizer_with(&mut state, &needed).authorize_command(&command, &state).is_ok(), "{command:?}");
-        for missing in 0..needed.len() {
-            let mut others = needed.clone();
-            others.remove(missing);
-            let refused = authorizer_with(&mut state, &others).authorize_command(&command, &state);
-            assert!(refused.is_err(), "{command:?} with {others:?} alone");
-        }
+        assert_needs(&mut state, &command, &needed);
     }
     let unknown = Deregistration { node: "n".to_owned(), service_id: "x".to_owned(), ..Deregistration::default() };
     let error = authorizer_with(&mut state, &["service x write"])
