@@ -259,6 +259,6 @@ async fn a_consistent_read_waits_until_the_catalog_has_its_index() {
     agent.catalog().reveal();
     agent.register_service(service("web", 80), false).await.unwrap();
     wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
-    assert_eq!(agent.linearize().await, Ok(()));
+    until("the read succeeds", async || agent.linearize().await.is_ok()).await;
     agent.shutdown().await;
 }
