@@ -148,8 +148,8 @@ impl Consensus {
         })
     }
 
-    /// Whether the quorum of a claimant goes before this one. Two leaders that meet would stop each other, so the one with the
-    /// later configuration yields: a copy has written its new name into it.
+    /// Whether the quorum of a claimant goes before this one. Two leaders that meet would stop each other, so the one
+    /// with the later configuration yields: a copy has written its new name into it.
     fn yields_to(&self, other: &IntroductionAnswer) -> bool {
         (other.configuration_index, &other.server.address)
             < (self.addresses.configuration_index(), &self.addresses.own().address)

@@ -84,12 +84,13 @@ impl PoolJoin {
     pub(super) async fn run(self) {
         let node = &self.agent.node;
         let is_lan_server = self.pool == GossipPool::Lan && node.options.server;
+        let watch_originals = originals::watch(&self.gossip, &node.conditions, self.interval());
         tokio::select! {
             () = self.agent.leaving.cancelled() => {}
             () = self.follow_missing() => {}
             Err(error) = self.join_configured() => node.fail(error.to_string()),
             never = self.join_known() => match never {},
-            never = originals::watch(&self.gossip, &node.conditions, self.interval()), if is_lan_server => match never {},
+            never = watch_originals, if is_lan_server => match never {},
         }
     }
 

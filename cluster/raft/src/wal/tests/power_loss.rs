@@ -108,7 +108,7 @@ fn every_acknowledged_commit_is_kept_and_the_log_goes_on() {
     }
 }
 
-/// A process that died has left an entry in the page cache alone. Other servers rely on the entries that its successor reports.
+/// A process that died has left an entry in the page cache alone. Other servers rely on what its successor reports.
 #[test]
 fn recovered_entries_are_synced_before_they_are_reported() {
     let (left, _) = left_unsynced();
