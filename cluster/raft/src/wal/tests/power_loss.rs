@@ -6,7 +6,7 @@ use usher_platform::simulation::VolatileDisk;
 use super::*;
 use crate::{directory::DirectoryContents, disk_space::SEGMENT_BYTES, types::Proposal};
 
-/// What a log has promised to keep.
+/// The durable state of a log.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct LogContent {
     vote: Option<Vote>,

@@ -37,7 +37,7 @@ pub struct VolatileDisk {
 
 /// One outcome of a loss of power.
 pub struct PowerLoss {
-    /// What is left. It can lose power again.
+    /// The disk after the loss. It can lose power again.
     pub disk: VolatileDisk,
     /// Calls of [`VolatileDisk::acknowledge`] before the loss.
     pub acknowledged: usize,

@@ -1,4 +1,4 @@
-//! What a loss of power at one moment can leave of a disk. Pure.
+//! The possible disk images after a loss of power at one moment. Pure.
 //!
 //! Unsynced changes reach the disk independently of each other, as POSIX allows. A rename within a directory is atomic, and
 //! so is the write of a sector.
