@@ -5,13 +5,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a measurement, not a product")]
 
-use std::sync::Arc;
-
 use aws_lc_rs::{rand::SystemRandom, signature::Ed25519KeyPair};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use divan::{AllocProfiler, Bencher};
 use usher_catalog::{
-    CatalogState, ChangeSet, CoordinateEntry,
+    CatalogState, ChangeSet, CoordinateEntry, KnownCatalog,
     acl::Secret,
     command::{Command, Registration},
     fail_open::{FailOpenChange, FailOpenRule},
@@ -123,7 +121,7 @@ fn bench_transport(transport: DnsTransport, bencher: Bencher<'_, '_>, packets: &
     bench_responder(transport, DnsPolicy::consul_defaults(), None, bencher, packets);
 }
 
-fn context<'a>(catalog: &'a CatalogState, config: &'a AnswerConfig, names: &'a ExternalNames) -> AnswerContext<'a> {
+fn context<'a>(catalog: &'a KnownCatalog, config: &'a AnswerConfig, names: &'a ExternalNames) -> AnswerContext<'a> {
     AnswerContext {
         catalog,
         config,
@@ -146,7 +144,7 @@ fn bench_responder(
     packets: &[Vec<u8>],
 ) {
     let (state, config, external_names) =
-        (Arc::new(catalog()), AnswerConfig::new(policy).unwrap(), ExternalNames::default());
+        (KnownCatalog::uncorrected(catalog()), AnswerConfig::new(policy).unwrap(), ExternalNames::default());
     let context = AnswerContext { signer, ..context(&state, &config, &external_names) };
     let mut responder = Responder::new(1);
     responder.follow(&state, context.now);
@@ -252,7 +250,7 @@ const SELECTIONS: [&str; 11] = [
 const LARGE: u32 = 5000;
 
 /// A catalog for a kind of selection, and the name to query.
-fn large_catalog(selection: &str) -> (CatalogState, &'static str) {
+fn large_catalog(selection: &str) -> (KnownCatalog, &'static str) {
     let mut state = CatalogState::default();
     let mut index = 0;
     let mut apply = |command| {
@@ -309,7 +307,7 @@ fn large_catalog(selection: &str) -> (CatalogState, &'static str) {
         _ if selection.starts_with("prepared query") => "web.query.consul",
         _ => "web.service.consul",
     };
-    (state, name)
+    (KnownCatalog::uncorrected(state), name)
 }
 
 fn bench_selection(bencher: Bencher<'_, '_>, selection: &str, qtype: u16, edns: Option<u16>) {
@@ -358,12 +356,13 @@ fn a_change_and_the_next_query(bencher: Bencher<'_, '_>, instances: u32) {
     (0..instances).for_each(|number| register(&mut state, number, HealthStatus::Passing));
     let (config, external_names) = (AnswerConfig::new(DnsPolicy::default()).unwrap(), ExternalNames::default());
     let (packet, client) = (query("web.service.consul", A, None), DnsClient::by(DnsTransport::Udp));
-    let (mut responder, mut reply, mut published, mut step) = (Responder::new(1), Vec::new(), state.clone(), 0);
+    let (mut responder, mut reply, mut published, mut step) =
+        (Responder::new(1), Vec::new(), KnownCatalog::uncorrected(state.clone()), 0);
     bencher.bench_local(|| {
         let status = if step % 2 == 0 { HealthStatus::Critical } else { HealthStatus::Passing };
         register(&mut state, step / 2 * 7919 % instances, status);
         step += 1;
-        published = state.clone();
+        published = KnownCatalog::uncorrected(state.clone());
         responder.respond(&packet, &client, &context(&published, &config, &external_names), &mut reply)
     });
 }

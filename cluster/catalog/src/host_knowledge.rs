@@ -1,4 +1,4 @@
-//! The facts with which an agent corrects an old copy of the catalog, and the record of those corrections in a state.
+//! The facts with which an agent corrects an old copy of the catalog, and the record of those corrections.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -30,7 +30,7 @@ pub struct HostKnowledge {
     pub is_held_back: bool,
 }
 
-/// The corrections in a state.
+/// The corrections in a [`KnownCatalog`](crate::KnownCatalog).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct CopyCorrections {
     pub(crate) knowledge: Arc<HostKnowledge>,

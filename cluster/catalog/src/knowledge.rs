@@ -3,14 +3,13 @@
 //!
 //! ```text
 //!   copy ──────────┐
-//!   HostKnowledge ─┴─► CatalogState::overruled_by ─► a state, read like any other ─► Catalog::known
+//!   HostKnowledge ─┴─► CatalogState::overruled_by ─► KnownCatalog, cached by Catalog::known
 //! ```
 //!
 //! While the cache is current there is no [`CatalogStaleness`], and readers get the copy itself.
 
 use std::{
     collections::BTreeSet,
-    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -18,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::{ArcSwapOption, Guard};
+use arc_swap::ArcSwapOption;
 use tokio::sync::watch::Sender;
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
@@ -28,6 +27,7 @@ use super::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{fold_case, folded_name},
     host_knowledge::CopyCorrections,
+    known_catalog::KnownCatalog,
     state::CatalogState,
     subscription::{AddressNames, SubscriptionMeta},
     virtual_node::VirtualNode,
@@ -43,13 +43,6 @@ pub struct CatalogStaleness {
     pub knowledge: Arc<HostKnowledge>,
 }
 
-/// The catalog as the agent knows it.
-pub struct KnownCatalog {
-    pub state: Guard<Arc<CatalogState>>,
-    /// Time since the copy in it was last known to be current; `None` if it is.
-    pub age: Option<Duration>,
-}
-
 /// A catalog's current [`CatalogStaleness`], and the last corrected state that was derived from it.
 #[derive(Default)]
 pub(crate) struct StalenessSlot {
@@ -57,7 +50,7 @@ pub(crate) struct StalenessSlot {
     is_set: AtomicBool,
     staleness: ArcSwapOption<CatalogStaleness>,
     /// A copy, and that copy with its corrections.
-    corrected: ArcSwapOption<(Arc<CatalogState>, Arc<CatalogState>)>,
+    corrected: ArcSwapOption<(Arc<CatalogState>, KnownCatalog)>,
     is_cut_off: Sender<bool>,
 }
 
@@ -96,28 +89,29 @@ impl Catalog {
     /// The catalog as this agent knows it (`Topic::Knowledge`). A copy that is older than `max_age` is left out.
     pub fn known(&self, max_age: Duration) -> KnownCatalog {
         let staleness = if self.staleness.is_set.load(Ordering::Acquire) { self.staleness() } else { None };
-        let Some(staleness) = staleness else { return KnownCatalog { state: self.load(), age: None } };
+        let Some(staleness) = staleness else {
+            return KnownCatalog { state: self.load(), corrections: None, age: None };
+        };
+        let age = staleness.age;
         if staleness.is_outdated {
-            return KnownCatalog {
-                state: Guard::from_inner(Arc::new(CatalogState::new_subscribed())),
-                age: staleness.age,
-            };
+            return KnownCatalog { age, ..KnownCatalog::uncorrected(CatalogState::new_subscribed()) };
         }
         let copy = self.state();
-        let is_too_old = staleness.age.is_some_and(|age| age > max_age);
-        let is_usable = |(base, corrected): &&(Arc<CatalogState>, Arc<CatalogState>)| {
+        let is_too_old = age.is_some_and(|age| age > max_age);
+        let is_usable = |cached: &Arc<(Arc<CatalogState>, KnownCatalog)>| {
+            let (base, corrected) = &**cached;
             let fits = |it: &Arc<CopyCorrections>| {
                 Arc::ptr_eq(&it.knowledge, &staleness.knowledge) && it.is_too_old == is_too_old
             };
             Arc::ptr_eq(base, &copy) && corrected.corrections.as_ref().is_some_and(fits)
         };
-        let cached = self.staleness.corrected.load().as_deref().filter(is_usable).map(|(_, state)| state.clone());
-        let state = cached.unwrap_or_else(|| {
-            let state = Arc::new(copy.overruled_by(&staleness.knowledge, is_too_old));
-            self.staleness.corrected.store(Some(Arc::new((copy.clone(), state.clone()))));
-            state
+        let cached = self.staleness.corrected.load_full().filter(is_usable).unwrap_or_else(|| {
+            let cached = Arc::new((copy.clone(), copy.overruled_by(&staleness.knowledge, is_too_old)));
+            self.staleness.corrected.store(Some(cached.clone()));
+            cached
         });
-        KnownCatalog { state: Guard::from_inner(state), age: staleness.age }
+        let (_, corrected) = &*cached;
+        KnownCatalog { age, ..corrected.with_state(corrected.state.clone()) }
     }
 }
 
@@ -125,7 +119,7 @@ impl CatalogState {
     /// This copy with the corrections that follow from `knowledge`. If the copy `is_too_old`, only the local
     /// registrations remain.
     #[must_use]
-    pub fn overruled_by(&self, knowledge: &Arc<HostKnowledge>, is_too_old: bool) -> Self {
+    pub fn overruled_by(&self, knowledge: &Arc<HostKnowledge>, is_too_old: bool) -> KnownCatalog {
         let mut state = if is_too_old { Self::new_subscribed() } else { self.clone() };
         let mut corrections =
             CopyCorrections { knowledge: knowledge.clone(), is_too_old, ..CopyCorrections::default() };
@@ -138,7 +132,7 @@ impl CatalogState {
             own.services.iter().for_each(|service| state.add_own_instance(own, service, is_alone, &mut corrections));
             state.add_own_node(own, is_alone);
         }
-        Self { corrections: Some(Arc::new(corrections)), ..state }
+        KnownCatalog { corrections: Some(Arc::new(corrections)), ..KnownCatalog::uncorrected(state) }
     }
 
     /// Drops all negative cache entries: the names may have been registered since.
@@ -257,43 +251,6 @@ impl CatalogState {
     pub fn instance_hosts(&self) -> impl Iterator<Item = (std::borrow::Cow<'_, str>, bool)> {
         let instances = self.services.values().flat_map(|entry| &entry.instances);
         instances.filter_map(|it| Some((fold_case(&it.node.name), *it.host_health()? == HealthStatus::Critical)))
-    }
-
-    /// Whether no server is reachable to fetch missing data from.
-    pub fn is_cut_off(&self) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.knowledge.is_cut_off || it.is_too_old)
-    }
-
-    /// Whether the copy of the catalog is left out, because it is older than the reader allows.
-    pub fn is_too_old(&self) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.is_too_old)
-    }
-
-    /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
-    pub fn is_held_back(&self) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.knowledge.is_held_back)
-    }
-
-    /// Whether this agent's own checks or gossip have changed the service with that name.
-    pub fn is_overruled(&self, service: &str) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.overruled.contains(&*fold_case(service)))
-    }
-
-    /// Whether only this host's instances are known of the service with that name (lower case).
-    pub fn has_only_own_instances(&self, service: &str) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.incomplete.contains(service))
-    }
-
-    /// Whether a query may match instances of the service with that name (lower case) although it matches none here.
-    pub fn may_lack_instances(&self, service: &str) -> bool {
-        let is_uncertain = |it: &Arc<CopyCorrections>| it.knowledge.is_old_file || it.uncertain.contains(service);
-        self.has_only_own_instances(service) || self.corrections.as_ref().is_some_and(is_uncertain)
-    }
-
-    /// Whether no server can be asked for an address, and no member is in its network.
-    pub fn is_in_other_network(&self, address: IpAddr) -> bool {
-        let has_member = |it: &Arc<CopyCorrections>| it.knowledge.networks.contains(&network_of(address));
-        self.is_cut_off() && !self.corrections.as_ref().is_some_and(has_member)
     }
 }
 

@@ -29,7 +29,7 @@
 //! - `change_feed`: changed services. `revision_feed`: states that all servers have in common. `state_diff`: the difference
 //!   between two states. `subscription_usage`: whether subscribed data is read. `remote_datacenters`: partial catalogs of
 //!   other datacenters.
-//! - [`knowledge`]: an old copy, corrected by what the agent knows itself.
+//! - [`knowledge`]: an old copy, corrected by what the agent knows itself. `known_catalog`: the result.
 //!
 //! A table has a file of its own and is in three lists: the fields of [`CatalogState`], the changes in
 //! [`Command`](command::Command), and the records in [`SnapshotRecord`]. With a new field or variant, the compiler asks for
@@ -53,6 +53,7 @@ mod host_knowledge;
 mod index_offset;
 mod input_limits;
 pub mod knowledge;
+mod known_catalog;
 pub mod kv;
 pub mod lease;
 mod name_ancestors;
@@ -101,6 +102,7 @@ pub use entry::{
     ServiceEntry, ServiceInstance, SortedList,
 };
 use futures_util::future::BoxFuture;
+pub use known_catalog::KnownCatalog;
 pub use node_coordinates::{CoordinateEntry, MAX_COORDINATES_PER_COMMAND, Origin};
 use parking_lot::Mutex;
 pub use query::{AclVersion, Indexed, NodeDistances};

@@ -14,7 +14,6 @@ use super::{
     entry::{NodeEntry, ServiceEntry},
     fail_open::FailOpenTable,
     folded_name::FoldedName,
-    host_knowledge::CopyCorrections,
     index_offset::IndexOffset,
     kv::KvTable,
     name_ancestors::NameAncestors,
@@ -65,8 +64,6 @@ pub struct CatalogState {
     pub(super) signing_keys: Arc<SigningKeys>,
     pub(super) fail_open: FailOpenTable,
     pub(super) rotations: Arc<RotationTable>,
-    /// The agent's corrections in this state, if its copy may be stale.
-    pub(super) corrections: Option<Arc<CopyCorrections>>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.
     pub(super) subscribed: Option<Arc<SubscribedTables>>,

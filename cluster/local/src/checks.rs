@@ -51,11 +51,7 @@ impl LocalRegistry {
             return true;
         }
         let now = usher_platform::clock::unix_time().as_secs();
-        self.catalog.known(std::time::Duration::MAX).state.is_returned_by_fail_open(
-            &self.sync.node().name,
-            &service,
-            now,
-        )
+        self.catalog.known(std::time::Duration::MAX).is_returned_by_fail_open(&self.sync.node().name, &service, now)
     }
 
     /// Deregisters the service of a check that has been critical for too long, if it still is. Returns whether it did

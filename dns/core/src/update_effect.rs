@@ -38,6 +38,7 @@ pub fn check(update: &DnsUpdate, operations: &[TxnOp], context: &AnswerContext<'
     }
     // An update that cannot be applied is reported by who writes it.
     let Some(next) = state_after(operations, context) else { return Ok(()) };
+    let next = context.catalog.with_state(next);
     let next_context = AnswerContext { catalog: &next, ..*context };
     for record in &update.changes {
         let name = &record.name;
@@ -92,7 +93,7 @@ fn check_removed_name(record: &Record, context: &AnswerContext<'_>) -> Result<()
 
 /// The catalog after the operations; `None` if they cannot be applied.
 fn state_after(operations: &[TxnOp], context: &AnswerContext<'_>) -> Option<CatalogState> {
-    let mut next = context.catalog.clone();
+    let mut next = CatalogState::clone(context.catalog);
     if operations.is_empty() {
         return Some(next);
     }

@@ -4,7 +4,7 @@ use std::{cell::OnceCell, sync::Arc, time::Duration};
 
 use arc_swap::Guard;
 use usher_catalog::{
-    AclVersion, CatalogState, SubscriptionKey,
+    AclVersion, CatalogState, KnownCatalog, SubscriptionKey,
     authz::{AclResolver, AgentTokens, DnsClientMatcher},
 };
 use usher_dns_core::{
@@ -22,7 +22,7 @@ use super::remote_datacenter::{RemoteSnapshot, RemoteSnapshots, RemoteSources};
 
 /// The source of [`AnswerContext`]s.
 pub(crate) struct AnswerSnapshot<'s> {
-    pub(super) catalog: Guard<Arc<CatalogState>>,
+    pub(super) catalog: KnownCatalog,
     pub(super) config: Guard<Arc<AnswerConfig>>,
     /// `None` without ACLs.
     pub(super) acl: Option<Arc<AclSnapshot>>,

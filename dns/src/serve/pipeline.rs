@@ -10,7 +10,7 @@
 use std::time::Instant;
 
 use tokio::sync::OwnedSemaphorePermit;
-use usher_catalog::CatalogState;
+use usher_catalog::KnownCatalog;
 use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
@@ -130,7 +130,7 @@ impl ClientQuery<'_> {
 }
 
 /// The reason why no server can send what the catalog lacks; `None` if one may.
-pub(super) fn cut_off_failure(catalog: &CatalogState) -> Option<LookupFailure> {
+pub(super) fn cut_off_failure(catalog: &KnownCatalog) -> Option<LookupFailure> {
     let failure = if catalog.is_too_old() { LookupFailure::CATALOG_STALE } else { LookupFailure::NO_SERVER_REACHABLE };
     catalog.is_cut_off().then_some(failure)
 }

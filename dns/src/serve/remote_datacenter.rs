@@ -3,7 +3,7 @@
 use std::{cell::OnceCell, collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use usher_catalog::{CatalogState, RemoteDatacenters, SubscriptionSource};
+use usher_catalog::{KnownCatalog, RemoteDatacenters, SubscriptionSource};
 use usher_dns_core::{answer::read_scope::DnsAuthorizer, answer_config::AnswerConfig, policy::DnsPolicy};
 
 /// Access to other datacenters.
@@ -21,7 +21,7 @@ pub(super) struct RemoteSnapshots {
 }
 
 pub(super) struct RemoteSnapshot {
-    pub(super) catalog: Arc<CatalogState>,
+    pub(super) catalog: KnownCatalog,
     pub(super) source: Arc<dyn SubscriptionSource>,
     /// The settings with which an agent there would answer.
     pub(super) config: Arc<AnswerConfig>,
@@ -67,7 +67,7 @@ impl RemoteSnapshots {
         let load = || {
             let remote = sources.datacenters.as_ref()?.catalog(name)?;
             Some(RemoteSnapshot {
-                catalog: remote.state(),
+                catalog: KnownCatalog::uncorrected(remote.state()),
                 source: remote.source,
                 config: sources.config(name, own_config)?,
                 authorizers: (0..tokens).map(|_| OnceCell::new()).collect(),

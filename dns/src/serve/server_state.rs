@@ -15,10 +15,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog, CatalogState, RemoteDatacenters, RevisionFeed, SubscriptionSource,
+    Catalog, CatalogState, KnownCatalog, RemoteDatacenters, RevisionFeed, SubscriptionSource,
     acl::Secret,
     authz::{AclResolver, DnsClientMatcher},
-    knowledge::KnownCatalog,
 };
 use usher_dns_core::{
     answer_config::{AnswerConfig, AnswerConfigError},
@@ -295,24 +294,29 @@ impl DnsServerState {
     /// A snapshot of catalogs, configuration and permissions.
     pub(crate) fn snapshot(&self) -> AnswerSnapshot<'_> {
         let config = self.config.load();
-        self.snapshot_of(self.sources.catalog.known(config.policy.max_stale), config)
+        let catalog = self.sources.catalog.known(config.policy.max_stale);
+        self.snapshot_of(catalog.age(), catalog, config)
     }
 
     /// A snapshot with an earlier state of the catalog.
     pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot<'_> {
         let age = self.sources.catalog.staleness().and_then(|staleness| staleness.age);
-        self.snapshot_of(KnownCatalog { state: Guard::from_inner(state), age }, self.config.load())
+        self.snapshot_of(age, KnownCatalog::uncorrected(state), self.config.load())
     }
 
-    fn snapshot_of(&self, known: KnownCatalog, config: Guard<Arc<AnswerConfig>>) -> AnswerSnapshot<'_> {
-        let KnownCatalog { state, age } = known;
+    fn snapshot_of(
+        &self,
+        age: Option<Duration>,
+        catalog: KnownCatalog,
+        config: Guard<Arc<AnswerConfig>>,
+    ) -> AnswerSnapshot<'_> {
         let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // The time is also a serial, which has 32 bits and wraps.
         let now = u32::try_from(unix_time.as_secs() & u64::from(u32::MAX)).unwrap_or_default();
         AnswerSnapshot {
-            acl: self.acl_snapshot(&state, unix_time),
+            acl: self.acl_snapshot(&catalog, unix_time),
             acl_resolver: &self.sources.acl_resolver,
-            catalog: state,
+            catalog,
             config,
             signer: self.signer.load_full(),
             now,

@@ -27,7 +27,7 @@ use hickory_proto::{
     serialize::binary::{BinEncodable, BinEncoder},
 };
 use usher_catalog::{
-    CatalogState, ChangeSet, CoordinateEntry,
+    CatalogState, ChangeSet, CoordinateEntry, KnownCatalog,
     authz::{CompiledRules, SourcedRule, TokenRules},
     command::{Command, Deregistration, Registration},
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
@@ -52,7 +52,7 @@ pub const NOW: u32 = 1_700_000_000;
 
 /// A catalog and the settings to answer from it.
 pub struct DnsFixture {
-    pub state: CatalogState,
+    pub state: KnownCatalog,
     pub config: AnswerConfig,
     pub external_names: ExternalNames,
     /// Permissions of DNS clients. `None` allows everything.
@@ -66,7 +66,7 @@ pub struct DnsFixture {
 impl DnsFixture {
     pub fn new(policy: DnsPolicy) -> Self {
         let config = AnswerConfig::new(policy).unwrap();
-        let (state, external_names) = (CatalogState::default(), ExternalNames::default());
+        let (state, external_names) = (KnownCatalog::uncorrected(CatalogState::default()), ExternalNames::default());
         let mut fixture =
             Self { state, config, external_names, rules: None, index: 0, stale_seconds: None, signer: None };
         fixture.add("n1", "127.0.0.1", service("consul", "", 8300));
@@ -89,8 +89,10 @@ impl DnsFixture {
     /// Changes the catalog.
     pub fn apply(&mut self, command: Command) {
         self.index += 1;
-        self.state.apply(self.index, command, &mut ChangeSet::default()).unwrap();
-        self.state.set_applied_index(self.index);
+        let mut next = CatalogState::clone(&self.state);
+        next.apply(self.index, command, &mut ChangeSet::default()).unwrap();
+        next.set_applied_index(self.index);
+        self.state = self.state.with_state(next);
     }
 
     /// Registers a node, and its services and checks.

@@ -1,10 +1,10 @@
 //! A responder that has answered a query many times has the answer in its cache. Clients must not be able to tell.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use hickory_proto::op::Message;
 use usher_catalog::{
-    CatalogState,
+    KnownCatalog,
     command::{Command, Registration},
     fail_open::{FailOpenChange, FailOpenRule},
 };
@@ -59,7 +59,7 @@ fn fixture(policy: DnsPolicy) -> DnsFixture {
     fixture
 }
 
-fn ask(responder: &mut Responder, fixture: &DnsFixture, catalog: &CatalogState, query_text: &str) -> Message {
+fn ask(responder: &mut Responder, fixture: &DnsFixture, catalog: &KnownCatalog, query_text: &str) -> Message {
     let ((packet, transport), mut reply) = (query(query_text), Vec::new());
     let context = AnswerContext { catalog, ..fixture.context() };
     let outcome = responder.respond(&packet, &DnsClient::by(transport), &context, &mut reply);
@@ -69,7 +69,7 @@ fn ask(responder: &mut Responder, fixture: &DnsFixture, catalog: &CatalogState, 
 
 /// Compares the answers of the responder with those of a new one, from the first until they come from the cache.
 fn compare(responder: &mut Responder, fixture: &DnsFixture, step: &str, is_followed: bool) {
-    let catalog = Arc::new(fixture.state.clone());
+    let catalog = KnownCatalog::uncorrected(fixture.state.clone());
     if is_followed {
         responder.follow(&catalog, NOW);
     }

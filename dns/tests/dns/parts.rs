@@ -14,7 +14,7 @@ use std::{
 
 use hickory_proto::op::Message;
 use usher_catalog::{
-    Catalog, CatalogState, ChangeSet, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSource,
+    Catalog, CatalogState, ChangeSet, KnownCatalog, NoServers, SubscriptionKey, SubscriptionPin, SubscriptionSource,
     command::Registration,
 };
 use usher_dns::serve::{DnsServer, DnsSources};
@@ -73,7 +73,7 @@ const QUESTIONS: &[&str] = &[
 fn ask(fixture: &DnsFixture, state: &CatalogState, query_text: &str) -> Result<String, Vec<SubscriptionKey>> {
     let (packet, transport) = query(query_text);
     let context = AnswerContext {
-        catalog: state,
+        catalog: &KnownCatalog::uncorrected(state.clone()),
         config: &fixture.config,
         read_scope: fixture.read_scope(),
         acl_resolver: None,

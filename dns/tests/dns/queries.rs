@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
-use usher_catalog::{CatalogState, command::Registration, prepared_query::QueryTemplate};
+use usher_catalog::{CatalogState, ChangeSet, KnownCatalog, command::Registration, prepared_query::QueryTemplate};
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     lookup::AsyncLookup,
@@ -170,11 +170,10 @@ fn a_client_agent_fetches_what_a_query_needs() {
     let mut complete = fixture(DnsPolicy::default());
     complete.add_prepared_query("here", "web", |query| (query.service.near, query.service.limit) = ("_ip".into(), 2));
     complete.add_prepared_query("a.b", "web", |_| ());
-    let partial = DnsFixture {
-        state: CatalogState::new_subscribed(),
+    let mut partial = DnsFixture {
+        state: KnownCatalog::uncorrected(CatalogState::new_subscribed()),
         ..DnsFixture::new(DnsPolicy { node_name: "n1".into(), ..DnsPolicy::default() })
     };
-    let mut partial = partial;
     for query_text in
         ["here.query.consul A ecs=10.0.0.3/32", "here.query.consul SRV", "nosuch.query.consul A", "b.query.consul A"]
     {
@@ -187,13 +186,9 @@ fn a_client_agent_fetches_what_a_query_needs() {
             assert!(rounds < 5, "{query_text}: {missing:?}");
             for subscription_key in missing.into_iter().map(|it| it.key) {
                 let snapshot = complete.state.subscription_snapshot(&subscription_key);
-                assert!(partial.state.apply_subscription(
-                    &subscription_key,
-                    1,
-                    snapshot,
-                    false,
-                    &mut usher_catalog::ChangeSet::default()
-                ));
+                let mut next = CatalogState::clone(&partial.state);
+                assert!(next.apply_subscription(&subscription_key, 1, snapshot, false, &mut ChangeSet::default()));
+                partial.state = KnownCatalog::uncorrected(next);
             }
         }
         if query_text.contains("SRV") {

@@ -63,7 +63,7 @@ impl RecursingAgent {
         let mut fixture = DnsFixture::new(DnsPolicy::default());
         fixture.add("h1", "10.0.0.1", service("ext", "www.example.com", 443));
         let catalog = Catalog::default();
-        catalog.publish(fixture.state, ChangeSet::default());
+        catalog.publish(fixture.state.clone(), ChangeSet::default());
         let server = DnsServer::start(&[address], policy, Arc::new(catalog).into()).await.unwrap();
         Self { address, server }
     }

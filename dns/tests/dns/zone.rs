@@ -6,7 +6,7 @@ use hickory_proto::{
     op::Message,
     rr::{RData, rdata::opt::EdnsOption},
 };
-use usher_catalog::command::Registration;
+use usher_catalog::{KnownCatalog, command::Registration};
 use usher_dns_core::{
     answer_config::AnswerConfig,
     client::{DnsClient, DnsTransport},
@@ -405,7 +405,7 @@ fn large_responses_are_only_for_loopback() {
         fixture.add("n1", "127.0.0.1", instance(&format!("web{number}"), "web", 1000 + number));
     }
     let ask = |address: &str, policy: DnsPolicy| {
-        let fixture = DnsFixture { state: fixture.state.clone(), ..DnsFixture::new(policy) };
+        let fixture = DnsFixture { state: KnownCatalog::uncorrected(fixture.state.clone()), ..DnsFixture::new(policy) };
         let (packet, _) = query("web.service.consul SRV edns=4096");
         let client = DnsClient { address: Some(address.parse().unwrap()), ..DnsClient::by(DnsTransport::Udp) };
         let mut reply = Vec::new();

@@ -180,7 +180,7 @@ fn as_dns_knows_it<T>(
     let catalog = datacenter.catalog();
     match (consistency, topic, catalog.staleness()) {
         (Consistency::Stale, Topic::Service(_), Some(staleness)) if !staleness.is_outdated => {
-            Indexed { value: read(&catalog.known(Duration::MAX).state).value, ..found }
+            Indexed { value: read(&catalog.known(Duration::MAX)).value, ..found }
         }
         _ => found,
     }

@@ -1,11 +1,11 @@
 //! The input of a report: all that an agent knows of its datacenter at one moment, and what the caller may read of it.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::atomic::Ordering,
     time::{Duration, SystemTime},
 };
 
-use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, acl::AclToken};
+use usher_catalog::{KnownCatalog, ServiceEntry, ServiceInstance, acl::AclToken};
 use usher_cluster::{
     agent::{Datacenter, ServerHealth},
     history::InstanceTransition,
@@ -29,7 +29,7 @@ pub(crate) struct ClusterFacts<'a> {
     pub(super) datacenter: String,
     pub(super) node: String,
     /// The catalog, corrected by the agent's own checks and gossip while it is old.
-    pub(super) state: Arc<CatalogState>,
+    pub(super) state: KnownCatalog,
     /// Time since the catalog was last known to be current; `None` if it is.
     pub(super) age: Option<Duration>,
     pub(super) members: Vec<Member>,
@@ -124,8 +124,8 @@ impl<'a> ClusterFacts<'a> {
             now,
             datacenter: datacenter.name().to_owned(),
             node: datacenter.options().node_name.clone(),
-            state: Arc::clone(&known.state),
-            age: known.age,
+            age: known.age(),
+            state: known,
             members: datacenter.members(),
             cut_off: datacenter.cut_off_agents(),
             is_held_back: datacenter.is_held_back(),

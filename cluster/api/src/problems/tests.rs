@@ -1,12 +1,9 @@
 //! Incidents, and the reports on them.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use usher_catalog::{
-    CatalogState, ChangeSet,
+    CatalogState, ChangeSet, KnownCatalog,
     command::{Command, Registration},
 };
 use usher_cluster::history::InstanceTransition;
@@ -102,7 +99,7 @@ impl IncidentFixture {
             now: ago(0),
             datacenter: "dc1".into(),
             node: "s1".into(),
-            state: Arc::new(self.state.clone()),
+            state: KnownCatalog::uncorrected(self.state.clone()),
             age: None,
             members: Vec::new(),
             cut_off: Vec::new(),

@@ -36,7 +36,7 @@ mod this_agent;
 mod time;
 mod widgets;
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, time::Duration};
 
 use self::frame::Site;
 pub(crate) use self::{
@@ -158,7 +158,7 @@ pub(crate) async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
         .with_leadership(datacenter.leadership())
         .with_hold_back(datacenter.is_held_back())
         .with_datacenters(datacenter.other_datacenters());
-    let state = Arc::clone(&datacenter.catalog().known(Duration::MAX).state);
+    let state = datacenter.catalog().known(Duration::MAX);
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
     Ok(match (section, rest) {
         ("" | "services", "") => service_list::view(&cx, &site, &state, datacenter),

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use maud::html;
-use usher_catalog::{CatalogState, NodeEntry};
+use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
 
 use super::{
@@ -41,7 +41,7 @@ impl NodeRow<'_> {
 }
 
 /// The nodes that the caller may read, ordered by name.
-pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s CatalogState) -> Vec<&'s NodeEntry> {
+pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -> Vec<&'s NodeEntry> {
     let nodes = state.nodes().value;
     let readable = nodes.iter().filter(|node| cx.may_read_item(&ItemPermission::node(&node.name)));
     readable.filter_map(|node| state.node_entry(&node.name.to_ascii_lowercase())).map(AsRef::as_ref).collect()
@@ -49,7 +49,7 @@ pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s CatalogState) -
 
 /// Renders the page: unhealthy hosts first, then those with failing instances. `?filter=` has words to find in names
 /// and addresses.
-pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, datacenter: &Datacenter) -> Reply {
+pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE);
     let cut_off = datacenter.cut_off_agents();
     let row =

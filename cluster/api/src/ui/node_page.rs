@@ -1,7 +1,7 @@
 //! Page of one node: its state, instances, checks and neighbours.
 
 use maud::{Markup, html};
-use usher_catalog::{CatalogState, NodeEntry};
+use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
 use usher_model::{
     NODE_MAINTENANCE_ID,
@@ -25,7 +25,7 @@ const MAX_DISTANCES: usize = 10;
 pub(super) fn view(
     cx: &RequestContext,
     site: &Site<'_>,
-    state: &CatalogState,
+    state: &KnownCatalog,
     datacenter: &Datacenter,
     path: &str,
 ) -> Reply {
@@ -110,7 +110,7 @@ fn instances(cx: &RequestContext, site: &Site<'_>, entry: &NodeEntry) -> Markup 
 }
 
 /// Round-trip times to the nearest other nodes that the caller may read, if they are known.
-fn distances(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, node: &str) -> Markup {
+fn distances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, node: &str) -> Markup {
     let Some(own) = state.coordinate_of(node) else { return html! {} };
     let all = state.coordinates().value;
     let others = all.iter().filter(|it| !it.node.eq_ignore_ascii_case(node));

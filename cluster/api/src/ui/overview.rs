@@ -1,7 +1,7 @@
 //! Page about the cluster: its servers with their Raft roles, its agents, and the size of the catalog.
 
 use maud::{Markup, html};
-use usher_catalog::CatalogState;
+use usher_catalog::KnownCatalog;
 use usher_cluster::agent::Datacenter;
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_model::permission::{Permission, Resource};
@@ -22,7 +22,7 @@ const MAX_AGENTS: usize = 200;
 pub(super) fn view(
     cx: &RequestContext,
     site: &Site<'_>,
-    state: &CatalogState,
+    state: &KnownCatalog,
     datacenter: &Datacenter,
 ) -> Result<Reply, ApiError> {
     cx.authorize(&Permission::read(Resource::Operator, ""))?;

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::SystemTime};
 
 use maud::{Markup, html};
-use usher_catalog::CatalogState;
+use usher_catalog::KnownCatalog;
 use usher_cluster::{agent::Datacenter, history::History};
 use usher_model::api::{MINUTES, ProblemKind};
 
@@ -82,7 +82,7 @@ fn sort(rows: &mut [ServiceRow<'_>], by: &str) {
 }
 
 /// Renders the page. `?filter=` has words to find in names and tags.
-pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, datacenter: &Datacenter) -> Reply {
+pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["services"]), ROWS_PER_PAGE);
     let queries = clients::are_readable(cx, datacenter).then(|| minutes_by_service(cx)).flatten();
     let has_queries = queries.is_some();

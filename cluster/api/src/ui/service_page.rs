@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::HashMap, time::SystemTime};
 use maud::{Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::{Captures, Regex};
-use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, fail_open::FailingOpen};
+use usher_catalog::{KnownCatalog, ServiceEntry, ServiceInstance, fail_open::FailingOpen};
 use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
@@ -39,7 +39,7 @@ const INSTANCES_PER_PAGE: usize = 200;
 const MIN_FILTERED: usize = 8;
 
 /// Finds the service in a path. The paths of Consul's page continue after the name, which may itself contain slashes.
-fn find_service<'s>(state: &'s CatalogState, path: &str) -> Option<&'s ServiceEntry> {
+fn find_service<'s>(state: &'s KnownCatalog, path: &str) -> Option<&'s ServiceEntry> {
     let mut name = path.trim_end_matches('/');
     loop {
         if let Some(entry) = state.service_entry(&name.to_ascii_lowercase()) {
@@ -60,7 +60,7 @@ pub(super) fn readable_changes(cx: &RequestContext, history: &History, service: 
 pub(super) fn view(
     cx: &RequestContext,
     site: &Site<'_>,
-    state: &CatalogState,
+    state: &KnownCatalog,
     datacenter: &Datacenter,
     path: &str,
 ) -> Reply {

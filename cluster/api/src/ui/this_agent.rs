@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use maud::{Markup, html};
-use usher_catalog::{CatalogState, ServiceEntry, authz::EntryPoint};
+use usher_catalog::{KnownCatalog, ServiceEntry, authz::EntryPoint};
 use usher_model::Check;
 
 use super::{
@@ -39,7 +39,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
     let node = &agent.options().node_name;
     let known = agent.catalog().known(Duration::MAX);
     let may_see_agent = cx.may_read_item(&ItemPermission::node(node));
-    let age = known.age.map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();
+    let age = known.age().map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();
     let conditions = own_conditions(&ClusterFacts::gather(&cx, &agent.datacenter("", &cx.authorizer)?));
     let content = html! {
         @if let Some(reason) = agent.server_outage() {
@@ -57,7 +57,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
             }
         }
         (widgets::card("Services of this host", "", &own_services(&cx, &site, node)))
-        (widgets::card("Its catalog cache", &age, &known_services(&cx, &site, &known.state)))
+        (widgets::card("Its catalog cache", &age, &known_services(&cx, &site, &known)))
     };
     Ok(site.page(UiSection::Agent, "This agent", &content))
 }
@@ -88,7 +88,7 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Markup {
     }
 }
 
-fn known_services(cx: &RequestContext, site: &Site<'_>, state: &CatalogState) -> Markup {
+fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) -> Markup {
     let readable = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
     let row = |entry: &ServiceEntry| {
         let counts = InstanceCounts::of_service(cx, entry);

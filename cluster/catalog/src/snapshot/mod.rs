@@ -151,7 +151,6 @@ impl CatalogState {
             leases: _,
             // A partial state is not recorded, and a snapshot has its index beside the records.
             subscribed: _,
-            corrections: _,
             applied_index: _,
         } = self;
         let service_indexes = sorted_by_name(services).into_iter().map(|(name, entry)| {

@@ -109,7 +109,7 @@ impl AvailabilityCheck {
 }
 
 pub(super) fn answer(agent: &Agent, host: Host) -> InstanceAnswer {
-    let (state, service) = (agent.catalog().known(Duration::MAX).state, own_service(&name(host)));
+    let (state, service) = (agent.catalog().known(Duration::MAX), own_service(&name(host)));
     match state.service_entry(&service) {
         Some(entry) if !entry.non_critical().is_empty() => InstanceAnswer::Returned,
         _ if state.is_service_loaded(&service) && !state.may_lack_instances(&service) => InstanceAnswer::Denied,

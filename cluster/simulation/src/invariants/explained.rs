@@ -56,7 +56,7 @@ fn is_wrong(agent: &Agent, host: Host, address: Option<IpAddr>) -> bool {
     if answer(agent, host) != InstanceAnswer::Returned {
         return address.is_some();
     }
-    let state = agent.catalog().known(Duration::MAX).state;
+    let state = agent.catalog().known(Duration::MAX);
     let instances = &state.service_entry(&own_service(&name(host))).unwrap().instances;
     instances.iter().any(|instance| instance.node.address.parse().ok() != address)
 }

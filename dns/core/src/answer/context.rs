@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use usher_catalog::{CatalogState, SubscriptionKey, authz::AclResolver, prepared_query::PreparedQuery};
+use usher_catalog::{KnownCatalog, SubscriptionKey, authz::AclResolver, prepared_query::PreparedQuery};
 
 use super::{
     external_names::ExternalNames,
@@ -24,7 +24,7 @@ const MAX_CURRENT_AGE: Duration = Duration::from_secs(2);
 /// datacenter: at first the agent's own.
 #[derive(Clone, Copy)]
 pub struct AnswerContext<'a> {
-    pub catalog: &'a CatalogState,
+    pub catalog: &'a KnownCatalog,
     pub config: &'a AnswerConfig,
     /// The part of the catalog that the client may read.
     pub read_scope: ReadScope<'a>,
@@ -76,7 +76,7 @@ pub trait DatacenterViews {
 /// The fields of an [`AnswerContext`] that differ between datacenters.
 #[derive(Clone, Copy)]
 pub struct DatacenterView<'a> {
-    pub catalog: &'a CatalogState,
+    pub catalog: &'a KnownCatalog,
     pub config: &'a AnswerConfig,
     pub read_scope: ReadScope<'a>,
     pub stale_seconds: Option<u32>,
@@ -175,7 +175,7 @@ impl<'a> AnswerContext<'a> {
     }
 
     /// The catalog of the agent's own datacenter.
-    pub(super) fn own_catalog(&self) -> &'a CatalogState {
+    pub(super) fn own_catalog(&self) -> &'a KnownCatalog {
         self.in_own_datacenter().catalog
     }
 

@@ -6,7 +6,6 @@
 
 use std::{
     hash::{BuildHasher, Hasher},
-    ptr,
     sync::{Arc, Weak},
 };
 
@@ -126,7 +125,8 @@ impl AnswerCache {
         context: &AnswerContext<'_>,
     ) -> Option<&CachedAnswer> {
         let cached = self.answers.get_mut(key.hash, |cached| cached.is_for(key, request))?;
-        let is_followed = (self.followed.0.as_ptr(), self.followed.1) == (ptr::from_ref(context.catalog), context.now);
+        let is_followed =
+            (self.followed.0.as_ptr(), self.followed.1) == (Arc::as_ptr(context.catalog.shared_state()), context.now);
         let period = is_followed.then_some(self.period);
         if !is_followed || cached.checked_in != period {
             cached.is_right(context).then_some(())?;

@@ -14,9 +14,7 @@ mod answer_cache;
 mod exit;
 mod reply;
 
-use std::sync::Arc;
-
-use usher_catalog::CatalogState;
+use usher_catalog::KnownCatalog;
 use usher_model::api::QueryOutcome;
 
 pub use self::reply::reply_opt;
@@ -114,8 +112,8 @@ impl Responder {
 
     /// Announces the catalog and the time of the next queries. Cached answers are then checked against it once, and not for
     /// each query.
-    pub fn follow(&mut self, catalog: &Arc<CatalogState>, now: u32) {
-        self.cache.follow(catalog, now);
+    pub fn follow(&mut self, catalog: &KnownCatalog, now: u32) {
+        self.cache.follow(catalog.shared_state(), now);
     }
 
     /// Writes the response to `packet` into `out`, which is cleared first.

@@ -11,7 +11,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hickory_proto::op::Message;
 use proptest::prelude::*;
 use usher_catalog::{
-    CatalogState, ChangeSet,
+    CatalogState, ChangeSet, KnownCatalog,
     acl::Secret,
     command::{Command, Deregistration, Registration},
     signing_keys::{SigningChange, SigningKey},
@@ -48,7 +48,7 @@ struct ZoneFixture {
     config: AnswerConfig,
     origin: Vec<u8>,
     external_names: ExternalNames,
-    state: Arc<CatalogState>,
+    state: KnownCatalog,
     index: u64,
     builder: ZoneBuilder,
     version: Option<Arc<ZoneVersion>>,
@@ -57,7 +57,7 @@ struct ZoneFixture {
 
 impl ZoneFixture {
     fn new(policy: DnsPolicy, origin: &[u8]) -> Self {
-        let (state, external_names) = (Arc::default(), ExternalNames::default());
+        let (state, external_names) = (KnownCatalog::uncorrected(CatalogState::default()), ExternalNames::default());
         let (builder, config) = (ZoneBuilder::default(), AnswerConfig::new(policy).unwrap());
         let mut fixture = Self {
             config,
@@ -86,7 +86,7 @@ impl ZoneFixture {
         let mut next = (*self.state).clone();
         next.apply(self.index, command, &mut ChangeSet::default()).unwrap();
         next.set_applied_index(self.index);
-        self.state = Arc::new(next);
+        self.state = KnownCatalog::uncorrected(next);
     }
 
     fn register(&mut self, node: &str, address: &str, service: Option<Service>) {
@@ -113,7 +113,7 @@ impl ZoneFixture {
             remote: RemoteContext::default(),
             prefers_zone: true,
         };
-        ZoneSource { context, state: self.state.clone(), same_settings: true }
+        ZoneSource { context, state: self.state.shared_state().clone(), same_settings: true }
     }
 
     /// Builds the version of the current catalog.
