@@ -107,7 +107,7 @@ impl ConditionBuilder<'_> {
             self.add_unchanged(&holder.node.name, "");
             return self.add_unchanged(&registration.node, "");
         }
-        let Some(entry) = self.state.node_entry(&fold_case(&registration.node)) else {
+        let Some(entry) = self.state.node_entry(&fold_case(&registration.node)).found() else {
             // Without the node nothing is on it either.
             return self.add_unchanged(&registration.node, "");
         };
@@ -147,7 +147,7 @@ impl ConditionBuilder<'_> {
     /// An item that is removed is compared by its index alone, which keeps the command small.
     fn add_removal(&mut self, removal: &Deregistration) {
         let Deregistration { node, service_id, check_id } = removal;
-        let Some(entry) = self.state.node_entry(&fold_case(node)) else { return };
+        let Some(entry) = self.state.node_entry(&fold_case(node)).found() else { return };
         if service_id.is_empty() && check_id.is_empty() {
             return self.add_unchanged(node, "");
         }

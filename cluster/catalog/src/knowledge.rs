@@ -195,7 +195,7 @@ impl CatalogState {
         corrections: &mut CopyCorrections,
     ) {
         let name = folded_name(&service.name);
-        if !self.is_service_loaded(&name) {
+        if !self.service_entry(&name).is_loaded() {
             if !is_alone {
                 return;
             }
@@ -237,11 +237,13 @@ impl CatalogState {
     fn add_own_node(&mut self, own: &Arc<NodeEntry>, is_alone: bool) {
         let name = folded_name(&own.node.name);
         // A cluster that has not accepted this agent hides the node from it.
-        if !self.nodes.contains_key(&name) && (is_alone || self.is_node_loaded(&name)) {
+        if !self.nodes.contains_key(&name) && (is_alone || self.node_entry(&name).is_loaded()) {
             self.subscribed_mut().nodes.insert(name.clone(), SubscriptionMeta::default());
             self.nodes.insert(name, own.clone());
         }
-        if let Some(address) = own.address.ip().filter(|address| is_alone && !self.is_address_loaded(*address)) {
+        if let Some(address) =
+            own.address.ip().filter(|address| is_alone && !self.node_by_address(*address).is_loaded())
+        {
             let names = Arc::new(AddressNames::new(vec![own.node.name.clone()], Vec::new()));
             self.subscribed_mut().addresses.insert(address, (SubscriptionMeta::default(), names));
         }

@@ -80,6 +80,9 @@ impl CatalogState {
 
     /// The lease check of an instance.
     pub fn lease_of(&self, node: &str, service_id: &str) -> Option<&Arc<Check>> {
-        self.node_entry(&fold_case(node))?.check(&check_id(service_id)).filter(|check| duration(check).is_some())
+        self.node_entry(&fold_case(node))
+            .found()?
+            .check(&check_id(service_id))
+            .filter(|check| duration(check).is_some())
     }
 }

@@ -105,7 +105,7 @@ use futures_util::future::BoxFuture;
 pub use known_catalog::KnownCatalog;
 pub use node_coordinates::{CoordinateEntry, MAX_COORDINATES_PER_COMMAND, Origin};
 use parking_lot::Mutex;
-pub use query::{AclVersion, Indexed, NodeDistances};
+pub use query::{AclVersion, Indexed, Lookup, NodeDistances};
 pub use remote_datacenters::{PinnedState, RemoteCatalog, RemoteDatacenters};
 pub use revision_feed::{Revision, RevisionFeed};
 pub use service_names::ServiceNames;

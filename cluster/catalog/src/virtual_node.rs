@@ -36,13 +36,14 @@ impl VirtualNode {
         if usher_platform::simulation::Bug::VirtualNodesAreHosts.is_reintroduced() {
             return self.former_name.unwrap_or(self.name);
         }
-        let is_on = |name: &str| state.node_entry(name).is_some_and(|entry| entry.service(service_id).is_some());
+        let is_on =
+            |name: &str| state.node_entry(name).found().is_some_and(|entry| entry.service(service_id).is_some());
         self.former_name.filter(|former_name| is_on(former_name) && !is_on(self.name)).unwrap_or(self.name)
     }
 
     /// The nodes that may have its instances. The second may be a host by now, with instances of its own.
     pub fn entries(self, state: &CatalogState) -> impl Iterator<Item = &Arc<NodeEntry>> {
-        [self.name].into_iter().chain(self.former_name).filter_map(|name| state.node_entry(name))
+        [self.name].into_iter().chain(self.former_name).filter_map(|name| state.node_entry(name).found())
     }
 }
 

@@ -487,7 +487,7 @@ impl LocalRegistry {
     /// Log index at which the catalog's entry of this agent's node was created, if there is one.
     pub(crate) fn own_node_create_index(&self) -> Option<u64> {
         let state = self.catalog.load();
-        state.node_entry(&fold_id(&self.sync.node().name)).map(|entry| entry.node.create_index)
+        state.node_entry(&fold_id(&self.sync.node().name)).found().map(|entry| entry.node.create_index)
     }
 
     /// Requests a full sync.

@@ -18,7 +18,7 @@ const MAX_ATTEMPTS: usize = 8;
 pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
     let name = fold_id(&local.sync.node().name);
     let mut changes = local.catalog.watch(Topic::Node(name.as_str().into()));
-    let entry = || local.catalog.load().node_entry(&name).cloned();
+    let entry = || local.catalog.load().node_entry(&name).found().cloned();
     let repairing = async {
         // The versions of the node since the last repair.
         let mut versions: Vec<Arc<NodeEntry>> = Vec::new();

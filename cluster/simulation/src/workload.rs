@@ -274,7 +274,7 @@ pub(super) fn value_of(state: &CatalogState, key: RegisterKey) -> RegisterValue 
     if key >= SERVICES {
         return value_in(&state.key(&name(key)).value?.value);
     }
-    let instance = state.service_entry(&name(key))?.instance(&node(key), &name(key))?;
+    let instance = state.service_entry(&name(key)).found()?.instance(&node(key), &name(key))?;
     instance.service.meta.get("value")?.parse().ok()
 }
 

@@ -353,7 +353,7 @@ impl Datacenter {
     /// the node is merely its container.
     pub fn ensure_node<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
-            if self.inner.node.catalog.load().node_entry(&name.to_ascii_lowercase()).is_some() {
+            if self.inner.node.catalog.load().node_entry(&name.to_ascii_lowercase()).is_found() {
                 return Ok(());
             }
             let node = name.to_owned();

@@ -41,8 +41,9 @@ pub(super) fn diff_service(
     service: &str,
     at: SystemTime,
 ) -> Vec<InstanceTransition> {
-    let instances =
-        |state: &CatalogState| state.service_entry(service).map(|entry| entry.instances.clone()).unwrap_or_default();
+    let instances = |state: &CatalogState| {
+        state.service_entry(service).found().map(|entry| entry.instances.clone()).unwrap_or_default()
+    };
     let (old, new) = (instances(before), instances(after));
     new.changes_since(&old).filter_map(|it| change(it.before(), it.after(), after, at)).collect()
 }
@@ -61,7 +62,7 @@ fn change(
             Some(check) if now != "passing" => format!("registered; {}", describe_check(check)),
             _ => "registered".to_owned(),
         },
-        (Some(old), None) => match after.node_entry(&old.node.name.to_ascii_lowercase()) {
+        (Some(old), None) => match after.node_entry(&old.node.name.to_ascii_lowercase()).found() {
             Some(_) => "deregistered".to_owned(),
             None => "its node was removed".to_owned(),
         },

@@ -119,7 +119,7 @@ impl<'c> HostCensus<'c> {
         for member in members.iter() {
             let name = member.name.to_ascii_lowercase();
             let is_staying = matches!(member.status, MemberStatus::Alive | MemberStatus::Failed);
-            if is_staying && state.node_entry(&name).is_some_and(|entry| is_healthy(entry)) {
+            if is_staying && state.node_entry(&name).found().is_some_and(|entry| is_healthy(entry)) {
                 hosts.clients.extend((!member.is_server() && !member.has_announced_stop()).then(|| member.clone()));
                 match member.status {
                     MemberStatus::Failed if member.is_restarting() => hosts.restarting.push(member.name.clone()),

@@ -60,7 +60,7 @@ pub(crate) async fn await_name_takeover(
     if let Command::Register(registration) = &**command
         && !registration.skip_node_update
         && may_take_over(registration)
-        && let Some(former) = catalog.load().node_entry(&name)
+        && let Some(former) = catalog.load().node_entry(&name).found()
     {
         let mut registration = registration.clone();
         registration.checks.push(alive_check(&registration.node));
@@ -104,7 +104,11 @@ fn claimed_node(registration: &Registration, state: &CatalogState) -> Option<Str
         return None;
     }
     let name = registration.node.to_ascii_lowercase();
-    state.node_entry(&name).is_some_and(|entry| is_other_agents_node(entry, &registration.node_id)).then_some(name)
+    state
+        .node_entry(&name)
+        .found()
+        .is_some_and(|entry| is_other_agents_node(entry, &registration.node_id))
+        .then_some(name)
 }
 
 #[cfg(test)]
@@ -154,7 +158,7 @@ mod tests {
         for own in [registration("OLD", Vec::new()), by_hand] {
             assert!(!contested(Command::Register(own.clone())) && !contested(in_transaction(own)));
         }
-        let removal = remove_node(catalog.state().node_entry("web").unwrap());
+        let removal = remove_node(catalog.state().node_entry("web").found().unwrap());
         assert!(!contested(Command::Transaction(vec![
             removal,
             TxnOp::Register(Box::new(registration("new", vec![])))
@@ -171,7 +175,7 @@ mod tests {
         let leader = catalog.clone();
         let takeover = tokio::spawn(async move {
             tokio::time::sleep(TAKEOVER_DEADLINE / 2).await;
-            let entry = leader.state().node_entry("web").unwrap().clone();
+            let entry = leader.state().node_entry("web").found().unwrap().clone();
             publish(&leader, 2, Command::Transaction(vec![remove_node(&entry)]));
         });
         await_name_takeover(&catalog, &mut command, || true, |_| false).await;
@@ -195,7 +199,7 @@ mod tests {
         await_name_takeover(&catalog, &mut command, || true, |registration| registration.node_id == "new").await;
         publish(&catalog, 2, Arc::unwrap_or_clone(command));
         let state = catalog.state();
-        let entry = state.node_entry("web").unwrap();
+        let entry = state.node_entry("web").found().unwrap();
         assert_eq!(entry.node.id, "new");
         assert!(entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Passing));
     }

@@ -59,7 +59,7 @@ pub(crate) fn reconcile_member(
     state: &CatalogState,
     consul_is_taken: bool,
 ) -> Option<Command> {
-    let entry = state.node_entry(&member.name.to_ascii_lowercase()).map(AsRef::as_ref);
+    let entry = state.node_entry(&member.name.to_ascii_lowercase()).found().map(AsRef::as_ref);
     match member.status {
         MemberStatus::Alive => register_alive(own, member, entry, consul_is_taken),
         MemberStatus::Failed => mark_critical(own, entry?),
@@ -70,7 +70,7 @@ pub(crate) fn reconcile_member(
 
 /// The command that removes the node of a reaped member, which gossip does not know any more.
 pub(crate) fn deregister_reaped(own: &LocalServer, name: &str, state: &CatalogState) -> Option<Command> {
-    deregister_left(own, state.node_entry(&name.to_ascii_lowercase())?)
+    deregister_left(own, state.node_entry(&name.to_ascii_lowercase()).found()?)
 }
 
 /// The command that marks the node of an unreachable agent as critical, if an agent had registered it.
@@ -100,7 +100,7 @@ fn set_health(own: &LocalServer, entry: &NodeEntry, status: HealthStatus, output
 /// or an older snapshot was restored.
 pub(crate) fn free_own_name(own: &LocalServer, members: &[Member], state: &CatalogState) -> Option<Command> {
     let member = members.iter().find(|member| member.name == own.name)?;
-    let entry = state.node_entry(&own.name.to_ascii_lowercase())?;
+    let entry = state.node_entry(&own.name.to_ascii_lowercase()).found()?;
     is_other_agents_node(entry, member.id()).then(|| Command::Transaction(vec![remove_node(entry)]))
 }
 
@@ -250,6 +250,7 @@ pub(crate) fn plan_reconciliation(
         };
         let former = state
             .node_entry(&member.name.to_ascii_lowercase())
+            .found()
             .filter(|entry| is_claimed(entry) && !is_own && !may_take_over(member));
         awaits_registration |= former.is_some() && member.status == MemberStatus::Alive;
         if former.is_some_and(|entry| !is_other_agents_node(entry, member.id())) {
@@ -262,7 +263,7 @@ pub(crate) fn plan_reconciliation(
         commands.extend(command.map(|command| (member.name.clone(), command)));
         if member.status == MemberStatus::Alive
             && member.tags.contains_key(tags::CUT_OFF)
-            && let Some(entry) = state.node_entry(&member.name.to_ascii_lowercase())
+            && let Some(entry) = state.node_entry(&member.name.to_ascii_lowercase()).found()
             && is_registered_as(member, entry)
         {
             commands.extend(mark_unreported(own, member, entry).into_iter().map(|it| (member.name.clone(), it)));
@@ -279,8 +280,9 @@ fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<Str
     let mut holders: BTreeMap<String, &Member> = BTreeMap::new();
     for member in members {
         let name = member.name.to_ascii_lowercase();
-        let is_in_catalog =
-            |it: &Member| state.node_entry(&name).is_some_and(|entry| entry.node.id.eq_ignore_ascii_case(it.id()));
+        let is_in_catalog = |it: &Member| {
+            state.node_entry(&name).found().is_some_and(|entry| entry.node.id.eq_ignore_ascii_case(it.id()))
+        };
         let priority =
             |it: &Member| (it.status == MemberStatus::Alive, it.status == MemberStatus::Leaving, is_in_catalog(it));
         match holders.get(&name) {
@@ -357,7 +359,7 @@ mod tests {
         }
 
         fn health(&self, name: &str) -> Option<(HealthStatus, String)> {
-            let check = self.state.node_entry(name)?.check(SERF_HEALTH)?;
+            let check = self.state.node_entry(name).found()?.check(SERF_HEALTH)?;
             Some((check.status.clone(), check.output.clone()))
         }
     }
@@ -374,7 +376,7 @@ mod tests {
         assert_eq!(fixture.health("n2"), Some((HealthStatus::Critical, "Agent not live or unreachable".to_owned())));
         assert!(fixture.reconcile(&member("n2", MemberStatus::Failed, false)).is_none());
         assert!(fixture.reconcile(&member("n2", MemberStatus::Left, false)).is_some());
-        assert!(fixture.state.node_entry("n2").is_none());
+        assert!(fixture.state.node_entry("n2").is_absent());
         assert!(fixture.reconcile(&member("n2", MemberStatus::Left, false)).is_none());
     }
 
@@ -382,9 +384,12 @@ mod tests {
     fn the_leaders_own_node_is_written_whole() {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&member("n1", MemberStatus::Alive, true));
-        assert_eq!(fixture.state.node_entry("n1").unwrap().node.tagged_addresses, own().tagged_addresses);
+        assert_eq!(fixture.state.node_entry("n1").found().unwrap().node.tagged_addresses, own().tagged_addresses);
         fixture.reconcile(&member("n2", MemberStatus::Alive, true));
-        assert!(fixture.state.node_entry("n2").unwrap().node.tagged_addresses.is_empty(), "its agent will tell");
+        assert!(
+            fixture.state.node_entry("n2").found().unwrap().node.tagged_addresses.is_empty(),
+            "its agent will tell"
+        );
     }
 
     #[test]
@@ -392,7 +397,7 @@ mod tests {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&member("n1", MemberStatus::Alive, true));
         fixture.reconcile(&member("n2", MemberStatus::Alive, false));
-        let service = fixture.state.service_entry("consul").unwrap();
+        let service = fixture.state.service_entry("consul").found().unwrap();
         let [instance] = Vec::from_iter(&service.instances)[..] else { panic!("not one server") };
         assert_eq!((instance.node.name.as_str(), instance.service.port), ("n1", 8300));
         assert_eq!(instance.service.meta.get("version").map(String::as_str), Some("1.22.0"));
@@ -404,7 +409,7 @@ mod tests {
         let server = member("n1", MemberStatus::Alive, true);
         let command = reconcile_member(&own(), &server, &fixture.state, true).unwrap();
         fixture.apply(command);
-        assert!(fixture.state.service_entry("consul").is_none());
+        assert!(fixture.state.service_entry("consul").is_absent());
     }
 
     #[test]
@@ -416,7 +421,7 @@ mod tests {
         (registration.tagged_addresses, registration.node_meta) = (lan.clone(), meta.clone());
         fixture.apply(Command::Register(registration));
         fixture.reconcile(&member("n2", MemberStatus::Alive, false));
-        let node = &fixture.state.node_entry("n2").unwrap().node;
+        let node = &fixture.state.node_entry("n2").found().unwrap().node;
         assert_eq!(node.address, "10.0.0.1", "gossip knows better where it is");
         assert_eq!((&node.tagged_addresses, &node.meta), (&lan, &meta));
     }
@@ -447,13 +452,13 @@ mod tests {
         let second_command =
             reconcile_member(&own(), &reinstalled("n2", MemberStatus::Alive), &fixture.state, false).unwrap();
         fixture.reconcile(&reinstalled("n2", MemberStatus::Alive));
-        let entry = fixture.state.node_entry("n2").unwrap().clone();
+        let entry = fixture.state.node_entry("n2").found().unwrap().clone();
         assert_eq!((entry.node.id.as_str(), entry.services.is_empty()), ("new-id-n2", true));
         assert_eq!(fixture.health("n2").map(|(status, _)| status), Some(HealthStatus::Passing));
         assert!(fixture.reconcile(&reinstalled("n2", MemberStatus::Alive)).is_none(), "nothing is written twice");
         // Two leaders may plan the same takeover. The second command is refused, so that later registrations stay.
         fixture.state.apply(fixture.index + 1, second_command, &mut ChangeSet::default()).unwrap_err();
-        assert_eq!(fixture.state.node_entry("n2"), Some(&entry));
+        assert_eq!(fixture.state.node_entry("n2").found(), Some(&entry));
     }
 
     #[test]
@@ -486,7 +491,7 @@ mod tests {
         for (name, id) in [("with-id", "some-id"), ("without", "")] {
             fixture.apply(Command::Register(registration(&own(), name, id, "10.0.0.5")));
             fixture.reconcile(&member(name, MemberStatus::Alive, false));
-            assert_eq!(fixture.state.node_entry(name).unwrap().node.id, format!("id-{name}"));
+            assert_eq!(fixture.state.node_entry(name).found().unwrap().node.id, format!("id-{name}"));
             assert_eq!(fixture.health(name).map(|(status, _)| status), Some(HealthStatus::Passing));
         }
     }
@@ -498,7 +503,7 @@ mod tests {
         assert!(free_own_name(&own(), &members, &fixture.state).is_none());
         fixture.reconcile(&member("n1", MemberStatus::Alive, true));
         fixture.apply(free_own_name(&own(), &members, &fixture.state).unwrap());
-        assert!(fixture.state.node_entry("n1").is_none());
+        assert!(fixture.state.node_entry("n1").is_absent());
     }
 
     #[test]
@@ -519,10 +524,10 @@ mod tests {
         let [entry] = missing.as_slice() else { panic!("not one is missing") };
         fixture.apply(mark_critical(&own(), entry).unwrap());
         assert_eq!(fixture.health("n2").map(|(status, _)| status), Some(HealthStatus::Critical));
-        let entry = fixture.state.node_entry("n2").unwrap().clone();
+        let entry = fixture.state.node_entry("n2").found().unwrap().clone();
         assert!(mark_critical(&own(), &entry).is_none());
         fixture.apply(deregister_reaped(&own(), "n2", &fixture.state).unwrap());
-        assert!(fixture.state.node_entry("n2").is_none());
+        assert!(fixture.state.node_entry("n2").is_absent());
     }
 
     #[test]
@@ -538,7 +543,7 @@ mod tests {
             let plan = plan_reconciliation(&own(), &[stranger(status)], &fixture.state, false, |_| false);
             plan.commands.into_iter().for_each(|(_, command)| fixture.apply(command));
             assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Critical, "{status:?}");
-            assert_eq!(fixture.state.node_entry("n2").unwrap().node.id, "id-n2", "{status:?}");
+            assert_eq!(fixture.state.node_entry("n2").found().unwrap().node.id, "id-n2", "{status:?}");
         }
         let back = [member("n2", MemberStatus::Alive, false)];
         let plan = plan_reconciliation(&own(), &back, &fixture.state, false, |_| false);
@@ -558,12 +563,12 @@ mod tests {
         let reconcile = |fixture: &mut CatalogFixture| {
             let plan = plan_reconciliation(&own(), &members, &fixture.state, false, |_| false);
             plan.commands.into_iter().for_each(|(_, command)| fixture.apply(command));
-            let address = fixture.state.node_entry("n2").unwrap().node.address.clone();
+            let address = fixture.state.node_entry("n2").found().unwrap().node.address.clone();
             (plan.awaits_registration, address, fixture.health("n2").unwrap().0)
         };
         assert_eq!(reconcile(&mut fixture), (true, "10.0.0.1".to_owned(), HealthStatus::Critical));
         // Its agent registers the node.
-        let node = fixture.state.node_entry("n2").unwrap().node.clone();
+        let node = fixture.state.node_entry("n2").found().unwrap().node.clone();
         fixture.apply(Command::Register(registration(&own(), "n2", &node.id, "10.0.0.9")));
         assert_eq!(reconcile(&mut fixture), (false, "10.0.0.9".to_owned(), HealthStatus::Passing));
     }

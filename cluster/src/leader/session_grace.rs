@@ -53,7 +53,7 @@ fn is_failed_host(check: &Check) -> bool {
 
 fn is_on_failed_host(session: &Session, state: &CatalogState) -> bool {
     let mut checks = session.node_checks.iter().chain(&session.service_checks);
-    let entry = state.node_entry(&session.node.to_ascii_lowercase());
+    let entry = state.node_entry(&session.node.to_ascii_lowercase()).found();
     checks.any(|id| id.eq_ignore_ascii_case(SERF_HEALTH))
         && entry.and_then(|entry| entry.check(SERF_HEALTH)).is_some_and(|check| is_failed_host(check))
 }

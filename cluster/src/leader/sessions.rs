@@ -151,7 +151,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
 fn removes_returned_instance(command: &Command, state: &CatalogState) -> bool {
     removed_instance(command).is_some_and(|removal| {
         let service =
-            state.node_entry(&removal.node.to_ascii_lowercase()).and_then(|it| it.service(&removal.service_id));
+            state.node_entry(&removal.node.to_ascii_lowercase()).found().and_then(|it| it.service(&removal.service_id));
         service.is_some_and(|it| state.is_returned_by_fail_open(&removal.node, it, clock::unix_time().as_secs()))
     })
 }

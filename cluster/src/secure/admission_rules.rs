@@ -102,7 +102,7 @@ pub(crate) fn admit(
         }
     }
     let proof = proof.ok_or(UNKNOWN_TICKET)?;
-    let entry = state.node_entry(&node.to_ascii_lowercase());
+    let entry = state.node_entry(&node.to_ascii_lowercase()).found();
     let has_token = known.iter().any(|it| it.host().is_some());
     let given = proof.as_ticket();
     match given {

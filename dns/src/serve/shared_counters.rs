@@ -123,7 +123,8 @@ impl MetricsReporter {
         self.report_all(udp, tcp);
         report_transport("udp", udp);
         report_transport("tcp", tcp);
-        let exists = |service: &str| catalog.service_entry(&service.to_ascii_lowercase()).is_some();
+        // A lookup would count as a use, and keep the subscription of a service that nobody asks for.
+        let exists = |service: &str| catalog.service(service).value.is_some();
         for (service, counts) in self.services.next_report(services, exists) {
             let service = service.into_string();
             metrics::counter!("dns.service.queries", "service" => service.clone()).increment(counts.queries);

@@ -108,7 +108,7 @@ fn an_agent_corrects_an_old_copy_by_what_it_knows() {
     let mut fixture = fixture();
     set_node_check(&mut fixture, 4, SERF_HEALTH, HealthStatus::Critical);
     let copy = fixture.state.clone();
-    let own = copy.node_entry("n1").unwrap().clone();
+    let own = copy.node_entry("n1").found().unwrap().clone();
     let failed =
         Check { id: "own".into(), service_id: "web".into(), status: HealthStatus::Critical, ..Check::default() };
     let own_with = |services: &[Arc<Service>], checks: Option<Check>| HostKnowledge {
@@ -141,7 +141,7 @@ fn a_copy_from_before_a_long_downtime_denies_nothing() {
     for is_old_file in [false, true] {
         let state = copy.overruled_by(&Arc::new(HostKnowledge { is_old_file, ..HostKnowledge::default() }), false);
         assert_eq!(
-            ["web", "pay", "other"].map(|name| state.is_service_loaded(name)),
+            ["web", "pay", "other"].map(|name| state.service_entry(name).is_loaded()),
             [true, !is_old_file, !is_old_file]
         );
         assert_eq!(state.may_lack_instances("web"), is_old_file);

@@ -355,7 +355,7 @@ mod tests {
         let (service, checks) = (Some(registered.service), vec![registered.lease]);
         let registration = Registration { node, address, service, checks, ..Registration::default() };
         state.apply(1, Command::Register(registration), &mut ChangeSet::default()).unwrap();
-        state.service_entry("orders").unwrap().instances.first().unwrap().clone()
+        state.service_entry("orders").found().unwrap().instances.first().unwrap().clone()
     }
 
     #[test]

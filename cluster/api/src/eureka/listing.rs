@@ -63,7 +63,7 @@ fn item_changes<'a>(
 ) -> Vec<ItemChange<'a, ServiceInstance>> {
     let mut changes = Vec::new();
     for name in after.diff_since(before).services.iter().filter(|name| ***name != *SERVER_SERVICE) {
-        match (before.service_entry(name), after.service_entry(name)) {
+        match (before.service_entry(name).found(), after.service_entry(name).found()) {
             (Some(old), Some(new)) => changes.extend(new.instances.changes_since(&old.instances)),
             (Some(old), None) => changes.extend(old.instances.iter().map(ItemChange::Removed)),
             (None, new) => changes.extend(new.into_iter().flat_map(|new| &new.instances).map(ItemChange::Added)),

@@ -188,7 +188,7 @@ fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {
 }
 
 fn app_instances<'a>(state: &'a CatalogState, app: &str) -> impl Iterator<Item = &'a Arc<ServiceInstance>> {
-    state.service_entry(&app.to_ascii_lowercase()).into_iter().flat_map(|entry| &entry.instances)
+    state.service_entry(&app.to_ascii_lowercase()).found().into_iter().flat_map(|entry| &entry.instances)
 }
 
 fn instance_json(instance: &Arc<ServiceInstance>) -> Value {
@@ -340,7 +340,7 @@ async fn edit_instance(
     let datacenter = cx.datacenter()?;
     let service_id = instance::service_id(app, id);
     let written = datacenter.write_derived(|state| {
-        let node = state.node_entry(VirtualNode::EUREKA.node_of(&service_id, state));
+        let node = state.node_entry(VirtualNode::EUREKA.node_of(&service_id, state)).found();
         let service = node.and_then(|node| node.service(&service_id));
         let (service, lease) = service.zip(lease_of(state, &service_id)).ok_or_else(ApiError::not_found)?;
         let mut registered = LeasedInstance { service: service.as_ref().clone(), lease: lease.as_ref().clone() };

@@ -24,7 +24,7 @@ pub(crate) fn list_failing_instances(facts: &ClusterFacts<'_>, service: &str) ->
 fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> InstanceReport {
     let entries: Vec<&ServiceEntry> = match service {
         "" => facts.state.service_entries().collect(),
-        name => facts.state.service_entry(&name.to_ascii_lowercase()).map(AsRef::as_ref).into_iter().collect(),
+        name => facts.state.service_entry(&name.to_ascii_lowercase()).found().map(AsRef::as_ref).into_iter().collect(),
     };
     let hosts = HostTable::of(facts);
     let mut report = InstanceReport::default();

@@ -42,7 +42,7 @@ const MIN_FILTERED: usize = 8;
 fn find_service<'s>(state: &'s KnownCatalog, path: &str) -> Option<&'s ServiceEntry> {
     let mut name = path.trim_end_matches('/');
     loop {
-        if let Some(entry) = state.service_entry(&name.to_ascii_lowercase()) {
+        if let Some(entry) = state.service_entry(&name.to_ascii_lowercase()).found() {
             return Some(entry);
         }
         name = name.rsplit_once('/')?.0;

@@ -52,7 +52,7 @@ impl CatalogState {
 
     /// The nodes of a service at a known distance from `origin`, the nearest first.
     pub(crate) fn nodes_by_distance(&self, service: &str, origin: Origin<'_>) -> Vec<String> {
-        let (Some(distances), Some(entry)) = (self.distances_from(origin), self.service_entry(service)) else {
+        let (Some(distances), Some(entry)) = (self.distances_from(origin), self.service_entry(service).found()) else {
             return Vec::new();
         };
         let mut nodes: Vec<_> = entry.instances.iter().map(|instance| instance.node.name.as_str()).collect();

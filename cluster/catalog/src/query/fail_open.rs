@@ -31,7 +31,9 @@ impl CatalogState {
     /// Whether a failing instance is returned at `now`, for the plain name of its service or for one of its tags.
     pub fn is_returned_by_fail_open(&self, node: &str, service: &Service, now: u64) -> bool {
         let name = service.name.to_ascii_lowercase();
-        let Some((rule, entry)) = self.fail_open_rule(&name, now).zip(self.service_entry(&name)) else { return false };
+        let Some((rule, entry)) = self.fail_open_rule(&name, now).zip(self.service_entry(&name).found()) else {
+            return false;
+        };
         let failing = entry.instance(node, &service.id).filter(|instance| instance.status == HealthStatus::Critical);
         let Some(failing) = failing else { return false };
         [None].into_iter().chain(service.tags.iter().map(Some)).any(|tag| {

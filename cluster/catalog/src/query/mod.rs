@@ -48,6 +48,7 @@ mod acl;
 mod distances;
 mod fail_open;
 mod kv;
+mod lookup;
 mod prepared_query;
 mod session;
 mod subscribed;
@@ -61,15 +62,12 @@ use std::{
 
 use usher_model::{Check, HealthStatus, Node, SERF_HEALTH};
 
-pub use self::{acl::AclVersion, distances::NodeDistances};
+pub use self::{acl::AclVersion, distances::NodeDistances, lookup::Lookup};
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     folded_name::{FoldedName, fold_case},
     state::CatalogState,
 };
-
-/// Name of the service whose instances are the servers themselves.
-const SERVER_SERVICE: &str = "consul";
 
 /// Minimum length of a node id prefix, in characters.
 const MIN_ID_PREFIX: usize = 2;
@@ -232,21 +230,11 @@ impl CatalogState {
     }
 }
 
-/// Lookups for DNS, without an index. The common ones do not allocate.
+/// Reads without an index, of the data that the state holds.
 impl CatalogState {
-    /// The service with that name, which must be lower case.
-    pub fn service_entry(&self, name: &str) -> Option<&Arc<ServiceEntry>> {
-        self.services.get(name)
-    }
-
     /// The nodes of agents, which have the check that gossip updates. In no particular order.
     pub fn agent_nodes(&self) -> impl Iterator<Item = &Arc<NodeEntry>> {
         self.nodes.values().filter(|entry| entry.check(SERF_HEALTH).is_some())
-    }
-
-    /// The node with that name, which must be lower case.
-    pub fn node_entry(&self, name: &str) -> Option<&Arc<NodeEntry>> {
-        self.nodes.get(name)
     }
 
     /// Whether names of nodes end in a dot and `name` (lower case), as `a.b` does for `b`.
@@ -257,16 +245,6 @@ impl CatalogState {
     /// Whether names of services end in a dot and `name` (lower case).
     pub fn has_services_below(&self, name: &str) -> bool {
         self.service_ancestors.has_below(name)
-    }
-
-    /// The first node, by name, with that address.
-    pub fn node_by_address(&self, address: IpAddr) -> Option<&Arc<NodeEntry>> {
-        self.nodes_by_address(address).next().or_else(|| self.subscribed_node_by_address(address))
-    }
-
-    /// The first instance, by service name, node and id, that registered that address itself.
-    pub fn instance_by_address(&self, address: IpAddr) -> Option<&Arc<ServiceInstance>> {
-        self.instances_by_address(address).next().or_else(|| self.subscribed_instance_by_address(address))
     }
 
     /// The nodes with that address, ordered by name.
@@ -301,11 +279,6 @@ impl CatalogState {
             return None;
         }
         self.nodes.get(name)
-    }
-
-    /// The servers that DNS may answer: instances of the service `consul` that are not critical.
-    pub fn server_instances(&self) -> impl Iterator<Item = &Arc<ServiceInstance>> {
-        self.services.get(SERVER_SERVICE).into_iter().flat_map(|entry| entry.non_critical().iter())
     }
 }
 

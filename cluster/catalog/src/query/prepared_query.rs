@@ -29,13 +29,10 @@ impl CatalogState {
             .map_or_else(|| self.prepared_queries.has_names_below(name), |subscribed| subscribed.below)
     }
 
-    /// Resolves a name or an id to a query, which may be rendered from a template. The id of a template resolves to nothing.
-    pub fn resolve_prepared_query(&self, name: &str) -> Option<Cow<'_, PreparedQuery>> {
+    /// Resolves a name or an id in the table of a complete state.
+    pub(super) fn resolve_stored_query(&self, name: &str) -> Option<Cow<'_, PreparedQuery>> {
         if name.is_empty() {
             return None;
-        }
-        if let Some(subscribed) = self.subscribed_query(name) {
-            return subscribed.query.as_deref().map(Cow::Borrowed);
         }
         let by_id = || self.prepared_queries.get(&Uuid::try_parse(name).ok()?);
         let folded = fold_case(name);

@@ -2,15 +2,14 @@
 //!
 //! ```text
 //!   server:  CatalogState::subscription_snapshot(SubscriptionKey) ─► SubscriptionSnapshot, sent
-//!   client:  apply_subscription ─► the tables, read as usual; is_service_loaded … tell which data is there
+//!   client:  apply_subscription ─► the tables, read as usual; a Lookup tells which data is there
 //! ```
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use super::distances::NodeDistances;
 use crate::{
     acl::AclRecord,
-    entry::{NodeEntry, ServiceInstance},
     folded_name::fold_case,
     node_coordinates::Origin,
     service_names::ServiceNames,
@@ -58,7 +57,7 @@ impl CatalogState {
                     .collect(),
             },
             SubscriptionKey::Query(name) => SubscriptionSnapshot::Query {
-                query: self.resolve_prepared_query(name).map(|query| Arc::new(query.into_owned())),
+                query: self.resolve_prepared_query(name).found().map(|query| Arc::new(query.into_owned())),
                 below: self.has_queries_below(name),
             },
             SubscriptionKey::NearNode { service, node } => {
@@ -120,31 +119,6 @@ impl CatalogState {
         })
     }
 
-    /// Whether the service with that name (lower case) can be read, whether or not it exists. Counts as a read.
-    pub fn is_service_loaded(&self, name: &str) -> bool {
-        let Some(subscribed) = &self.subscribed else { return true };
-        touch_subscription(subscribed.services.get(name))
-            || subscribed.service_names.as_ref().is_some_and(|(_, names)| !names.mentions(name))
-    }
-
-    /// Whether the node with that name (lower case) can be read, whether or not it exists. Counts as a read.
-    pub fn is_node_loaded(&self, name: &str) -> bool {
-        let Some(subscribed) = &self.subscribed else { return true };
-        touch_subscription(subscribed.nodes.get(name))
-    }
-
-    /// Whether the names with that address can be read, whether or not there are any. Counts as a read.
-    pub fn is_address_loaded(&self, address: IpAddr) -> bool {
-        let Some(subscribed) = &self.subscribed else { return true };
-        touch_subscription(subscribed.addresses.get(&address).map(|(meta, _)| meta))
-    }
-
-    /// Whether the prepared query with that name (lower case) can be read, whether or not it exists. Counts as a read.
-    pub fn is_query_loaded(&self, name: &str) -> bool {
-        let Some(subscribed) = &self.subscribed else { return true };
-        touch_subscription(subscribed.queries.get(name).map(|(meta, _)| meta))
-    }
-
     /// The subscribed prepared query of that name; `None` in a complete state or if it is not subscribed to.
     pub(crate) fn subscribed_query(&self, name: &str) -> Option<&SubscribedQuery> {
         self.subscribed.as_ref()?.queries.get(&*fold_case(name)).map(|(_, query)| query)
@@ -190,14 +164,6 @@ impl CatalogState {
             None => Err(key),
         }
     }
-
-    pub(crate) fn subscribed_node_by_address(&self, address: IpAddr) -> Option<&Arc<NodeEntry>> {
-        self.subscribed.as_ref()?.addresses.get(&address)?.1.node.as_ref()
-    }
-
-    pub(crate) fn subscribed_instance_by_address(&self, address: IpAddr) -> Option<&Arc<ServiceInstance>> {
-        self.subscribed.as_ref()?.addresses.get(&address)?.1.instance.as_ref()
-    }
 }
 
 /// Subscriptions that a partial state holds.
@@ -233,10 +199,4 @@ impl CatalogState {
             SubscriptionKey::Signing => subscribed.signing_keys.as_ref().map(|(meta, _)| meta),
         }
     }
-}
-
-fn touch_subscription(found: Option<&SubscriptionMeta>) -> bool {
-    let Some(meta) = found else { return false };
-    meta.usage.touch();
-    true
 }

@@ -33,7 +33,7 @@ fn update(log: &mut TestLog, query: PreparedQuery) -> Result<(), String> {
 }
 
 fn service_of(state: &CatalogState, name: &str) -> Option<String> {
-    state.resolve_prepared_query(name).map(|query| query.service.name.clone())
+    state.resolve_prepared_query(name).found().map(|query| query.service.name.clone())
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn fixture() -> TestLog {
 #[test]
 fn a_query_selects_matching_instances() {
     let log = fixture();
-    let entry = log.state.service_entry("web").expect("registered");
+    let entry = log.state.service_entry("web").found().expect("registered");
     let kept = |change: fn(&mut ServiceQuery)| {
         let mut query = ServiceQuery::default();
         change(&mut query);
@@ -213,7 +213,7 @@ fn subscribed_queries_give_the_results_of_the_complete_state() {
         })
     };
     let address = "10.0.0.1".parse().expect("an address");
-    assert!(!subscribed.is_query_loaded("geo-web"));
+    assert!(!subscribed.resolve_prepared_query("geo-web").is_loaded());
     assert_eq!(subscribed.near("web", Origin::Node("B")).unwrap_err(), SubscriptionKey::near("WEB", Origin::Node("b")));
     let keys = [
         SubscriptionKey::query("GEO-web"),
@@ -232,7 +232,10 @@ fn subscribed_queries_give_the_results_of_the_complete_state() {
         assert!(subscribed.apply_subscription(key, 10, snapshot, false, &mut changes) && changes.is_empty());
         assert!(subscribed.pin_subscription(key).is_some());
     }
-    assert!(subscribed.is_query_loaded("geo-web") && subscribed.is_query_loaded("nosuch"));
+    assert!(
+        subscribed.resolve_prepared_query("geo-web").is_loaded()
+            && subscribed.resolve_prepared_query("nosuch").is_loaded()
+    );
     for state in [&log.state, &subscribed] {
         assert_eq!((service_of(state, "geo-web").as_deref(), service_of(state, "nosuch")), (Some("web"), None));
         assert_eq!(order(state, Origin::Node("b")).as_deref(), Some("bCad"));
@@ -240,5 +243,7 @@ fn subscribed_queries_give_the_results_of_the_complete_state() {
         assert_eq!(order(state, Origin::Address(address)).as_deref(), Some("aCbd"), "the first that stands somewhere");
     }
     keys.iter().for_each(|key| subscribed.remove_subscription(key));
-    assert!(!subscribed.is_query_loaded("geo-web") && subscribed.near("web", Origin::Node("b")).is_err());
+    assert!(
+        !subscribed.resolve_prepared_query("geo-web").is_loaded() && subscribed.near("web", Origin::Node("b")).is_err()
+    );
 }

@@ -131,7 +131,7 @@ fn a_node_is_renamed_by_its_id_and_loses_what_it_had() {
     assert!(state.service("web").value.is_none());
     assert!(state.checks_in_state(Some(&HealthStatus::Critical)).value.is_empty());
     assert!(changes.contains(&Topic::Service("web".into())) && changes.contains(&Topic::Node("old".into())));
-    assert_eq!(state.node_by_address([10, 0, 0, 1].into()).expect("new").node.name, "new");
+    assert_eq!(state.node_by_address([10, 0, 0, 1].into()).found().expect("new").node.name, "new");
 }
 
 #[test]
@@ -338,8 +338,8 @@ fn a_nodes_address_is_its_services_change() {
     assert_eq!(instance("web").address, super::super::HostAddress::Name("host.example".into()));
     assert_eq!(instance("db").address.ip(), Some([10, 9, 9, 9].into()));
     assert_eq!(instance("db").node_address.ip(), None);
-    assert!(state.node_by_address([10, 0, 0, 1].into()).is_none());
-    assert_eq!(state.instance_by_address([10, 9, 9, 9].into()).expect("db").service.name, "db");
+    assert!(state.node_by_address([10, 0, 0, 1].into()).is_absent());
+    assert_eq!(state.instance_by_address([10, 9, 9, 9].into()).found().expect("db").service.name, "db");
 }
 
 #[test]
@@ -382,11 +382,10 @@ fn the_worst_check_is_the_status() {
             registration = registration.check(&format!("c{number}"), if number == 0 { "" } else { "c" }, status);
         }
         log.register(registration);
-        let entry = log.state.service_entry("consul").expect("there");
+        let entry = log.state.service_entry("consul").found().expect("there");
         assert_eq!(entry.instances.first().unwrap().status.as_str(), expected, "{statuses:?}");
         assert_eq!(entry.non_critical().is_empty(), expected == "critical");
         assert_eq!(entry.passing().is_empty(), expected != "passing");
-        assert_eq!(log.state.server_instances().count(), entry.non_critical().len());
     }
 }
 

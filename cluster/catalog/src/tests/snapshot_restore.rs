@@ -77,7 +77,7 @@ fn a_restore_takes_effect_with_its_last_step() {
     let before = target.state.clone();
     for step in others {
         assert!(target.step(step).unwrap().is_empty(), "nobody wakes for what is not there yet");
-        assert!(target.state.node_entry("other").is_some() && target.state.node_entry("n1").is_none());
+        assert!(target.state.node_entry("other").is_found() && target.state.node_entry("n1").is_absent());
     }
     assert_eq!(target.state.restore_progress().map(|it| it.pieces), Some(others.len() as u64 - 1));
     let changes = target.step(last).unwrap();

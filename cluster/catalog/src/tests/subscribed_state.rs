@@ -55,7 +55,7 @@ fn read(state: &CatalogState, key: &SubscriptionKey) -> String {
     match key {
         SubscriptionKey::Service(name) => {
             let (service, checks) = (state.service(name), state.service_checks(name));
-            let healthy = state.service_entry(name).map(|entry| entry.non_critical());
+            let healthy = state.service_entry(name).found().map(|entry| entry.non_critical());
             format!("{service:?} {checks:?} {healthy:?} {}", state.has_services_below(name))
         }
         SubscriptionKey::Node(name) => {
@@ -63,8 +63,8 @@ fn read(state: &CatalogState, key: &SubscriptionKey) -> String {
             format!("{node:?} {services:?} {checks:?} {}", state.has_nodes_below(name))
         }
         SubscriptionKey::Address(address) => {
-            let node = state.node_by_address(*address).map(|entry| &entry.node.name);
-            format!("{node:?} {:?}", state.instance_by_address(*address).map(|instance| &instance.service.name))
+            let node = state.node_by_address(*address).found().map(|entry| &entry.node.name);
+            format!("{node:?} {:?}", state.instance_by_address(*address).found().map(|instance| &instance.service.name))
         }
         _ => unreachable!("prepared queries have their own"),
     }
@@ -195,35 +195,34 @@ fn only_subscribed_data_is_loaded() {
     let address: IpAddr = "10.1.0.1".parse().unwrap();
     let key = web(&mut log);
     assert!(
-        log.state.is_service_loaded("web") && log.state.is_node_loaded("x") && log.state.is_address_loaded(address)
+        log.state.service_entry("web").is_loaded()
+            && log.state.node_entry("x").is_loaded()
+            && log.state.node_by_address(address).is_loaded()
     );
     assert!(
-        !subscribed.is_service_loaded("web")
-            && !subscribed.is_node_loaded("n1")
-            && !subscribed.is_address_loaded(address)
+        !subscribed.service_entry("web").is_loaded()
+            && !subscribed.node_entry("n1").is_loaded()
+            && !subscribed.node_by_address(address).is_loaded()
     );
     push_snapshot(&mut subscribed, &log.state, 1, &key);
     assert!(
-        subscribed.is_service_loaded("web")
-            && !subscribed.is_service_loaded("webs")
-            && !subscribed.is_node_loaded("n1")
+        subscribed.service_entry("web").is_loaded()
+            && !subscribed.service_entry("webs").is_loaded()
+            && !subscribed.node_entry("n1").is_loaded()
     );
-    assert!(subscribed.node_entry("n1").is_none(), "the node of an instance is not the node");
+    assert!(subscribed.node("n1").value.is_none(), "the node of an instance is not the node");
     push_snapshot(&mut subscribed, &log.state, 1, &SubscriptionKey::service("nosuch"));
-    assert!(
-        subscribed.is_service_loaded("nosuch") && subscribed.service_entry("nosuch").is_none(),
-        "that there is none is known"
-    );
+    assert!(subscribed.service_entry("nosuch").is_absent(), "that there is none is known");
     push_snapshot(&mut subscribed, &log.state, 1, &SubscriptionKey::Address(address));
-    assert!(subscribed.is_address_loaded(address));
+    assert!(subscribed.node_by_address(address).is_loaded());
     subscribed.remove_subscription(&key);
     subscribed.remove_subscription(&SubscriptionKey::Address(address));
     assert!(
-        !subscribed.is_service_loaded("web")
-            && subscribed.service_entry("web").is_none()
-            && !subscribed.is_address_loaded(address)
+        !subscribed.service_entry("web").is_loaded()
+            && subscribed.service("web").value.is_none()
+            && !subscribed.node_by_address(address).is_loaded()
     );
-    assert!(subscribed.is_service_loaded("nosuch"), "the others stay");
+    assert!(subscribed.service_entry("nosuch").is_loaded(), "the others stay");
 }
 
 #[test]
@@ -235,13 +234,13 @@ fn older_data_never_replaces_newer() {
     push_snapshot(&mut subscribed, &log.state, 2, &key);
     let mut changes = ChangeSet::default();
     assert!(!subscribed.apply_subscription(&key, 1, old.clone(), false, &mut changes));
-    assert_eq!(subscribed.service_entry("web").map(|entry| entry.instances.len()), Some(2));
+    assert_eq!(subscribed.service_entry("web").found().map(|entry| entry.instances.len()), Some(2));
     assert!(changes.is_empty());
     assert!(
         subscribed.apply_subscription(&key, 1, old, true, &mut changes),
         "unless the newer one is known to be wrong"
     );
-    assert_eq!(subscribed.service_entry("web").map(|entry| entry.instances.len()), Some(1));
+    assert_eq!(subscribed.service_entry("web").found().map(|entry| entry.instances.len()), Some(1));
     assert!(touches(&changes, &key));
 }
 
@@ -262,7 +261,7 @@ fn a_repeated_snapshot_changes_nothing() {
         assert!(push_snapshot(&mut subscribed, &log.state, 5, key).is_empty(), "{key:?}");
         assert_eq!(subscribed.subscription_index(key), Some(5), "but it is known to be so later");
     }
-    let entry = |state: &CatalogState| state.service_entry("web").cloned().unwrap();
+    let entry = |state: &CatalogState| state.service_entry("web").found().cloned().unwrap();
     assert!(Arc::ptr_eq(&entry(&before), &entry(&subscribed)), "what readers computed stays");
 }
 
@@ -277,7 +276,7 @@ fn a_snapshot_for_another_key_is_refused() {
         false,
         &mut ChangeSet::default()
     ));
-    assert!(!subscribed.is_service_loaded("web"));
+    assert!(!subscribed.service_entry("web").is_loaded());
 }
 
 #[test]
@@ -287,7 +286,7 @@ fn reads_and_pins_count_as_usage() {
     push_snapshot(&mut subscribed, &log.state, 1, &key);
     let usage = subscribed.subscription_usage(&key).unwrap();
     assert!(!usage.take_used());
-    assert!(subscribed.is_service_loaded("web"));
+    assert!(subscribed.service_entry("web").is_loaded());
     assert!(usage.take_used() && !usage.take_used(), "once for many");
     let pin = subscribed.pin_subscription(&key);
     push_snapshot(&mut subscribed, &log.state, 2, &key);
@@ -318,9 +317,9 @@ async fn readers_can_wait_for_an_applied_index() {
 
 #[test]
 fn a_partial_catalog_is_ready_and_knows_what_it_lacks() {
-    assert!(Catalog::default().load().is_service_loaded("web"));
+    assert!(Catalog::default().load().service_entry("web").is_loaded());
     let catalog = Catalog::partial();
-    assert!(catalog.is_ready() && !catalog.load().is_service_loaded("web"));
+    assert!(catalog.is_ready() && !catalog.load().service_entry("web").is_loaded());
 }
 
 #[test]
@@ -332,7 +331,7 @@ fn the_names_of_all_services_are_a_subscription() {
     log.register(node("n1", "10.0.0.1").service("b", "api", &[]));
     push_snapshot(&mut subscribed, &log.state, 1, &SubscriptionKey::Services);
     assert_eq!((names(&subscribed), names(&log.state)), (Ok("api Web".into()), Ok("api Web".into())));
-    assert!(!subscribed.is_service_loaded("web") && subscribed.service_entry("web").is_none(), "names alone");
+    assert!(!subscribed.service_entry("web").is_loaded() && subscribed.service("web").value.is_none(), "names alone");
     let changes = log.register(node("n2", "10.0.0.2").service("w2", "web", &["a"]));
     assert!(!touches(&changes, &SubscriptionKey::Services), "another instance is no news");
     let changes = log.register(node("n2", "10.0.0.2").service("d", "db", &[]));

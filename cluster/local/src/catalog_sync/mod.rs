@@ -207,7 +207,7 @@ impl CatalogSync {
         let state = self.catalog.state();
         let records = self.registrations.load();
         let node = self.node.load();
-        let entry = state.node_entry(&fold_id(&node.name)).map(AsRef::as_ref);
+        let entry = state.node_entry(&fold_id(&node.name)).found().map(AsRef::as_ref);
         let is_output_pending = |key: &str| self.check_schedule.is_output_pending(key);
         let are_tags_pending = |key: &str| self.declared_tags.is_pending(key);
         look(SyncComparison {
@@ -338,8 +338,7 @@ impl CatalogSync {
             let SyncTarget::Service(key) = target else { continue };
             let Some(name) = records.service(key).map(|service| fold_id(&service.name)) else { continue };
             let state = self.catalog.state();
-            if state.service_entry(&name).is_none()
-                && state.is_service_loaded(&name)
+            if state.service_entry(&name).is_absent()
                 && self.unsent_reason().is_none()
                 && let Err(error) = self.proposer.refresh_service(&name, self.writes.highest()).await
             {

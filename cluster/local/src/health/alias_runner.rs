@@ -123,7 +123,7 @@ async fn watch_remote_node(shared: Arc<HealthShared>, key: String, spec: Arc<Che
     let mut watch = catalog.watch(Topic::Node(Arc::from(node.as_str())));
     loop {
         let state = catalog.state();
-        let outcome = alias::evaluate_remote(state.node_entry(&node).map(AsRef::as_ref), &spec);
+        let outcome = alias::evaluate_remote(state.node_entry(&node).found().map(AsRef::as_ref), &spec);
         drop(state);
         shared.submit(&mut shared.timers.lock(), &key, &spec, outcome);
         watch.changed().await;

@@ -74,7 +74,7 @@ impl Host {
     /// Status and output of a check in the catalog.
     fn in_catalog(&self, id: &str) -> String {
         let state = self.consensus.catalog().state();
-        let check = state.node_entry("n1").and_then(|entry| entry.check(id).cloned());
+        let check = state.node_entry("n1").found().and_then(|entry| entry.check(id).cloned());
         check.map_or_else(|| "gone".to_owned(), |check| describe(&check))
     }
 

@@ -20,7 +20,7 @@ pub(crate) fn check(shared: &SimulationBoard, machines: &BTreeMap<Host, &Machine
             if members.iter().any(|member| member.name == *name && member.status == MemberStatus::Alive) {
                 return Err(format!("apart: {} has {name} of the other cluster as a member", own.name));
             }
-            if agent.is_server() && state.node_entry(name).is_some() {
+            if agent.is_server() && state.node_entry(name).is_found() {
                 return Err(format!("apart: the catalog of {} has {name} of the other cluster", own.name));
             }
         }

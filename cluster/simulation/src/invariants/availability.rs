@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use usher_catalog::Lookup;
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
 
@@ -111,8 +112,8 @@ impl AvailabilityCheck {
 pub(super) fn answer(agent: &Agent, host: Host) -> InstanceAnswer {
     let (state, service) = (agent.catalog().known(Duration::MAX), own_service(&name(host)));
     match state.service_entry(&service) {
-        Some(entry) if !entry.non_critical().is_empty() => InstanceAnswer::Returned,
-        _ if state.is_service_loaded(&service) && !state.may_lack_instances(&service) => InstanceAnswer::Denied,
+        Lookup::Found(entry) if !entry.non_critical().is_empty() => InstanceAnswer::Returned,
+        Lookup::Found(_) | Lookup::Absent if !state.may_lack_instances(&service) => InstanceAnswer::Denied,
         _ => InstanceAnswer::Unknown,
     }
 }

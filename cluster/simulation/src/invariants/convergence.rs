@@ -78,6 +78,7 @@ fn registrations(agents: &[(Host, Agent)], server: &Agent) -> Result<(), String>
         let (node, id) = (cluster::name(*host), agent.options().node_id.as_deref());
         let is_registered = state
             .node_entry(&node)
+            .found()
             .filter(|it| Some(&*it.node.id) == id)
             .is_some_and(|it| it.service(&cluster::own_service(&node)).is_some());
         if !is_registered {

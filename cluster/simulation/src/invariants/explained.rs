@@ -57,7 +57,7 @@ fn is_wrong(agent: &Agent, host: Host, address: Option<IpAddr>) -> bool {
         return address.is_some();
     }
     let state = agent.catalog().known(Duration::MAX);
-    let instances = &state.service_entry(&own_service(&name(host))).unwrap().instances;
+    let instances = &state.service_entry(&own_service(&name(host))).found().unwrap().instances;
     instances.iter().any(|instance| instance.node.address.parse().ok() != address)
 }
 
@@ -65,7 +65,7 @@ fn is_wrong(agent: &Agent, host: Host, address: Option<IpAddr>) -> bool {
 fn reports_a_problem(agent: &Agent, host: Host) -> bool {
     let datacenter = agent.datacenter("", &Authorizer::allow_all()).unwrap();
     let state = agent.catalog().state();
-    let is_restored = state.service_entry(&own_service(&name(host))).is_some_and(|entry| {
+    let is_restored = state.service_entry(&own_service(&name(host))).found().is_some_and(|entry| {
         let mut instances = entry.instances.iter();
         instances
             .any(|it| is_only_restored(&usher_catalog::NodeEntry::new(it.node.clone(), [], it.checks.iter().cloned())))

@@ -191,7 +191,7 @@ impl FreshnessTracker<'_> {
             let own = self.own_node(local);
             let state = self.agent.node.catalog.state();
             let name = own.node.name.to_ascii_lowercase();
-            let copied = state.node_entry(&name).map(AsRef::as_ref);
+            let copied = state.node_entry(&name).found().map(AsRef::as_ref);
             let index = match self.agent.role {
                 AgentRole::Server(_) => state.applied_index(),
                 AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(&name)).unwrap_or(0),

@@ -94,7 +94,7 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
     let catalog = catalog.clone();
     NameRegistry::new(move |name| {
         let state = catalog.load();
-        let entry = state.node_entry(&name.to_ascii_lowercase())?;
+        let entry = state.node_entry(&name.to_ascii_lowercase()).found()?;
         entry.check(SERF_HEALTH).map(|_| entry.node.id.clone())
     })
 }

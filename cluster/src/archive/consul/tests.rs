@@ -73,7 +73,7 @@ fn registrations_of_later_versions() {
         (65, json!({"Name": "default"})),
         (29, json!({"ChunkMap": {}})),
     ]);
-    let entry = state.node_entry("n1").unwrap();
+    let entry = state.node_entry("n1").found().unwrap();
     assert_eq!(entry.services.iter().map(|it| (&*it.id, it.port)).collect::<Vec<_>>(), [("Web", 8080)]);
     assert_eq!(entry.service("web").unwrap().locality.as_ref().unwrap().socket_path, "/run/web");
     assert_eq!(
@@ -81,7 +81,7 @@ fn registrations_of_later_versions() {
         [("a", "caf\u{fffd}")],
         "checks go with what they are of"
     );
-    assert!(state.node_entry("n2").is_some() && state.node_entry("other").is_none());
+    assert!(state.node_entry("n2").is_found() && state.node_entry("other").is_absent());
     let coordinates = state.coordinates().value;
     let expected = Coordinate { vec: [0.5, -1.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0], error: 0.25, ..Coordinate::default() };
     assert_eq!(coordinates.iter().map(|it| it.coordinate).collect::<Vec<_>>(), [expected]);

@@ -254,7 +254,7 @@ impl Client {
 
     fn instances(&self, service: &str) -> Option<usize> {
         let state = self.catalog.state();
-        state.is_service_loaded(service).then(|| state.service_entry(service).map_or(0, |entry| entry.instances.len()))
+        Some(state.service_entry(service).loaded().ok()?.map_or(0, |entry| entry.instances.len()))
     }
 
     /// Waits until the client has this many instances. The test clock advances by itself.
@@ -454,7 +454,7 @@ async fn only_unused_subscriptions_end() {
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert_eq!(client.instances("read"), Some(1));
     }
-    let holds = |client: &Client, service: &str| client.catalog.state().service_entry(service).is_some();
+    let holds = |client: &Client, service: &str| client.catalog.state().service_entry(service).is_found();
     assert!(!holds(&client, "idle") && holds(&client, "read") && holds(&client, "waited"));
     assert_eq!(client.cache.subscription_count(), 2);
     drop(pin);
@@ -520,7 +520,7 @@ async fn the_own_node_shows_what_was_written() {
     let index = server.register("own", "web");
     client.cache.record_write(client.cache.writes(), index + 1);
     client.cache.refresh_own_node(index).await.unwrap();
-    let node = || client.catalog.state().node_entry("own").map(|entry| entry.services.len());
+    let node = || client.catalog.state().node_entry("own").found().map(|entry| entry.services.len());
     assert_eq!(node(), Some(1));
     let fetches = server.fetches.load(Ordering::SeqCst);
     client.cache.refresh_own_node(index).await.unwrap();
@@ -558,7 +558,7 @@ async fn the_indexes_of_a_former_cluster_are_forgotten() {
     client.cache.record_write(begun, written + 1);
     let refreshed = client.cache.refresh_own_node(written);
     tokio::time::timeout(Duration::from_secs(2), refreshed).await.expect("soon").unwrap();
-    assert!(client.catalog.state().node_entry("own").is_none());
+    assert!(client.catalog.state().node_entry("own").is_absent());
     tokio::time::sleep(Duration::from_secs(90)).await;
     assert_eq!(client.instances("web"), Some(1), "and until the cluster has accepted the agent");
     assert!(client.cache.age(&SubscriptionKey::service("web")) >= Some(Duration::from_secs(80)));

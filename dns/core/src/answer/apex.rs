@@ -5,7 +5,7 @@
 //! Consul mode any name under the domain has NS records for three random servers.
 
 use rand::seq::SliceRandom as _;
-use usher_catalog::SubscriptionKey;
+use usher_catalog::Lookup;
 use usher_model::Node;
 
 use super::{
@@ -142,12 +142,10 @@ fn for_each_server<'a>(
     if let ReadScope::NeedsSubscription(subscription_key) = context.read_scope {
         return out.need_permissions(subscription_key);
     }
-    if !context.catalog.is_service_loaded(SERVERS) {
-        return out.need_subscription(context, SubscriptionKey::Service(SERVERS.to_owned()));
-    }
-    let Some(entry) = context.catalog.service_entry(SERVERS).filter(|_| context.read_scope.may_read_service(SERVERS))
-    else {
-        return;
+    let entry = match context.catalog.service_entry(SERVERS) {
+        Lookup::Found(entry) if context.read_scope.may_read_service(SERVERS) => entry,
+        Lookup::Found(_) | Lookup::Absent => return,
+        Lookup::NotLoaded(key) => return out.need_subscription(context, key),
     };
     let live = if context.config.policy.only_passing { entry.passing() } else { entry.non_critical() };
     let mut servers: Vec<&Node> = live.iter().map(|instance| &*instance.node).collect();
@@ -188,14 +186,12 @@ fn add_server<'a>(
         ttl: context.config.node_ttl(),
         data: RecordData::Ns(owner),
     });
-    let name = node.name.to_ascii_lowercase();
-    if !context.catalog.is_node_loaded(&name) {
-        return out.need_subscription(context, SubscriptionKey::Node(name));
-    }
-    let entry = context.catalog.node_entry(&name);
-    let Some(rendered) = entry.and_then(|entry| RenderedNode::of(entry, context.uses_wan_addresses())) else {
-        return;
+    let entry = match context.catalog.node_entry(&node.name.to_ascii_lowercase()) {
+        Lookup::Found(entry) => entry,
+        Lookup::Absent => return,
+        Lookup::NotLoaded(key) => return out.need_subscription(context, key),
     };
+    let Some(rendered) = RenderedNode::of(entry, context.uses_wan_addresses()) else { return };
     let address_types: &[u16] =
         if context.config.policy.is_rfc_mode() { &[rtype::A, rtype::AAAA] } else { &[rtype::ANY] };
     for qtype in address_types {

@@ -4,7 +4,7 @@
 //! Tags take precedence for compatibility. Otherwise the matching service with the fewest labels is used. Names above
 //! such a service exist, too.
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::{Lookup, SubscriptionKey};
 use usher_model::discoverability::MAX_SERVICE_DOTS;
 
 use super::{context::AnswerContext, rendered_service::RenderedService, response::Answer};
@@ -27,8 +27,8 @@ pub(super) fn keep_ancestor_name(
     // `api._tcp` is above `_pay.api._tcp`.
     let end = labels.map(|labels| if service.starts_with('_') && labels > 0 { labels } else { labels + 1 });
     let Some(name) = end.and_then(|end| str::from_utf8(qname.span(0, end)).ok()) else { return };
-    if !context.catalog.is_service_loaded(name) {
-        out.need_subscription(context, SubscriptionKey::Service(name.to_owned()));
+    if let Lookup::NotLoaded(key) = context.catalog.service_entry(name) {
+        out.need_subscription(context, key);
     } else if context.catalog.has_services_below(name) {
         out.rcode = rcode::NOERROR;
     }
@@ -62,7 +62,7 @@ pub(super) fn find<'q>(
         return (None, missing);
     };
     // Without the plain service nothing can be decided. Its subscription is requested when it is answered.
-    if !context.catalog.is_service_loaded(service) || has_service(service, filter.tags, context) {
+    if has_service(service, filter.tags, context) != Ok(false) {
         return (None, missing);
     }
     for first in (0..labels).rev().take(MAX_SERVICE_DOTS) {
@@ -70,13 +70,11 @@ pub(super) fn find<'q>(
         else {
             break;
         };
-        if !context.catalog.is_service_loaded(name) {
-            missing.push(SubscriptionKey::Service(name.to_owned()));
-            continue;
-        }
         let tags = if tag.is_empty() { TagFilter::Any } else { TagFilter::One(tag) };
-        if missing.is_empty() && has_service(name, tags, context) {
-            return (Some((name, InstanceFilter { tags, ..filter })), missing);
+        match has_service(name, tags, context) {
+            Ok(true) if missing.is_empty() => return (Some((name, InstanceFilter { tags, ..filter })), missing),
+            Ok(_) => {}
+            Err(key) => missing.push(key),
         }
     }
     (None, missing)
@@ -92,15 +90,17 @@ fn tag_labels(service: &str, filter: InstanceFilter<'_>, qname: &QName) -> Optio
     (is_plain && begins_so).then_some(labels)
 }
 
-/// Whether the service exists with a tag that the filter selects, or that ends in it.
-fn has_service(name: &str, tags: TagFilter<'_>, context: &AnswerContext<'_>) -> bool {
-    let Some(entry) = context.catalog.service_entry(name).filter(|_| context.read_scope.may_read_service(name)) else {
-        return false;
-    };
-    match tags {
+/// Whether the service exists with a tag that the filter selects, or that ends in it. The error is the subscription
+/// that is needed to tell.
+fn has_service(name: &str, tags: TagFilter<'_>, context: &AnswerContext<'_>) -> Result<bool, SubscriptionKey> {
+    let Some(entry) = context.catalog.service_entry(name).loaded()? else { return Ok(false) };
+    if !context.read_scope.may_read_service(name) {
+        return Ok(false);
+    }
+    Ok(match tags {
         TagFilter::One(tag) if entry.instances.has_tag(tag) => true,
         TagFilter::One(tag) => RenderedService::of(entry, context.uses_wan_addresses())
             .is_some_and(|service| service.tagged(tags).next().is_some() || service.has_tag_below(tag)),
         TagFilter::Any | TagFilter::All(_) => true,
-    }
+    })
 }

@@ -107,18 +107,22 @@ impl<'q> ServiceRequest<'q, '_> {
         if !read_scope.is_decided(out) {
             return None;
         }
-        if !context.catalog.is_service_loaded(name) {
-            out.need_subscription(context, SubscriptionKey::Service(name.to_owned()));
-            return None;
-        }
+        let entry = match context.catalog.service_entry(name).loaded() {
+            Ok(entry) => entry,
+            Err(key) => {
+                out.need_subscription(context, key);
+                return None;
+            }
+        };
         let mut found = FoundService { context: *context, name, criteria, selected: None };
         if let Err(failure) = found.context.note_age_of(|| SubscriptionKey::Service(name.to_owned())) {
             out.failure = Some(failure);
             return None;
         }
-        let Some(entry) = context.catalog.service_entry(name).filter(|_| read_scope.may_read_service(name)) else {
+        let Some(entry) = entry else { return Some(found) };
+        if !read_scope.may_read_service(name) {
             return Some(found);
-        };
+        }
         let Some(rendered) = RenderedService::of(entry, context.uses_wan_addresses()) else {
             // Another type is in the entry's cache: a bug.
             out.rcode = rcode::SERVFAIL;

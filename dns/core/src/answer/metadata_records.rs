@@ -12,7 +12,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use usher_catalog::{NodeEntry, ServiceInstance, SubscriptionKey};
+use usher_catalog::{Lookup, NodeEntry, ServiceInstance};
 use usher_model::{HealthStatus, Service};
 
 use super::{
@@ -170,12 +170,13 @@ pub(super) fn answer_below_node<'a>(
     let Some((prefix, node)) = PortPrefix::split_node_name(name).filter(|(prefix, _)| prefix.is_for_tlsa()) else {
         return false;
     };
-    if !context.catalog.is_node_loaded(node) {
-        out.need_subscription(context, SubscriptionKey::Node(node.to_owned()));
-        return true;
-    }
-    let Some(entry) = context.catalog.node_entry(node).filter(|_| context.read_scope.may_read_node(node)) else {
-        return false;
+    let entry = match context.catalog.node_entry(node) {
+        Lookup::Found(entry) if context.read_scope.may_read_node(node) => entry,
+        Lookup::Found(_) | Lookup::Absent => return false,
+        Lookup::NotLoaded(key) => {
+            out.need_subscription(context, key);
+            return true;
+        }
     };
     let is_critical = |id: &str| entry.checks_of(id).any(|check| check.status == HealthStatus::Critical);
     let is_at_node = |service: &&Arc<Service>| {

@@ -1,6 +1,6 @@
 //! Answers for nodes: address and metadata.
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::Lookup;
 
 use super::{
     InstancePicker,
@@ -36,11 +36,12 @@ pub(super) fn answer<'a>(
     if !context.read_scope.is_decided(out) {
         return;
     }
-    let is_allowed = |name: &&str| context.read_scope.may_read_node(name);
-    if let Some(name) = name.filter(|name| !context.catalog.is_node_loaded(name)) {
-        return out.need_subscription(context, SubscriptionKey::Node(name.to_owned()));
-    }
-    let Some(entry) = name.filter(is_allowed).and_then(|name| context.catalog.node_entry(name)) else {
+    let entry = match name.map_or(Lookup::Absent, |name| context.catalog.node_entry(name)) {
+        Lookup::Found(entry) if context.read_scope.may_read_node(&entry.node.name) => Some(entry),
+        Lookup::Found(_) | Lookup::Absent => None,
+        Lookup::NotLoaded(key) => return out.need_subscription(context, key),
+    };
+    let Some(entry) = entry else {
         let name = name.unwrap_or_default();
         if is_rfc_mode && metadata_records::answer_below_node(name, query, context, out) {
             return;

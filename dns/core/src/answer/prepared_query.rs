@@ -50,15 +50,18 @@ impl<'a, 'q> QueryName<'a, 'q> {
         out: &mut Answer<'a>,
     ) -> Option<Self> {
         let catalog = context.catalog;
-        if !catalog.is_query_loaded(name) {
-            out.need_subscription(context, SubscriptionKey::query(name));
-            return None;
-        }
+        let query = match catalog.resolve_prepared_query(name).loaded() {
+            Ok(query) => query,
+            Err(key) => {
+                out.need_subscription(context, key);
+                return None;
+            }
+        };
         if let Err(failure) = context.note_age_of(|| SubscriptionKey::query(name)) {
             out.failure = Some(failure);
             return None;
         }
-        let Some(query) = catalog.resolve_prepared_query(name) else {
+        let Some(query) = query else {
             out.set_ede(info_code::OTHER, format_args!("no prepared query {name:?}"));
             answer_no_match(name, catalog, record_query, context, out);
             return None;
@@ -114,7 +117,7 @@ impl<'a> InstanceName<'a> for QueryName<'a, '_> {
         out: &mut Answer<'a>,
     ) -> Option<FoundService<'a, 'q>> {
         let is_at_home = !is_failover && context.remote_datacenter().is_none();
-        let has_distances = is_at_home && context.catalog.is_service_loaded(self.service());
+        let has_distances = is_at_home && context.catalog.service_entry(self.service()).is_loaded();
         let near = match has_distances.then(|| self.near(record_query.client_ip, context)).transpose() {
             Ok(near) => near.flatten(),
             Err(subscription_key) => {

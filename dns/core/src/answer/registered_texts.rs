@@ -1,7 +1,7 @@
 //! TXT records that clients have registered by dynamic updates. They may be at any name: at one that has other records,
 //! or at one that exists only for them, as `_acme-challenge.web.service`.
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::Lookup;
 
 use super::{
     context::AnswerContext,
@@ -26,14 +26,12 @@ pub(super) fn add<'a>(query: &RecordQuery<'a>, name: &QName, context: &AnswerCon
     if !(is_text_query || is_denied) || out.is_unresolved() {
         return;
     }
-    if !context.catalog.is_node_loaded(TEXTS_NODE) {
+    match context.catalog.node_entry(TEXTS_NODE) {
+        Lookup::Found(_) if context.read_scope.may_read_node(TEXTS_NODE) => {}
+        Lookup::Found(_) | Lookup::Absent => return,
         // Any name may have such records, and resolvers cache NXDOMAIN for all types and subdomains (RFC 8020). So
         // fetch them before denying the name.
-        out.need_subscription(context, SubscriptionKey::Node(TEXTS_NODE.to_owned()));
-        return;
-    }
-    if context.catalog.node_entry(TEXTS_NODE).is_none() || !context.read_scope.may_read_node(TEXTS_NODE) {
-        return;
+        Lookup::NotLoaded(key) => return out.need_subscription(context, key),
     }
     let Some(id) = text_id(name, context.config) else { return };
     let Some(check) = stored_texts(context.catalog, id) else {

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::Lookup;
 
 use super::{
     context::AnswerContext,
@@ -34,7 +34,9 @@ pub(super) fn answer<'a>(
     out: &mut Answer<'a>,
 ) {
     let address = if let ReverseTarget::Address(address) = reversed { Some(address) } else { None };
-    if let Some(address) = address.filter(|address| !context.catalog.is_address_loaded(*address)) {
+    if let Some(address) = address
+        && let Lookup::NotLoaded(key) = context.catalog.node_by_address(address)
+    {
         // No server is reachable, and the address is outside the members' networks, so it is probably external.
         let is_external = context.catalog.is_in_other_network(address)
             && query.may_recurse
@@ -43,7 +45,7 @@ pub(super) fn answer<'a>(
         if is_external {
             return answer_external_name(query, context.config, out);
         }
-        return out.need_subscription(context, SubscriptionKey::Address(address));
+        return out.need_subscription(context, key);
     }
     if let ReadScope::NeedsSubscription(subscription_key) = context.read_scope {
         return out.need_permissions(subscription_key);
@@ -139,12 +141,15 @@ fn answer_resolver_arpa<'a>(
 /// The name of the node or service with the address, and the TTL of its records.
 fn target<'a>(address: IpAddr, context: &AnswerContext<'a>, bytes: &mut Vec<u8>) -> Option<(RecordName<'a>, u32)> {
     let dc_domain = context.config.domain().datacenter_domain();
-    let node =
-        context.catalog.node_by_address(address).filter(|entry| context.read_scope.may_read_node(&entry.node.name));
+    let node = context
+        .catalog
+        .node_by_address(address)
+        .found()
+        .filter(|entry| context.read_scope.may_read_node(&entry.node.name));
     if let Some(head) = node.and_then(|entry| RenderedNode::of(entry, false)?.name()) {
         return Some((RecordName::joined(head, dc_domain)?, context.config.node_ttl()));
     }
-    let instance = context.catalog.instance_by_address(address)?;
+    let instance = context.catalog.instance_by_address(address).found()?;
     let service = &instance.service.name;
     // The node's name is empty if a server has sent only the service's name. The server has then checked the permission
     // for the node.

@@ -46,11 +46,11 @@ impl InstanceExplainer<'_> {
         let name = self.service;
         let context = &self.found.context;
         let steps = &mut explanation.steps;
-        if !context.catalog.is_service_loaded(name) {
+        let Ok(entry) = context.catalog.service_entry(name).loaded() else {
             return steps.push(format!("this agent has not cached the service {name:?}, and no server returned it"));
-        }
+        };
         steps.extend(describe_freshness(name, context));
-        let Some(entry) = context.catalog.service_entry(name) else {
+        let Some(entry) = entry else {
             return steps.push(format!("the catalog has no service {name:?}"));
         };
         let all = count(entry.instances.len(), "instance");

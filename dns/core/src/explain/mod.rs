@@ -107,7 +107,7 @@ impl ExplainQuery {
             }
             QueryTarget::Node { name: Some(name) } => {
                 let AnswerContext { catalog, read_scope, .. } = found.context;
-                let node = catalog.node_entry(name).filter(|_| read_scope.may_read_node(name));
+                let node = catalog.node_entry(name).found().filter(|_| read_scope.may_read_node(name));
                 explanation.steps.extend(node.into_iter().flat_map(|entry| describe_errors(&entry.node.meta)));
             }
             _ => {}
@@ -150,18 +150,18 @@ impl ExplainQuery {
     /// The prepared query that the name stands for in the catalog of `context`.
     pub(crate) fn prepared_query<'a>(&self, context: &AnswerContext<'a>) -> Option<Cow<'a, PreparedQuery>> {
         let QueryTarget::PreparedQuery { name: Some(name) } = self.parse(context).target else { return None };
-        context.catalog.resolve_prepared_query(name)
+        context.catalog.resolve_prepared_query(name).found()
     }
 
     fn explain_prepared_query(&self, name: &str, resolution: &NameResolution<'_>, explanation: &mut Explanation) {
         let named = &resolution.named.context;
         let found = resolution.answering();
-        if !named.catalog.is_query_loaded(name) {
+        let Ok(query) = named.catalog.resolve_prepared_query(name).loaded() else {
             return explanation
                 .steps
                 .push(format!("this agent has not cached the prepared query {name:?}, and no server returned it"));
-        }
-        let Some(query) = self.prepared_query(named) else {
+        };
+        let Some(query) = query else {
             return explanation.steps.push(format!("the catalog has no prepared query {name:?}"));
         };
         let template = if query.template.is_set() { format!("the template {:?}", query.name) } else { "it".to_owned() };

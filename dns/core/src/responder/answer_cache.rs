@@ -222,8 +222,7 @@ impl CachedAnswer {
     /// partial catalog counts this as a use of the service.
     fn is_right(&self, context: &AnswerContext<'_>) -> bool {
         let (catalog, (name, _)) = (context.catalog, self.service_names());
-        catalog.is_service_loaded(name)
-            && catalog.service_entry(name).is_some_and(|entry| Arc::as_ptr(entry) == self.entry.as_ptr())
+        catalog.service_entry(name).found().is_some_and(|entry| Arc::as_ptr(entry) == self.entry.as_ptr())
             && !(self.may_fail_open && catalog.fail_open_rule(name, context.now.into()).is_some())
             && !catalog.is_held_back()
             && !catalog.is_overruled(name)

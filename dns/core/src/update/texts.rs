@@ -35,12 +35,12 @@ pub(crate) fn text_id<'q>(name: &'q QName, config: &AnswerConfig) -> Option<&'q 
 
 /// The check with the records of an id.
 pub(crate) fn stored_texts<'c>(catalog: &'c CatalogState, id: &str) -> Option<&'c Check> {
-    catalog.node_entry(TEXTS_NODE)?.check(id).map(|check| &**check)
+    catalog.node_entry(TEXTS_NODE).found()?.check(id).map(|check| &**check)
 }
 
 /// The ids of all names with records.
 pub(crate) fn text_ids(catalog: &CatalogState) -> impl Iterator<Item = &str> {
-    catalog.node_entry(TEXTS_NODE).into_iter().flat_map(|entry| &entry.checks).map(|check| check.id.as_str())
+    catalog.node_entry(TEXTS_NODE).found().into_iter().flat_map(|entry| &entry.checks).map(|check| check.id.as_str())
 }
 
 /// The name of an id below a domain, or below its datacenter.

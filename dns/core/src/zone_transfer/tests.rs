@@ -169,7 +169,7 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
         1 if one % 5 > 1 => {
             fixture.apply(Command::Deregister(Deregistration { node, ..Deregistration::default() }));
         }
-        2 if fixture.state.node_entry(&node).is_some() => {
+        2 if fixture.state.node_entry(&node).is_found() => {
             let status =
                 [HealthStatus::Passing, HealthStatus::Critical, HealthStatus::Warning][usize::from(other % 3)].clone();
             let check = Check { id: "up".into(), name: "up".into(), status, ..Check::default() };

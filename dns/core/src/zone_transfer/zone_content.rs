@@ -146,7 +146,7 @@ impl<'v> ZoneContent<'v> {
         match part {
             ZonePart::Apex => self.add_apex(&mut picker, &mut found),
             ZonePart::Service(name) => {
-                if let Some(entry) = self.context.catalog.service_entry(name) {
+                if let Some(entry) = self.context.catalog.service_entry(name).found() {
                     self.add_service(name, entry, &mut picker, &mut found);
                 }
             }

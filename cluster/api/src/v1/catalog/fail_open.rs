@@ -68,7 +68,7 @@ pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
     let name = rule.pattern.to_ascii_lowercase();
     datacenter.write(Command::FailOpen(FailOpenChange::Set(rule))).await?.outcome?;
     let is_unknown =
-        FailOpenRule::prefix_of(&name).is_none() && datacenter.catalog().load().service_entry(&name).is_none();
+        FailOpenRule::prefix_of(&name).is_none() && datacenter.catalog().load().service_entry(&name).is_absent();
     let warning = is_unknown.then(|| format!("The catalog has no service {name:?}. The rule applies once it has one."));
     Ok(warnings::report(Reply::json(&true)?, warning.as_slice()))
 }

@@ -19,7 +19,7 @@ const SOURCE: &str = "external-source";
 /// `GET /v1/internal/ui/services`: each service with its number of checks per status.
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
     let (entries, meta) = query::read(&cx, Topic::Catalog, |state| {
-        let entry = |name: &str| state.service_entry(&name.to_ascii_lowercase()).cloned();
+        let entry = |name: &str| state.service_entry(&name.to_ascii_lowercase()).found().cloned();
         let listed = state.services(&[]).value;
         let value = listed.iter().filter_map(|(name, _)| entry(name)).collect::<Vec<_>>();
         Indexed { index: state.node_dump().index, value }
