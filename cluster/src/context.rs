@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, authz::AclResolver};
 use usher_gossip::membership::MemberList;
+use usher_model::NodeId;
 use usher_net::transport::AgentTransport;
 use usher_platform::{conditions::ConditionRegistry, tasks::TaskSet};
 
@@ -19,7 +20,7 @@ use crate::{
 /// Everything that a node has before it has its role.
 pub(crate) struct NodeContext {
     pub(crate) options: Options,
-    pub(crate) node_id: String,
+    pub(crate) node_id: NodeId,
     /// Complete on a server. On a client agent it has the subscribed parts.
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) acl_resolver: Arc<AclResolver>,
@@ -43,7 +44,7 @@ pub(crate) struct NodeContext {
 impl NodeContext {
     pub(crate) fn new(
         options: Options,
-        node_id: String,
+        node_id: NodeId,
         acl_resolver: Arc<AclResolver>,
         members: watch::Receiver<Arc<MemberList>>,
     ) -> Arc<Self> {

@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 
 use usher_catalog::command::{Command, CommandRefusal};
 use usher_gossip::membership::{self, Member, MemberStatus};
+use usher_model::NodeId;
 
 /// A server as gossip knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerMember {
     pub(crate) name: String,
-    pub(crate) node_id: String,
+    pub(crate) node_id: NodeId,
     pub(crate) datacenter: String,
     pub(crate) address: SocketAddr,
     /// Number of servers it expects for a bootstrap; 0 if it does not bootstrap.
@@ -35,7 +36,7 @@ impl ServerMember {
         let tag = |key: &str| member.tags.get(key).unwrap_or_default();
         Some(Self {
             name: member.name.clone(),
-            node_id: tag("id").to_owned(),
+            node_id: tag("id").into(),
             datacenter: tag("dc").to_owned(),
             address,
             bootstrap_expect: tag("expect").parse().unwrap_or(0),

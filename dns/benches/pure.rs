@@ -44,14 +44,14 @@ fn catalog() -> CatalogState {
     let mut add = |name: String, id: String, number: u32, hosts: u32| {
         index += 1;
         let service = Service {
-            id,
-            name,
+            id: id.into(),
+            name: name.into(),
             address: std::net::Ipv4Addr::from(0x0a00_0000 + number).to_string(),
             port: 8000,
             ..Service::default()
         };
         let registration = Registration {
-            node: format!("host{}", number % hosts),
+            node: format!("host{}", number % hosts).into(),
             address: "127.0.0.1".into(),
             datacenter: "dc1".into(),
             service: Some(service),
@@ -82,7 +82,7 @@ fn add_prepared_queries(state: &mut CatalogState, mut index: u64) {
     let coordinate_of = |host: u8| {
         let mut coordinate = Coordinate::default();
         coordinate.vec[0] = f64::from(host) / 1e3;
-        CoordinateEntry { node: format!("host{host}"), segment: String::new(), coordinate }
+        CoordinateEntry { node: format!("host{host}").into(), segment: String::new(), coordinate }
     };
     apply(Command::UpdateCoordinates((0..50).map(coordinate_of).collect()));
     let names = (0..SERVICES).map(|number| format!("svc{number}")).chain(["big".to_owned()]);
@@ -277,7 +277,7 @@ fn large_catalog(selection: &str) -> (KnownCatalog, &'static str) {
         }
         let node = format!("host{number}");
         apply(Command::Register(Registration {
-            node: node.clone(),
+            node: node.as_str().into(),
             address: std::net::Ipv4Addr::from(0x0a00_0000 + number).to_string(),
             service: Some(service),
             checks: vec![Check { id: "web".into(), service_id: "web".into(), status, ..Check::default() }],
@@ -285,7 +285,11 @@ fn large_catalog(selection: &str) -> (KnownCatalog, &'static str) {
         }));
         let mut coordinate = Coordinate::default();
         coordinate.vec[0] = f64::from(number) / 1e6;
-        apply(Command::UpdateCoordinates(vec![CoordinateEntry { node, segment: String::new(), coordinate }]));
+        apply(Command::UpdateCoordinates(vec![CoordinateEntry {
+            node: node.into(),
+            segment: String::new(),
+            coordinate,
+        }]));
     }
     let mut service = ServiceQuery { name: "web".into(), ..ServiceQuery::default() };
     match selection {
@@ -349,7 +353,8 @@ fn a_change_and_the_next_query(bencher: Bencher<'_, '_>, instances: u32) {
         let (node, address) = (format!("host{number}"), std::net::Ipv4Addr::from(0x0a00_0000 + number).to_string());
         let service = Some(Service { id: "web".into(), name: "web".into(), port: 80, ..Service::default() });
         let checks = vec![Check { id: "web".into(), service_id: "web".into(), status, ..Check::default() }];
-        let command = Command::Register(Registration { node, address, service, checks, ..Registration::default() });
+        let command =
+            Command::Register(Registration { node: node.into(), address, service, checks, ..Registration::default() });
         index += 1;
         state.apply(index, command, &mut ChangeSet::default()).expect("nothing to refuse");
     };

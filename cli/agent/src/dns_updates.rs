@@ -145,10 +145,10 @@ fn changed_names(operations: &[TxnOp]) -> String {
     let path = |node: &str, id: &str| if id.is_empty() { node.to_owned() } else { format!("{node}/{id}") };
     let names = operations.iter().filter_map(|operation| match operation {
         TxnOp::Register(it) => {
-            let service = it.service.as_ref().map(|service| &service.id);
+            let service = it.service.as_ref().map(|service| service.id.as_str());
             // The check that marks a node has its kind as ID.
-            let text = || it.checks.iter().find(|check| check.id != check.kind).map(|check| &check.id);
-            Some(path(&it.node, service.or_else(text).map_or("", String::as_str)))
+            let text = || it.checks.iter().find(|check| check.id != check.kind).map(|check| check.id.as_str());
+            Some(path(&it.node, service.or_else(text).unwrap_or_default()))
         }
         TxnOp::Deregister(it) => {
             Some(path(&it.node, if it.service_id.is_empty() { &it.check_id } else { &it.service_id }))

@@ -21,11 +21,11 @@ pub(crate) fn warnings(
     contents: &[SourceContent],
     dotted_names: DottedNames,
 ) -> Vec<Warning> {
-    let sources: HashMap<&String, &String> =
-        contents.iter().flat_map(|content| content.services.iter().map(|id| (id, &content.source))).collect();
+    let sources: HashMap<&str, &String> =
+        contents.iter().flat_map(|content| content.services.iter().map(|id| (id.as_str(), &content.source))).collect();
     let of_service = |service: &ServiceDefinition| {
-        let id = if service.id.is_empty() { &service.name } else { &service.id };
-        let with_source = |warning: String| match sources.get(id) {
+        let id = &service.effective_id();
+        let with_source = |warning: String| match sources.get(id.as_str()) {
             Some(source) => Warning(format!("{source}: {warning}")),
             None => Warning(warning),
         };
@@ -39,7 +39,7 @@ pub(crate) fn warnings(
 pub(crate) fn report_of_invalid(refused: &[String]) -> Option<CheckSpec> {
     let line = |reason: &String| reason.replace('\n', " ").chars().take(MAX_REPORTED_CHARS).collect::<String>();
     (!refused.is_empty()).then(|| CheckSpec {
-        id: INVALID_DEFINITIONS.to_owned(),
+        id: INVALID_DEFINITIONS.into(),
         name: "Skipping invalid definitions".to_owned(),
         notes: refused.iter().take(MAX_REPORTED).map(line).collect::<Vec<_>>().join("\n"),
         status: Some(HealthStatus::Passing),

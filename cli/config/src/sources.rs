@@ -13,9 +13,9 @@ use std::{
 };
 
 use serde_json::{Map, Value};
-use usher_local::{fold_id, validate_declared_check, validate_declared_service};
+use usher_local::{validate_declared_check, validate_declared_service};
 use usher_model::{
-    ServiceDefinition,
+    ServiceDefinition, ServiceId,
     check::CheckSpec,
     definition::{check_from_normalised, service_from_normalised},
     limits::InstanceSize,
@@ -213,9 +213,9 @@ impl MergedConfig {
             }
             service.checks.iter().for_each(|check| self.warn_if_hopeless(&location, check));
             content.service_checks += service.checks.len();
-            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            let id = &service.effective_id();
             self.warn_if_declared("service", id, source);
-            content.services.push(id.clone());
+            content.services.push(id.to_string());
             self.services.push(service);
         }
         for (number, item) in checks.enumerate() {
@@ -227,9 +227,9 @@ impl MergedConfig {
                 continue;
             }
             self.warn_if_hopeless(&location, &check);
-            let id = if check.id.is_empty() { &check.name } else { &check.id };
+            let id = &check.effective_id();
             self.warn_if_declared("check", id, source);
-            content.checks.push(id.clone());
+            content.checks.push(id.to_string());
             self.checks.push(check);
         }
         content
@@ -237,21 +237,21 @@ impl MergedConfig {
 
     /// Leaves out the services that exceed a limit together with the checks that name them by `service_id`, and these checks.
     fn refuse_oversized_services(&mut self) {
-        let mut attached: BTreeMap<String, usize> = BTreeMap::new();
+        let mut attached: BTreeMap<ServiceId, usize> = BTreeMap::new();
         for check in &self.checks {
-            *attached.entry(fold_id(&check.service_id)).or_default() += 1;
+            *attached.entry(check.service_id.clone()).or_default() += 1;
         }
         let mut refused = BTreeSet::new();
         self.services.retain(|service| {
-            let id = if service.id.is_empty() { &service.name } else { &service.id };
-            let Some(checks) = attached.get(&fold_id(id)) else { return true };
+            let id = &service.effective_id();
+            let Some(checks) = attached.get(id) else { return true };
             let size = InstanceSize::new(id, &service.name, &service.tags, service.checks.len() + checks);
             let Err(error) = size.check_growth(InstanceSize::default(), id) else { return true };
             self.refused_definitions.push(format!("service {id:?} with the checks that have its service_id: {error}"));
-            refused.insert(fold_id(id));
+            refused.insert(id.clone());
             false
         });
-        self.checks.retain(|check| !refused.contains(&fold_id(&check.service_id)));
+        self.checks.retain(|check| !refused.contains(&check.service_id));
     }
 
     /// Warns of a definition that replaces an earlier one.

@@ -34,8 +34,8 @@ fn register_on_node(per_node: u32, service: u32, instance: u32, output: u32) -> 
         address: Ipv4Addr::from(0x0a00_0000 + instance).to_string(),
         datacenter: "dc1".into(),
         service: Some(Service {
-            id: id.clone(),
-            name: format!("service-{service}"),
+            id: id.as_str().into(),
+            name: format!("service-{service}").into(),
             tags: vec!["v1".into(), "primary".into()],
             address: Ipv4Addr::from(0x0b00_0000 + service * 0x400 + instance).to_string(),
             port: 8080,
@@ -45,7 +45,7 @@ fn register_on_node(per_node: u32, service: u32, instance: u32, output: u32) -> 
             check("serfHealth", "", "alive".into()),
             check(&format!("service:{id}"), &id, format!("output {output}")),
         ],
-        node,
+        node: node.into(),
         ..Registration::default()
     })
 }

@@ -1,9 +1,10 @@
 //! Feed of changed services for a follower of all of them. Cheaper than a watch for each service.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use usher_model::FoldedName;
 
 use super::watch::ChangeSet;
 
@@ -18,7 +19,7 @@ pub struct ServiceChangeFeed {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangedServices {
     /// Folded names of changed services.
-    pub services: BTreeSet<Arc<str>>,
+    pub services: BTreeSet<FoldedName>,
     /// Whether the whole state was replaced, so that single changes are unknown.
     pub everything: bool,
 }

@@ -228,7 +228,8 @@ mod tests {
 
     #[test]
     fn oversized_commands_are_refused() {
-        let register = |bytes| Command::Register(Registration { node: "x".repeat(bytes), ..Registration::default() });
+        let register =
+            |bytes| Command::Register(Registration { node: "x".repeat(bytes).into(), ..Registration::default() });
         assert_eq!(register(MAX_COMMAND_BYTES - 1000).check_size(), Ok(()));
         let error = register(MAX_COMMAND_BYTES).check_size().unwrap_err();
         assert!(error.0 > MAX_COMMAND_BYTES && error.to_string().contains("8384512"), "{error}");

@@ -22,11 +22,10 @@
 
 use std::collections::BTreeSet;
 
-use usher_model::{Check, Node, Service};
+use usher_model::{Check, CheckId, Node, NodeName, Service, ServiceId};
 
 use super::{
     command::Command,
-    folded_name::fold_case,
     registration::{Deregistration, Registration},
     state::CatalogState,
     transaction::{CatalogVerb, TxnOp},
@@ -69,8 +68,8 @@ impl CatalogState {
     }
 }
 
-/// An item that has its condition already: folded names of the node, the instance and the check.
-type ItemKey = (String, String, String);
+/// An item that has its condition already: the node, the instance and the check.
+type ItemKey = (NodeName, ServiceId, CheckId);
 
 /// Collects one condition for each item that a command changes.
 struct ConditionBuilder<'a> {
@@ -84,15 +83,14 @@ struct ConditionBuilder<'a> {
 
 impl ConditionBuilder<'_> {
     fn add(&mut self, node: &str, service_id: &str, check_id: &str, condition: impl FnOnce() -> TxnOp) {
-        let key = [node, service_id, check_id].map(|name| fold_case(name).into_owned());
-        if self.covered.insert(key.into()) {
+        if self.covered.insert((node.into(), service_id.into(), check_id.into())) {
             self.items.push(condition());
         }
     }
 
     fn add_unchanged(&mut self, node: &str, service: &str) {
         let since = self.state.client_index();
-        let condition = TxnOp::Unchanged { node: node.to_owned(), service: service.to_owned(), since };
+        let condition = TxnOp::Unchanged { node: node.into(), service: service.to_owned(), since };
         if !self.unchanged.contains(&condition) {
             self.unchanged.push(condition);
         }
@@ -100,14 +98,14 @@ impl ConditionBuilder<'_> {
 
     fn add_registration(&mut self, registration: &mut Registration) {
         let id = registration.node_id.as_str();
-        if let Some(holder) = self.state.node_by_id(id).filter(|holder| holder.node.id.eq_ignore_ascii_case(id))
-            && !holder.node.name.eq_ignore_ascii_case(&registration.node)
+        if let Some(holder) = self.state.node_by_id(id).filter(|holder| holder.node.id == id)
+            && holder.node.name != registration.node
         {
             // That node is renamed, and everything on it removed.
             self.add_unchanged(&holder.node.name, "");
             return self.add_unchanged(&registration.node, "");
         }
-        let Some(entry) = self.state.node_entry(&fold_case(&registration.node)).found() else {
+        let Some(entry) = self.state.node_entry(&registration.node).found() else {
             // Without the node nothing is on it either.
             return self.add_unchanged(&registration.node, "");
         };
@@ -118,7 +116,7 @@ impl ConditionBuilder<'_> {
             self.add(node, "", "", || TxnOp::Node(CatalogVerb::Cas, Box::new(Node::clone(&entry.node))));
         }
         if let Some(service) = service {
-            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            let id = &service.effective_id();
             let known = entry.service(id).map_or_else(
                 // Index 0 stands for a missing instance. This condition creates it, and the registration adds the rest.
                 || Service { modify_index: 0, ..service.clone() },
@@ -147,7 +145,7 @@ impl ConditionBuilder<'_> {
     /// An item that is removed is compared by its index alone, which keeps the command small.
     fn add_removal(&mut self, removal: &Deregistration) {
         let Deregistration { node, service_id, check_id } = removal;
-        let Some(entry) = self.state.node_entry(&fold_case(node)).found() else { return };
+        let Some(entry) = self.state.node_entry(node).found() else { return };
         if service_id.is_empty() && check_id.is_empty() {
             return self.add_unchanged(node, "");
         }

@@ -4,11 +4,9 @@
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use usher_model::{AnyCase, FoldedName};
 
-use super::{
-    entry::ServiceInstance,
-    folded_name::{FoldedName, folded_name},
-};
+use super::entry::ServiceInstance;
 
 /// Maximum length of a pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 256;
@@ -160,15 +158,15 @@ impl FailOpenTable {
 
     fn place_of(&mut self, pattern: &str) -> (&mut OrdMap<FoldedName, FailOpenRule>, FoldedName) {
         match FailOpenRule::prefix_of(pattern) {
-            Some(prefix) => (&mut self.by_prefix, folded_name(prefix)),
-            None => (&mut self.by_name, folded_name(pattern)),
+            Some(prefix) => (&mut self.by_prefix, FoldedName::new(prefix)),
+            None => (&mut self.by_name, FoldedName::new(pattern)),
         }
     }
 
-    /// The rules for the service with that name (lower case), the most specific first.
+    /// The rules for the service with that name, the most specific first.
     pub(crate) fn matching<'t>(&'t self, name: &'t str) -> impl Iterator<Item = &'t FailOpenRule> {
         let longest = if self.by_prefix.is_empty() { 0 } else { name.len() + 1 };
-        let prefixes = (0..longest).rev().filter_map(|length| self.by_prefix.get(name.get(..length)?));
-        self.by_name.get(name).into_iter().chain(prefixes)
+        let prefixes = (0..longest).rev().filter_map(|length| self.by_prefix.get(&AnyCase(name.get(..length)?)));
+        self.by_name.get(&AnyCase(name)).into_iter().chain(prefixes)
     }
 }

@@ -1,25 +1,28 @@
 //! The facts with which an agent corrects an old copy of the catalog, and the record of those corrections.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
 };
 
-use super::{entry::NodeEntry, folded_name::FoldedName, unreported::UnreportedChanges};
+use imbl::HashSet;
+use usher_model::{FoldedName, NodeName};
+
+use super::{entry::NodeEntry, unreported::UnreportedChanges};
 
 /// An agent's knowledge besides its copy of the catalog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostKnowledge {
     /// Its own node, with its registrations and the results of its checks.
     pub own_node: Option<Arc<NodeEntry>>,
-    /// Nodes whose agents are gone, in lower case.
-    pub dead_nodes: BTreeSet<String>,
-    /// Nodes that gossip has as alive and that may have been healthy when the staleness began, in lower case. Servers that
+    /// Nodes whose agents are gone.
+    pub dead_nodes: BTreeSet<NodeName>,
+    /// Nodes that gossip has as alive and that may have been healthy when the staleness began. Servers that
     /// were cut off from them may have marked them as failed.
-    pub living_nodes: BTreeSet<String>,
-    /// The changes that other hosts list in gossip, by their names in lower case.
-    pub unreported: BTreeMap<String, UnreportedChanges>,
+    pub living_nodes: BTreeSet<NodeName>,
+    /// The changes that other hosts list in gossip, by their names.
+    pub unreported: BTreeMap<NodeName, UnreportedChanges>,
     /// Whether the copy is from before a long downtime. What it lacks may exist.
     pub is_old_file: bool,
     /// The networks of the members, each as [`network_of`] gives it.

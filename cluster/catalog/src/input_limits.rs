@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 
 use usher_model::{
-    Check, Service,
+    AnyCase, Check, NodeName, Service, ServiceId,
     limits::{self, InstanceSize, LimitExceeded, NodeSize},
 };
 
 use crate::{
     command::Command,
     entry::NodeEntry,
-    folded_name::fold_case,
     kv::{KvOperation, KvVerb},
     outcome::{CommandRefusal, FailedOperation},
     prepared_query::{PreparedQuery, QueryChange},
@@ -45,12 +44,12 @@ impl CatalogState {
         }
     }
 
-    /// Checks one of `all` operations. `nodes` has the effects of those before it, by folded name.
+    /// Checks one of `all` operations. `nodes` has the effects of those before it, by name.
     fn check_operation<'a>(
         &'a self,
         operation: &'a TxnOp,
         all: &[TxnOp],
-        nodes: &mut BTreeMap<String, PlannedNode<'a>>,
+        nodes: &mut BTreeMap<NodeName, PlannedNode<'a>>,
     ) -> Result<(), LimitExceeded> {
         use CatalogVerb::{Cas, Set};
         let name = match operation {
@@ -64,7 +63,7 @@ impl CatalogState {
                 return limits::TREE_READS.check("key prefix", tree, reads.count());
             }
         };
-        let planned = nodes.entry(fold_case(name).into_owned()).or_insert_with(|| PlannedNode::of(self, name));
+        let planned = nodes.entry(name.clone()).or_insert_with(|| PlannedNode::of(self, name));
         match operation {
             TxnOp::Register(registration) => return planned.register(registration),
             TxnOp::Node(_, node) => planned.put_node(&node.address, &node.tagged_addresses, &node.meta)?,
@@ -100,13 +99,13 @@ struct PlannedNode<'a> {
     entry: Option<&'a NodeEntry>,
     before: NodeSize,
     after: NodeSize,
-    /// By folded id.
-    instances: BTreeMap<String, [InstanceSize; 2]>,
+    /// By id.
+    instances: BTreeMap<ServiceId, [InstanceSize; 2]>,
 }
 
 impl<'a> PlannedNode<'a> {
     fn of(state: &'a CatalogState, name: &'a str) -> Self {
-        let entry = state.nodes.get(&*fold_case(name)).map(|entry| &**entry);
+        let entry = state.nodes.get(&AnyCase(name)).map(|entry| &**entry);
         let before = entry.map(NodeEntry::size).unwrap_or_default();
         Self { name, entry, before, after: before, instances: BTreeMap::new() }
     }
@@ -132,7 +131,7 @@ impl<'a> PlannedNode<'a> {
     }
 
     fn put_service(&mut self, service: &Service) -> Result<(), LimitExceeded> {
-        let id = if service.id.is_empty() { &service.name } else { &service.id };
+        let id = &service.effective_id();
         self.after.instances += usize::from(self.entry.is_none_or(|entry| entry.service(id).is_none()));
         let size = self.instance(id);
         *size = InstanceSize::new(id, &service.name, &service.tags, size.checks);
@@ -141,7 +140,7 @@ impl<'a> PlannedNode<'a> {
 
     fn put_check(&mut self, check: &Check) {
         let known = self.entry.and_then(|entry| entry.check(&check.id));
-        let known = known.filter(|known| known.service_id.eq_ignore_ascii_case(&check.service_id));
+        let known = known.filter(|known| known.service_id == check.service_id);
         if check.service_id.is_empty() {
             let before = known.map_or(0, |known| NodeSize::check_bytes(self.name, known));
             self.after.bytes += NodeSize::check_bytes(self.name, check).saturating_sub(before);
@@ -154,7 +153,7 @@ impl<'a> PlannedNode<'a> {
     fn instance(&mut self, id: &str) -> &mut InstanceSize {
         let entry = self.entry;
         let registered = || Some(InstanceSize::of(entry?.service(id)?, entry?.checks_of(id).count()));
-        let sizes = self.instances.entry(fold_case(id).into_owned());
+        let sizes = self.instances.entry(id.into());
         let [_, after] = sizes.or_insert_with(|| [registered().unwrap_or_default(); 2]);
         after
     }

@@ -19,13 +19,12 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::watch::Sender;
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, NodeName, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 pub use super::host_knowledge::{HostKnowledge, network_of};
 use super::{
     Catalog,
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
-    folded_name::{fold_case, folded_name},
     host_knowledge::CopyCorrections,
     known_catalog::KnownCatalog,
     state::CatalogState,
@@ -194,7 +193,7 @@ impl CatalogState {
         is_alone: bool,
         corrections: &mut CopyCorrections,
     ) {
-        let name = folded_name(&service.name);
+        let name = service.name.folded();
         if !self.service_entry(&name).is_loaded() {
             if !is_alone {
                 return;
@@ -223,7 +222,7 @@ impl CatalogState {
             // A tag that one instance had, such as `primary`, has probably moved here.
             let holders: Vec<_> = instances.iter().filter(|other| other.service.tags.contains(&tag)).cloned().collect();
             if let [former] = holders.as_slice()
-                && !former.node.name.eq_ignore_ascii_case(&own.node.name)
+                && former.node.name != own.node.name
             {
                 instances.put(without_tags(former, |other| *other == tag));
             }
@@ -235,7 +234,7 @@ impl CatalogState {
     /// Adds this host's name and reverse name, unless the copy has them. What it has not loaded is left to the servers,
     /// unless the agent `is_alone`.
     fn add_own_node(&mut self, own: &Arc<NodeEntry>, is_alone: bool) {
-        let name = folded_name(&own.node.name);
+        let name = own.node.name.folded();
         // A cluster that has not accepted this agent hides the node from it.
         if !self.nodes.contains_key(&name) && (is_alone || self.node_entry(&name).is_loaded()) {
             self.subscribed_mut().nodes.insert(name.clone(), SubscriptionMeta::default());
@@ -244,15 +243,15 @@ impl CatalogState {
         if let Some(address) =
             own.address.ip().filter(|address| is_alone && !self.node_by_address(*address).is_loaded())
         {
-            let names = Arc::new(AddressNames::new(vec![own.node.name.clone()], Vec::new()));
+            let names = Arc::new(AddressNames::new(vec![own.node.name.to_string()], Vec::new()));
             self.subscribed_mut().addresses.insert(address, (SubscriptionMeta::default(), names));
         }
     }
 
-    /// The nodes of all instances in lower case, possibly repeated, each with whether it is marked as failed.
-    pub fn instance_hosts(&self) -> impl Iterator<Item = (std::borrow::Cow<'_, str>, bool)> {
+    /// The nodes of all instances, possibly repeated, each with whether it is marked as failed.
+    pub fn instance_hosts(&self) -> impl Iterator<Item = (&NodeName, bool)> {
         let instances = self.services.values().flat_map(|entry| &entry.instances);
-        instances.filter_map(|it| Some((fold_case(&it.node.name), *it.host_health()? == HealthStatus::Critical)))
+        instances.filter_map(|it| Some((&it.node.name, *it.host_health()? == HealthStatus::Critical)))
     }
 }
 
@@ -271,16 +270,16 @@ enum InstanceCorrection {
 impl HostKnowledge {
     fn judge(&self, instance: &ServiceInstance) -> InstanceCorrection {
         let ServiceInstance { node, service, .. } = instance;
-        if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name.eq_ignore_ascii_case(&node.name)) {
-            let is_registered = own.service(&service.id).is_some_and(|it| it.name.eq_ignore_ascii_case(&service.name));
+        if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name == node.name) {
+            let is_registered = own.service(&service.id).is_some_and(|it| it.name == service.name);
             return if is_registered || service.id == CONSUL_SERVICE {
                 InstanceCorrection::None
             } else {
                 InstanceCorrection::Remove
             };
         }
-        let is_among = |nodes: &BTreeSet<String>| nodes.contains(&*fold_case(&node.name));
-        let unreported = self.unreported.get(&*fold_case(&node.name));
+        let is_among = |nodes: &BTreeSet<NodeName>| nodes.contains(&node.name);
+        let unreported = self.unreported.get(&node.name);
         match instance.host_health() {
             _ if unreported.is_some_and(|changes| changes.unusable.contains(&service.id)) => {
                 InstanceCorrection::Unusable
@@ -317,13 +316,13 @@ fn with_unreported_check(instance: &ServiceInstance) -> Arc<ServiceInstance> {
 /// The critical check of an instance that its host lists in gossip.
 pub fn unreported_check(node: &str, service_id: &str) -> Check {
     Check {
-        node: node.to_owned(),
-        id: format!("{UNREPORTED_PREFIX}{service_id}"),
+        node: node.into(),
+        id: format!("{UNREPORTED_PREFIX}{service_id}").into(),
         name: "Status by gossip".to_owned(),
         status: HealthStatus::Critical,
         output: "The agent reaches no server, and says in gossip that this instance has failed, changed or is gone"
             .to_owned(),
-        service_id: service_id.to_owned(),
+        service_id: service_id.into(),
         ..Check::default()
     }
 }

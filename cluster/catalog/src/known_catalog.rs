@@ -3,9 +3,9 @@
 use std::{net::IpAddr, ops::Deref, sync::Arc, time::Duration};
 
 use arc_swap::Guard;
+use usher_model::AnyCase;
 
 use super::{
-    folded_name::fold_case,
     host_knowledge::{CopyCorrections, network_of},
     state::CatalogState,
 };
@@ -66,17 +66,18 @@ impl KnownCatalog {
 
     /// Whether this agent's own checks or gossip have changed the service with that name.
     pub fn is_overruled(&self, service: &str) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.overruled.contains(&*fold_case(service)))
+        self.corrections.as_ref().is_some_and(|it| it.overruled.contains(&AnyCase(service)))
     }
 
-    /// Whether only this host's instances are known of the service with that name (lower case).
+    /// Whether only this host's instances are known of the service with that name.
     pub fn has_only_own_instances(&self, service: &str) -> bool {
-        self.corrections.as_ref().is_some_and(|it| it.incomplete.contains(service))
+        self.corrections.as_ref().is_some_and(|it| it.incomplete.contains(&AnyCase(service)))
     }
 
-    /// Whether a query may match instances of the service with that name (lower case) although it matches none here.
+    /// Whether a query may match instances of the service with that name although it matches none here.
     pub fn may_lack_instances(&self, service: &str) -> bool {
-        let is_uncertain = |it: &Arc<CopyCorrections>| it.knowledge.is_old_file || it.uncertain.contains(service);
+        let is_uncertain =
+            |it: &Arc<CopyCorrections>| it.knowledge.is_old_file || it.uncertain.contains(&AnyCase(service));
         self.has_only_own_instances(service) || self.corrections.as_ref().is_some_and(is_uncertain)
     }
 

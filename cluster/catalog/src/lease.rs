@@ -6,15 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use imbl::OrdMap;
-use usher_model::{Check, check::CheckDefinition};
+use usher_model::{Check, CheckId, FoldedName, check::CheckDefinition};
 
 use super::{
-    command::Command,
-    condition::check_removal,
-    folded_name::{FoldedName, fold_case, folded_name},
-    registration::Deregistration,
-    state::CatalogState,
-    transaction::TxnOp,
+    command::Command, condition::check_removal, registration::Deregistration, state::CatalogState, transaction::TxnOp,
 };
 
 /// Kind of a lease check.
@@ -24,8 +19,8 @@ const KIND: &str = "lease";
 pub fn new_check(service_id: &str, time: Duration) -> Check {
     let timeout_ns = i64::try_from(time.as_nanos()).unwrap_or(i64::MAX);
     Check {
-        id: check_id(service_id),
-        service_id: service_id.to_owned(),
+        id: check_id(service_id).into(),
+        service_id: service_id.into(),
         kind: KIND.to_owned(),
         definition: CheckDefinition { timeout_ns, ..CheckDefinition::default() },
         ..Check::default()
@@ -39,7 +34,7 @@ fn check_id(service_id: &str) -> String {
 
 /// Key of an instance's lease in the table.
 pub fn instance_key(node: &str, service_id: &str) -> FoldedName {
-    folded_name(&format!("{node}\0{service_id}"))
+    FoldedName::new(&format!("{node}\0{service_id}"))
 }
 
 /// The command that removes the instance of a lease that has run out. It is refused
@@ -48,13 +43,14 @@ pub fn instance_key(node: &str, service_id: &str) -> FoldedName {
 pub fn expire(lease: &Check) -> Command {
     let node = lease.node.clone();
     let service_id = lease.service_id.clone();
-    let removal = Deregistration { node, service_id, check_id: String::new() };
+    let removal = Deregistration { node, service_id, check_id: CheckId::default() };
     Command::Transaction(vec![check_removal(lease), TxnOp::Deregister(removal)])
 }
 
 /// The length of the lease, if `check` is a lease check.
 pub fn duration(check: &Check) -> Option<Duration> {
-    let is_lease = check.kind == KIND && !check.service_id.is_empty() && check.id == check_id(&check.service_id);
+    let is_lease =
+        check.kind == KIND && !check.service_id.is_empty() && check.id.is_spelled(&check_id(&check.service_id));
     let nanos = u64::try_from(check.definition.timeout_ns).ok().filter(|nanos| is_lease && *nanos > 0)?;
     Some(Duration::from_nanos(nanos))
 }
@@ -80,9 +76,6 @@ impl CatalogState {
 
     /// The lease check of an instance.
     pub fn lease_of(&self, node: &str, service_id: &str) -> Option<&Arc<Check>> {
-        self.node_entry(&fold_case(node))
-            .found()?
-            .check(&check_id(service_id))
-            .filter(|check| duration(check).is_some())
+        self.node_entry(node).found()?.check(&check_id(service_id)).filter(|check| duration(check).is_some())
     }
 }

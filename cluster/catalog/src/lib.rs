@@ -48,7 +48,6 @@ pub mod condition;
 mod data_growth;
 mod entry;
 pub mod fail_open;
-mod folded_name;
 mod host_knowledge;
 mod index_offset;
 mod input_limits;

@@ -1,8 +1,17 @@
 //! The names above others: `c.b` and `b` are above `d.c.b`. In DNS they exist, too (RFC 8020).
 
 use imbl::OrdSet;
+use usher_model::FoldedName;
 
-use super::folded_name::{FoldedName, ancestor_names};
+/// The longest name that DNS can ask for, in bytes.
+const MAX_DOMAIN_BYTES: usize = 255;
+
+/// The parent domains of a name: the rest behind each dot, if DNS can ask for it. All of them would take memory by the
+/// square of the name's length.
+pub(super) fn ancestor_names(name: &FoldedName) -> impl Iterator<Item = FoldedName> {
+    let ancestors = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
+    ancestors.filter(|ancestor| ancestor.len() <= MAX_DOMAIN_BYTES).map(FoldedName::from)
+}
 
 /// The names above those of a table, each with the name below it. Few names have any.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,12 +49,12 @@ impl NameAncestors {
         true
     }
 
-    /// Whether names end in a dot and `name` (lower case), as `a.b` does for `b`.
+    /// Whether names end in a dot and `name`, as `a.b` does for `b`.
     pub(crate) fn has_below(&self, name: &str) -> bool {
         if self.0.is_empty() {
             return false;
         }
         let mut found = self.0.range((FoldedName::from(name), FoldedName::default())..);
-        found.next().is_some_and(|(ancestor, _)| **ancestor == *name)
+        found.next().is_some_and(|(ancestor, _)| ancestor == name)
     }
 }

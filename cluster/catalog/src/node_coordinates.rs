@@ -7,22 +7,28 @@ use std::{net::IpAddr, sync::Arc};
 
 use imbl::HashMap;
 use serde::{Deserialize, Serialize};
-use usher_model::coordinate::Coordinate;
-
-use super::folded_name::{FoldedName, fold_case};
+use usher_model::{FoldedName, NodeName, coordinate::Coordinate, fold_case};
 
 /// Maximum number of coordinates in one command.
 pub const MAX_COORDINATES_PER_COMMAND: usize = 512;
 
 /// The coordinate of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CoordinateEntry {
-    pub node: String,
+    pub node: NodeName,
     /// The network segment; empty for the whole datacenter's. Segments belong to Consul's enterprise edition, and are
     /// stored for clients that register them.
     pub segment: String,
     pub coordinate: Coordinate,
+}
+
+/// Compares the name with its case.
+impl PartialEq for CoordinateEntry {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { node, segment, coordinate } = self;
+        node.is_spelled(&other.node) && *segment == other.segment && *coordinate == other.coordinate
+    }
 }
 
 /// The coordinates of one node, ordered by segment.
@@ -44,5 +50,5 @@ pub enum Origin<'a> {
     Address(IpAddr),
 }
 
-/// Rank of each node (folded) by distance, from 0.
+/// Rank of each node by distance, from 0.
 pub(super) type DistanceRanks = HashMap<FoldedName, u32>;

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use usher_model::{Check, Node, Service};
+use usher_model::{Check, CheckId, Node, NodeId, NodeName, Service, ServiceId};
 
 /// A node with a service and checks on it, registered in one step (Consul's `/v1/catalog/register`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Registration {
     /// The agent's UUID; if empty, a known node keeps its id.
-    pub node_id: String,
-    pub node: String,
+    pub node_id: NodeId,
+    pub node: NodeName,
     pub address: String,
     pub datacenter: String,
     pub tagged_addresses: BTreeMap<String, String>,
@@ -33,8 +33,8 @@ impl Registration {
 
     /// Whether the registration leaves `node` as it is, to the letter. Without an id the node keeps its own.
     pub(super) fn leaves_unchanged(&self, node: &Node) -> bool {
-        (self.node_id.is_empty() || self.node_id == node.id)
-            && self.node == node.name
+        (self.node_id.is_empty() || self.node_id.is_spelled(&node.id))
+            && self.node.is_spelled(&node.name)
             && self.address == node.address
             && self.datacenter == node.datacenter
             && self.tagged_addresses == node.tagged_addresses
@@ -47,9 +47,9 @@ impl Registration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Deregistration {
-    pub node: String,
+    pub node: NodeName,
     /// The instance, or empty.
-    pub service_id: String,
+    pub service_id: ServiceId,
     /// The check, or empty.
-    pub check_id: String,
+    pub check_id: CheckId,
 }

@@ -6,9 +6,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use usher_model::permission::{AccessLevel, AclRule, Resource};
-
-use crate::folded_name::fold_case;
+use usher_model::{
+    fold_case,
+    permission::{AccessLevel, AclRule, Resource},
+};
 
 /// A list of rules, with an index that is built on first use.
 #[derive(Debug, Default)]

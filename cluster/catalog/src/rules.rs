@@ -13,11 +13,13 @@ use std::{
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use usher_model::permission::{AccessLevel, AclRule, Permission, Resource};
+use usher_model::{
+    fold_case,
+    permission::{AccessLevel, AclRule, Permission, Resource},
+};
 use uuid::Uuid;
 
 use crate::{
-    folded_name::fold_case,
     rule_groups::{RuleGroup, RuleGroups},
     rule_set::{MatchingRule, ResourceRules},
 };

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use usher_model::{AnyCase, FoldedName};
 
-use super::{
-    folded_name::{FoldedName, ancestor_names, folded_name},
-    name_ancestors::NameAncestors,
-};
+use super::name_ancestors::NameAncestors;
+use crate::name_ancestors::ancestor_names;
 
 /// A set of service names, encoded as a list. Versions share their memory, so comparing two costs what differs.
 #[derive(Clone, Debug, Default)]
@@ -28,19 +27,19 @@ pub(crate) enum NameChange<'n> {
 impl ServiceNames {
     /// Adds a name, or changes its spelling. Returns whether the set changed.
     pub(crate) fn put(&mut self, name: &str) -> bool {
-        let folded = folded_name(name);
+        let folded = FoldedName::new(name);
         if self.spellings.get(&folded).is_some_and(|known| **known == *name) {
             return false;
         }
         self.ancestors.add(&folded);
-        let spelling = if *folded == *name { folded.clone() } else { name.into() };
+        let spelling = if *folded == *name { folded.clone().into() } else { name.into() };
         self.spellings.insert(folded, spelling);
         true
     }
 
     /// Removes a name in any spelling. Returns whether the set changed.
     pub(crate) fn remove(&mut self, name: &str) -> bool {
-        let folded = folded_name(name);
+        let folded = FoldedName::new(name);
         self.ancestors.remove(&folded);
         self.spellings.remove(&folded).is_some()
     }
@@ -58,9 +57,9 @@ impl ServiceNames {
         self.spellings.is_empty()
     }
 
-    /// Whether a service has this name (lower case), or one that ends in a dot and this name.
+    /// Whether a service has this name, or one that ends in a dot and this name.
     pub(crate) fn mentions(&self, name: &str) -> bool {
-        self.spellings.contains_key(name) || self.ancestors.has_below(name)
+        self.spellings.contains_key(&AnyCase(name)) || self.ancestors.has_below(name)
     }
 
     /// The changes that turn `earlier` into this set.
@@ -76,7 +75,7 @@ impl ServiceNames {
         let mut names = Vec::new();
         for change in self.changes_since(earlier) {
             if let NameChange::Put(name) = change {
-                let name = folded_name(name);
+                let name = FoldedName::new(name);
                 names.extend(ancestor_names(&name));
                 names.push(name);
             }
@@ -128,7 +127,7 @@ mod tests {
         let mut later = earlier.clone();
         assert!(later.put("API.shop") && later.put("Service-7") && later.remove("SERVICE-9"));
         assert!(!later.put("service-8"));
-        assert_eq!(later.mentioned_since(&earlier), ["shop".into(), "api.shop".into()]);
+        assert_eq!(later.mentioned_since(&earlier), ["shop", "api.shop"]);
 
         let [earlier, later] = [earlier, later].map(SubscriptionSnapshot::Services);
         let (changed, removed) = later.changes_since(&earlier).unwrap();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use usher_model::{CheckId, NodeName, ServiceId};
 
 use crate::{
     entry::{InstanceList, ItemChange, NodeEntry},
@@ -16,13 +17,13 @@ use crate::{
 pub struct RemovedItems {
     /// Instances of a service, each by node and id.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    instances: Vec<(String, String)>,
+    instances: Vec<(NodeName, ServiceId)>,
     /// Ids of a node's instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    services: Vec<String>,
+    services: Vec<ServiceId>,
     /// Ids of a node's checks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    checks: Vec<String>,
+    checks: Vec<CheckId>,
     /// Names of services.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     names: Vec<String>,

@@ -1,19 +1,18 @@
 //! The value of the state machine: the tables, which versions share.
 //!
 //! Every table is a persistent map: a clone of the state shares all of it, and a change copies only the path to the
-//! changed entry. Names in keys are folded (see `folded_name`). `apply` writes the tables, `query` reads them.
+//! changed entry. `apply` writes the tables, `query` reads them.
 
 use std::{net::IpAddr, sync::Arc};
 
 use imbl::{HashMap, OrdMap, OrdSet};
-use usher_model::Check;
+use usher_model::{Check, FoldedName};
 
 use super::{
     acl::AclTables,
     autopilot::StoredAutopilotConfig,
     entry::{NodeEntry, ServiceEntry},
     fail_open::FailOpenTable,
-    folded_name::FoldedName,
     index_offset::IndexOffset,
     kv::KvTable,
     name_ancestors::NameAncestors,
@@ -49,8 +48,8 @@ pub struct CatalogState {
     /// Lease checks, by [`super::lease::instance_key`].
     pub(super) leases: OrdMap<FoldedName, Arc<Check>>,
     pub(super) coordinates: HashMap<FoldedName, SegmentCoordinates>,
-    pub(super) node_tombstones: Tombstones,
-    pub(super) service_tombstones: Tombstones,
+    pub(super) node_tombstones: Tombstones<FoldedName>,
+    pub(super) service_tombstones: Tombstones<FoldedName>,
     pub(super) table_indexes: TableIndexes,
     pub(super) autopilot: StoredAutopilotConfig,
     pub(super) kv: KvTable,

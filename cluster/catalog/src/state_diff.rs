@@ -3,14 +3,15 @@
 use std::{net::IpAddr, sync::Arc};
 
 use imbl::HashMap;
+use usher_model::FoldedName;
 
-use super::{folded_name::FoldedName, state::CatalogState};
+use super::state::CatalogState;
 
 /// Folded names of entries that differ between two states: added, changed or removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateDiff {
-    pub services: Vec<Arc<str>>,
-    pub nodes: Vec<Arc<str>>,
+    pub services: Vec<FoldedName>,
+    pub nodes: Vec<FoldedName>,
 }
 
 impl CatalogState {
@@ -25,12 +26,12 @@ impl CatalogState {
 
 impl CatalogState {
     /// Folded names of all services.
-    pub fn folded_service_names(&self) -> impl Iterator<Item = Arc<str>> {
+    pub fn folded_service_names(&self) -> impl Iterator<Item = FoldedName> {
         self.services.keys().cloned()
     }
 
     /// Folded names of all nodes.
-    pub fn folded_node_names(&self) -> impl Iterator<Item = Arc<str>> {
+    pub fn folded_node_names(&self) -> impl Iterator<Item = FoldedName> {
         self.nodes.keys().cloned()
     }
 

@@ -8,7 +8,7 @@ use std::{
 use imbl::HashMap;
 use serde::{Deserialize, Serialize};
 use usher_model::{
-    Node, Service,
+    FoldedName, Node, NodeName, PreparedQueryName, Service, ServiceName, fold_case,
     permission::{Permission, Resource},
 };
 use uuid::Uuid;
@@ -17,7 +17,6 @@ use super::{
     acl::{AclRecord, Secret},
     entry::{InstanceList, ItemChange, NodeEntry, ServiceInstance},
     fail_open::FailOpenRule,
-    folded_name::{FoldedName, fold_case},
     node_coordinates::{DistanceRanks, Origin},
     prepared_query::PreparedQuery,
     rules::{CompiledRules, TokenRules},
@@ -27,24 +26,24 @@ use super::{
     watch::Topic,
 };
 
-/// Data that an agent can subscribe to. Names are folded (ASCII lower case).
+/// Data that an agent can subscribe to. The constructors fold names, because servers up to 0.3.0 expect lower case.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SubscriptionKey {
     /// The instances of a service, with their nodes and health.
-    Service(String),
-    Node(String),
+    Service(ServiceName),
+    Node(NodeName),
     /// The nodes and instances with an address (for reverse lookups).
     Address(IpAddr),
     /// The prepared query that a name resolves to.
-    Query(String),
+    Query(PreparedQueryName),
     /// The nodes of a service, by distance from another node.
     NearNode {
-        service: String,
-        node: String,
+        service: ServiceName,
+        node: NodeName,
     },
     /// The nodes of a service, by distance from the node with an address.
     NearAddress {
-        service: String,
+        service: ServiceName,
         address: IpAddr,
     },
     /// The permissions of the token with a secret.
@@ -58,24 +57,24 @@ pub enum SubscriptionKey {
 impl SubscriptionKey {
     /// Key of the service with that name, in any case.
     pub fn service(name: &str) -> Self {
-        Self::Service(fold_case(name).into_owned())
+        Self::Service(fold_case(name).as_ref().into())
     }
 
     /// Key of the node with that name, in any case.
     pub fn node(name: &str) -> Self {
-        Self::Node(fold_case(name).into_owned())
+        Self::Node(fold_case(name).as_ref().into())
     }
 
     /// Key of the prepared query that the name resolves to, in any case.
     pub fn query(name: &str) -> Self {
-        Self::Query(fold_case(name).into_owned())
+        Self::Query(fold_case(name).as_ref().into())
     }
 
     /// Key of the distances between `origin` and the nodes of a service.
     pub fn near(service: &str, origin: Origin<'_>) -> Self {
-        let service = fold_case(service).into_owned();
+        let service = fold_case(service).as_ref().into();
         match origin {
-            Origin::Node(node) => Self::NearNode { service, node: fold_case(node).into_owned() },
+            Origin::Node(node) => Self::NearNode { service, node: fold_case(node).as_ref().into() },
             Origin::Address(address) => Self::NearAddress { service, address },
         }
     }
@@ -84,21 +83,19 @@ impl SubscriptionKey {
     pub fn topics(&self) -> Vec<Topic> {
         match self {
             Self::Service(name) => {
-                let name: Arc<str> = Arc::from(name.as_str());
-                vec![Topic::Service(name.clone()), Topic::ServicesBelow(name)]
+                vec![Topic::Service(name.folded()), Topic::ServicesBelow(name.folded())]
             }
             Self::Node(name) => {
-                let name: Arc<str> = Arc::from(name.as_str());
-                vec![Topic::Node(name.clone()), Topic::NodesBelow(name)]
+                vec![Topic::Node(name.folded()), Topic::NodesBelow(name.folded())]
             }
             Self::Address(address) => vec![Topic::Address(*address)],
             Self::Query(name) => {
                 // An id has several spellings.
                 let id = Uuid::try_parse(name).map(|id| Topic::Query(id.to_string().into()));
-                [Topic::Query(name.as_str().into()), Topic::QueryTemplates].into_iter().chain(id).collect()
+                [Topic::Query(name.folded()), Topic::QueryTemplates].into_iter().chain(id).collect()
             }
             Self::NearNode { service, .. } | Self::NearAddress { service, .. } => {
-                vec![Topic::Coordinates, Topic::Service(Arc::from(service.as_str()))]
+                vec![Topic::Coordinates, Topic::Service(service.folded())]
             }
             Self::Rights(secret) => vec![Topic::AclToken(secret.digest())],
             Self::Access => vec![Topic::Acl],
@@ -355,11 +352,11 @@ pub(crate) struct AddressNames {
 impl AddressNames {
     pub(crate) fn new(nodes: Vec<String>, services: Vec<String>) -> Self {
         let node = nodes.into_iter().next().map(|name| {
-            let node = Node { name, ..Node::default() };
+            let node = Node { name: name.into(), ..Node::default() };
             Arc::new(NodeEntry::new(Arc::new(node), [], []))
         });
         let instance = services.into_iter().next().map(|name| {
-            let service = Service { name, ..Service::default() };
+            let service = Service { name: name.into(), ..Service::default() };
             Arc::new(ServiceInstance::from_parts(Arc::default(), Arc::new(service), Vec::new()))
         });
         Self { node, instance }

@@ -1,7 +1,7 @@
 //! Transactions: several operations of which all are applied, or none.
 
 use serde::{Deserialize, Serialize};
-use usher_model::{Check, Node, Service};
+use usher_model::{Check, Node, NodeName, Service};
 
 use super::{
     kv::KvOperation,
@@ -15,7 +15,7 @@ pub enum TxnOp {
     /// An operation on a node, by its name.
     Node(CatalogVerb, Box<Node>),
     /// An operation on an instance, by the name of its node and its id.
-    Service(CatalogVerb, String, Box<Service>),
+    Service(CatalogVerb, NodeName, Box<Service>),
     /// An operation on a check, by its node and id.
     Check(CatalogVerb, Box<Check>),
     Register(Box<Registration>),
@@ -23,7 +23,7 @@ pub enum TxnOp {
     /// Refuses the transaction if the node or the service changed after an index. Changes nothing itself.
     Unchanged {
         /// The node's name, or empty.
-        node: String,
+        node: NodeName,
         /// The service's name, or empty.
         service: String,
         /// The index.

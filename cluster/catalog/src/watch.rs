@@ -23,15 +23,12 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use usher_model::HealthStatus;
+use usher_model::{FoldedName, HealthStatus};
 use uuid::Uuid;
 
 #[cfg(doc)]
 use super::kv::KvOperation;
-use super::{
-    folded_name::{FoldedName, fold_case},
-    secret::SecretDigest,
-};
+use super::secret::SecretDigest;
 
 /// Number of locks the registry is split into, to reduce contention between readers.
 const SHARDS: usize = 32;
@@ -44,29 +41,29 @@ pub enum Topic {
     Catalog,
     /// The list of nodes, or any node's own data.
     Nodes,
-    Node(Arc<str>),
+    Node(FoldedName),
     /// One node and its instances, but not its checks.
-    NodeServices(Arc<str>),
+    NodeServices(FoldedName),
     /// The checks of one node and of its instances, and which instances it has.
-    NodeChecks(Arc<str>),
+    NodeChecks(FoldedName),
     /// Whether names of nodes end in a dot and this name.
-    NodesBelow(Arc<str>),
+    NodesBelow(FoldedName),
     /// The list of service names, which client agents subscribe to.
     Services,
     /// Any instance, or the node of one, but not their checks.
     Instances,
     /// The instances of one service, with their nodes and health.
-    Service(Arc<str>),
+    Service(FoldedName),
     /// The checks of one service's instances, without those of their nodes, and which instances it has.
-    ServiceChecks(Arc<str>),
+    ServiceChecks(FoldedName),
     /// Whether names of services end in a dot and this name.
-    ServicesBelow(Arc<str>),
+    ServicesBelow(FoldedName),
     /// The names of the nodes and instances with an address.
     Address(IpAddr),
     /// Any prepared query.
     Queries,
     /// The prepared query with this name or id, and whether names of queries end in a dot and this name.
-    Query(Arc<str>),
+    Query(FoldedName),
     /// Any template of prepared queries.
     QueryTemplates,
     /// Network coordinates of any node.
@@ -80,7 +77,7 @@ pub enum Topic {
     KeyPrefix(Arc<str>),
     Sessions,
     Session(Uuid),
-    SessionsOfNode(Arc<str>),
+    SessionsOfNode(FoldedName),
     LockDelays,
     /// Lease checks (see [`super::lease`]).
     Leases,
@@ -99,21 +96,8 @@ pub enum Topic {
 
 impl Topic {
     /// The normal form, in which equal topics are equal values.
-    fn folded(self) -> Self {
-        let name = |name: Arc<str>| match fold_case(&name) {
-            std::borrow::Cow::Borrowed(_) => name,
-            std::borrow::Cow::Owned(folded) => FoldedName::from(folded),
-        };
+    fn normalized(self) -> Self {
         match self {
-            Self::Node(node) => Self::Node(name(node)),
-            Self::NodeServices(node) => Self::NodeServices(name(node)),
-            Self::NodeChecks(node) => Self::NodeChecks(name(node)),
-            Self::NodesBelow(node) => Self::NodesBelow(name(node)),
-            Self::Service(service) => Self::Service(name(service)),
-            Self::ServiceChecks(service) => Self::ServiceChecks(name(service)),
-            Self::ServicesBelow(service) => Self::ServicesBelow(name(service)),
-            Self::Query(query) => Self::Query(name(query)),
-            Self::SessionsOfNode(node) => Self::SessionsOfNode(name(node)),
             Self::ChecksInState(HealthStatus::Other(_)) => Self::ChecksInState(HealthStatus::Other(String::new())),
             other => other,
         }
@@ -148,7 +132,7 @@ impl ChangeSet {
                 Topic::Checks | Topic::ChecksInState(_) if self.topics.contains(&Topic::Instances) => true,
                 Topic::Key(key) => self.keys.contains(key),
                 Topic::KeyPrefix(prefix) => self.keys.iter().any(|key| key.starts_with(&**prefix)),
-                topic => self.topics.contains(&topic.clone().folded()),
+                topic => self.topics.contains(&topic.clone().normalized()),
             }
     }
 
@@ -157,15 +141,15 @@ impl ChangeSet {
         self.everything
     }
 
-    /// Folded names of the services that were touched.
-    pub(super) fn services(&self) -> impl Iterator<Item = &Arc<str>> {
+    /// Names of the services that were touched.
+    pub(super) fn services(&self) -> impl Iterator<Item = &FoldedName> {
         self.topics.iter().filter_map(|topic| match topic {
             Topic::Service(name) => Some(name),
             _ => None,
         })
     }
 
-    /// Adds a topic. Its name must be folded.
+    /// Adds a topic.
     pub(super) fn add(&mut self, topic: Topic) {
         self.topics.insert(topic);
     }
@@ -184,7 +168,7 @@ impl ChangeSet {
 
     /// Adds the topic of the checks in a status.
     pub(super) fn add_check_status(&mut self, status: &HealthStatus) {
-        self.topics.insert(Topic::ChecksInState(status.clone()).folded());
+        self.topics.insert(Topic::ChecksInState(status.clone()).normalized());
     }
 }
 
@@ -261,7 +245,7 @@ impl Default for WatchRegistry {
 
 impl WatchRegistry {
     pub(super) fn watch(&self, topic: Topic) -> TopicWatch {
-        let topic = topic.folded();
+        let topic = topic.normalized();
         if let Topic::KeyPrefix(prefix) = &topic {
             self.prefixes.insert(prefix.len());
         }

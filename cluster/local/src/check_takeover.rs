@@ -3,24 +3,24 @@
 
 use usher_catalog::authz::{Authorizer, EntryPoint, NeedsSubscription};
 use usher_model::{
-    Check,
+    Check, CheckId,
     permission::{Permission, PermissionDenied, Resource},
 };
 
-use super::{LocalRegistry, from_definition::fold_id, registrations::SyncTarget};
+use super::{LocalRegistry, registrations::SyncTarget};
 
 impl LocalRegistry {
-    /// Passes if `token` may replace the checks with these folded ids by checks of `owner`. Without access control,
+    /// Passes if `token` may replace the checks with these ids by checks of `owner`. Without access control,
     /// anybody may.
     pub(crate) async fn authorize_takeover(
         &self,
-        checks: &[String],
+        checks: &[CheckId],
         owner: &SyncTarget,
         token: &str,
     ) -> Result<(), PermissionDenied> {
         let registrations = self.registrations();
         let taken = checks.iter().filter_map(|key| registrations.check(key)).filter(|check| match owner {
-            SyncTarget::Service(service) => fold_id(&check.service_id) != *service,
+            SyncTarget::Service(service) => check.service_id != *service,
             SyncTarget::Node | SyncTarget::Check(_) => !check.service_id.is_empty(),
         });
         let taken: Vec<_> = taken.collect();
@@ -45,7 +45,7 @@ impl LocalRegistry {
     fn authorize_removal(&self, authorizer: &Authorizer, check: &Check) -> Result<(), PermissionDenied> {
         let (resource, owner) = match check.service_id.as_str() {
             "" => (Resource::Node, self.node_name()),
-            _ => (Resource::Service, check.service_name.clone()),
+            _ => (Resource::Service, check.service_name.to_string()),
         };
         authorizer.require(&Permission::write(resource, &owner)).map_err(|denied| {
             PermissionDenied::with_reason(&format!("the check ID {:?} is in use by {owner:?}: {denied}", check.id))

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::watch;
 use usher_catalog::Catalog;
-use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, NODE_MAINTENANCE_ID, ServiceId, check::CheckSpec};
 
 use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
-    from_definition::fold_id,
     registrations::{RegistrationOperation, SyncTarget},
 };
 
@@ -25,11 +24,11 @@ impl LocalRegistry {
     ) -> BoxFuture<'a, Result<(), LocalError>> {
         async move {
             let target = match service_id {
-                Some(id) => SyncTarget::Service(fold_id(id)),
-                None => SyncTarget::Check(NODE_MAINTENANCE_ID.to_owned()),
+                Some(id) => SyncTarget::Service(id.into()),
+                None => SyncTarget::Check(NODE_MAINTENANCE_ID.into()),
             };
             let _lock = self.sync.lock(&target).await;
-            let service_id = service_id.map(str::to_owned);
+            let service_id = service_id.map(ServiceId::from);
             let reason = reason.to_owned();
             let token = token.to_owned();
             let effect =
@@ -41,8 +40,8 @@ impl LocalRegistry {
     }
 
     /// Whether fail-open returns the instance with this id, or no server can tell.
-    pub(crate) async fn may_be_failing_open(&self, service_id: &str) -> bool {
-        let Some(service) = self.registrations.load().service(&crate::fold_id(service_id)).cloned() else {
+    pub(crate) async fn may_be_failing_open(&self, service_id: &ServiceId) -> bool {
+        let Some(service) = self.registrations.load().service(service_id).cloned() else {
             return false;
         };
         if let Some(source) = &self.source
@@ -56,29 +55,28 @@ impl LocalRegistry {
 
     /// Deregisters the service of a check that has been critical for too long, if it still is. Returns whether it did
     /// so.
-    pub(crate) async fn reap(&self, check: &str, spec: &Arc<CheckSpec>) -> Result<bool, LocalError> {
+    pub(crate) async fn reap(&self, check: &CheckId, spec: &Arc<CheckSpec>) -> Result<bool, LocalError> {
         let Some(target) = self.registrations.load().target_of_check(check) else {
             return Ok(false);
         };
         let _lock = self.sync.lock(&target).await;
-        let effect =
-            self.sync.change(RegistrationOperation::Reap { check: check.to_owned(), spec: spec.clone() }).await?;
+        let effect = self.sync.change(RegistrationOperation::Reap { check: check.clone(), spec: spec.clone() }).await?;
         self.sync.push_or_log(&effect).await;
         Ok(effect.existed)
     }
 
-    /// Subscribes to the check definitions, by folded id. Results do not change them.
+    /// Subscribes to the check definitions, by id. Results do not change them.
     pub(crate) fn watch_specs(&self) -> watch::Receiver<CheckSpecs> {
         self.specs.subscribe()
     }
 
     /// The service that a check belongs to.
     pub(crate) fn service_of_check(&self, spec: &CheckSpec) -> Option<Arc<usher_model::Service>> {
-        self.registrations.load().service(&fold_id(&spec.service_id)).cloned()
+        self.registrations.load().service(&spec.service_id).cloned()
     }
 
-    /// Definition of a check, by its folded id.
-    pub(crate) fn spec(&self, key: &str) -> Option<Arc<CheckSpec>> {
+    /// Definition of a check, by its id.
+    pub(crate) fn spec(&self, key: &CheckId) -> Option<Arc<CheckSpec>> {
         self.registrations.load().specs().get(key).cloned()
     }
 
@@ -86,7 +84,7 @@ impl LocalRegistry {
     /// it changes nothing. Never blocks.
     pub(crate) fn submit(
         &self,
-        key: &str,
+        key: &CheckId,
         spec: &Arc<CheckSpec>,
         status: HealthStatus,
         output: String,
@@ -95,7 +93,7 @@ impl LocalRegistry {
     }
 
     /// Newest result of a check, published or not.
-    pub(crate) fn latest(&self, key: &str) -> Option<(HealthStatus, String)> {
+    pub(crate) fn latest(&self, key: &CheckId) -> Option<(HealthStatus, String)> {
         self.results.latest(key)
     }
 
@@ -116,11 +114,11 @@ impl LocalRegistry {
 
     /// Name of this agent's node.
     pub(crate) fn node_name(&self) -> String {
-        self.sync.node().name.clone()
+        self.sync.node().name.to_string()
     }
 
-    /// Folded ids of all checks.
-    pub(crate) fn check_keys(&self) -> Vec<String> {
+    /// Ids of all checks.
+    pub(crate) fn check_keys(&self) -> Vec<CheckId> {
         self.registrations.load().specs().keys().cloned().collect()
     }
 

@@ -14,28 +14,14 @@ use usher_model::{
 /// Default time for which a service is kept after its lease has ended, in leases.
 const LEASES_KEPT: u32 = 3;
 
-/// Folds an id for comparison, without regard to ASCII case, as the catalog does.
-pub fn fold_id(id: &str) -> String {
-    id.to_ascii_lowercase()
-}
-
-/// Id of a service as registered.
-pub(crate) fn service_id(definition: &ServiceDefinition) -> &str {
-    if definition.id.is_empty() { &definition.name } else { &definition.id }
-}
-
 /// Service instance that a definition declares.
 pub(crate) fn service(definition: &ServiceDefinition) -> Service {
-    Service {
-        id: service_id(definition).to_owned(),
-        tagged_addresses: tagged_addresses(definition),
-        ..definition.into()
-    }
+    Service { id: definition.effective_id(), tagged_addresses: tagged_addresses(definition), ..definition.into() }
 }
 
 /// Checks that a definition declares, with id, name and service filled in. Of several with one id the last one counts.
 pub(crate) fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
-    let service_id = service_id(definition);
+    let service_id = &definition.effective_id();
     let numbered = definition.checks.len() > 1;
     let mut specs: Vec<CheckSpec> = Vec::with_capacity(definition.checks.len() + 1);
     for (position, declared) in definition.checks.iter().chain(&lease(definition)).enumerate() {
@@ -43,9 +29,9 @@ pub(crate) fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
         spec.service_id = service_id.to_owned();
         if spec.id.is_empty() {
             spec.id = if numbered {
-                format!("service:{service_id}:{}", position + 1)
+                format!("service:{service_id}:{}", position + 1).into()
             } else {
-                format!("service:{service_id}")
+                format!("service:{service_id}").into()
             };
         }
         if spec.name.is_empty() {
@@ -55,7 +41,7 @@ pub(crate) fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
     }
     let mut seen = HashSet::new();
     specs.reverse();
-    specs.retain(|spec| seen.insert(fold_id(&spec.id)));
+    specs.retain(|spec| seen.insert(spec.id.clone()));
     specs.reverse();
     specs
 }
@@ -70,7 +56,7 @@ pub fn lease_check_id(id: &str) -> String {
 fn lease(definition: &ServiceDefinition) -> Option<CheckSpec> {
     let lease = definition.lease?;
     Some(CheckSpec {
-        id: lease_check_id(service_id(definition)),
+        id: lease_check_id(&definition.effective_id()).into(),
         name: format!("Service '{}' lease", definition.name),
         status: Some(HealthStatus::Passing),
         ttl: Some(lease),
@@ -90,7 +76,7 @@ pub(crate) fn check(
     prior: Option<&Check>,
 ) -> Check {
     Check {
-        node: node.to_owned(),
+        node: node.into(),
         id: spec.id.clone(),
         name: spec.name.clone(),
         status: prior.map(|prior| prior.status.clone()).or_else(|| spec.status.clone()).unwrap_or_default(),
@@ -137,12 +123,7 @@ mod tests {
     use super::*;
 
     fn spec(id: &str, name: &str) -> CheckSpec {
-        CheckSpec {
-            id: id.to_owned(),
-            name: name.to_owned(),
-            ttl: Some(Duration::from_secs(1)),
-            ..CheckSpec::default()
-        }
+        CheckSpec { id: id.into(), name: name.to_owned(), ttl: Some(Duration::from_secs(1)), ..CheckSpec::default() }
     }
 
     #[test]
@@ -159,8 +140,8 @@ mod tests {
         ];
         for (declared, expected) in cases {
             let definition = ServiceDefinition {
-                id: "s1".to_owned(),
-                name: "web".to_owned(),
+                id: "s1".into(),
+                name: "web".into(),
                 checks: declared,
                 ..ServiceDefinition::default()
             };
@@ -174,7 +155,7 @@ mod tests {
     fn an_ip_address_is_shown_by_its_family_too() {
         let at = |address: &str, port| ServiceAddress { address: address.to_owned(), port };
         let named = |address: &str| ServiceDefinition {
-            name: "web".to_owned(),
+            name: "web".into(),
             address: address.to_owned(),
             port: 80,
             ..ServiceDefinition::default()

@@ -4,41 +4,40 @@
 use std::collections::HashSet;
 
 use usher_model::{
-    ServiceDefinition,
+    CheckId, ServiceDefinition,
     check::CheckSpec,
     limits::{InstanceSize, LimitExceeded, NodeSize},
 };
 
 use super::{
     LocalRegistry,
-    from_definition::{self, fold_id},
+    from_definition::{self},
 };
 
 impl LocalRegistry {
-    /// Checks the registration of a service whose checks have these folded ids. Without `replace` its other checks stay.
+    /// Checks the registration of a service whose checks have these ids. Without `replace` its other checks stay.
     pub(crate) fn check_service_growth(
         &self,
         definition: &ServiceDefinition,
-        checks: &[String],
+        checks: &[CheckId],
         replace: bool,
     ) -> Result<(), LimitExceeded> {
-        let id = from_definition::service_id(definition);
+        let id = &definition.effective_id();
         let registrations = self.registrations();
-        let key = fold_id(id);
-        let Some(known) = registrations.service(&key) else {
+        let Some(known) = registrations.service(id) else {
             return self.check_node_growth(|size| size.instances += 1);
         };
-        let mut all: HashSet<String> = registrations.checks_of(&key).map(|check| fold_id(&check.id)).collect();
+        let mut all: HashSet<CheckId> = registrations.checks_of(id).map(|check| check.id.clone()).collect();
         let before = InstanceSize::of(known, all.len());
         all.retain(|_| !replace);
         all.extend(checks.iter().cloned());
         InstanceSize::new(id, &definition.name, &definition.tags, all.len()).check_growth(before, id)
     }
 
-    /// Checks the registration of a check with the folded id `key`.
-    pub(crate) fn check_check_growth(&self, key: &str, spec: &CheckSpec) -> Result<(), LimitExceeded> {
+    /// Checks the registration of a check with the id `key`.
+    pub(crate) fn check_check_growth(&self, key: &CheckId, spec: &CheckSpec) -> Result<(), LimitExceeded> {
         let registrations = self.registrations();
-        let known = registrations.check(key).filter(|known| known.service_id.eq_ignore_ascii_case(&spec.service_id));
+        let known = registrations.check(key).filter(|known| known.service_id == spec.service_id);
         if spec.service_id.is_empty() {
             let node = self.node_name();
             let before = known.map_or(0, |known| NodeSize::check_bytes(&node, known));
@@ -46,7 +45,7 @@ impl LocalRegistry {
             return self
                 .check_node_growth(|size| size.bytes += NodeSize::check_bytes(&node, &check).saturating_sub(before));
         }
-        let service_key = fold_id(&spec.service_id);
+        let service_key = spec.service_id.clone();
         let Some(service) = registrations.service(&service_key).filter(|_| known.is_none()) else { return Ok(()) };
         let checks = registrations.checks_of(&service_key).count();
         InstanceSize::of(service, checks + 1).check_growth(InstanceSize::of(service, checks), &service.id)
@@ -55,8 +54,7 @@ impl LocalRegistry {
     /// Judges by the catalog's entry of this node, in which the node's own checks are found without reading the others.
     fn check_node_growth(&self, grow: impl FnOnce(&mut NodeSize)) -> Result<(), LimitExceeded> {
         let name = self.node_name();
-        let before =
-            self.catalog.load().node_entry(&fold_id(&name)).found().map(|entry| entry.size()).unwrap_or_default();
+        let before = self.catalog.load().node_entry(&name).found().map(|entry| entry.size()).unwrap_or_default();
         let mut after = before;
         grow(&mut after);
         after.check_growth(before, &name)

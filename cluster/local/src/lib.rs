@@ -47,7 +47,7 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
 };
 use usher_model::{
-    Check, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded,
+    Check, CheckId, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded,
     permission::PermissionDenied,
 };
 use usher_platform::{
@@ -59,7 +59,7 @@ use usher_platform::{
 pub use self::{
     anti_entropy::run as run_anti_entropy,
     check_results::{push_task::run as run_check_sync, queue::ResultTicket},
-    from_definition::{fold_id, lease_check_id},
+    from_definition::lease_check_id,
     registrations::{CheckSpecs, RegistrationTable},
     repair::run as run_repair,
     validate::{service_warnings, validate_declared_check, validate_declared_service},
@@ -83,15 +83,15 @@ use self::{
 pub struct PendingRegistration<'a> {
     local: &'a LocalRegistry,
     effect: OperationEffect,
-    /// Folded ids of the registered checks.
-    checks: Vec<String>,
+    /// Ids of the registered checks.
+    checks: Vec<CheckId>,
     /// State before the registration.
     undo_record: UndoRecord,
     _lock: MutexGuard<'a, ()>,
 }
 
 impl PendingRegistration<'_> {
-    pub fn checks(&self) -> &[String] {
+    pub fn checks(&self) -> &[CheckId] {
         &self.checks
     }
 
@@ -344,9 +344,9 @@ impl LocalRegistry {
         definition: ServiceDefinition,
         replace_existing_checks: bool,
     ) -> Result<PendingRegistration<'_>, LocalError> {
-        let instance = (definition.name.clone(), definition.address.clone(), definition.port);
+        let (name, address, port) = (definition.name.clone(), definition.address.clone(), definition.port);
         let is_other =
-            |known: &Service| (&known.name, &known.address, known.port) != (&instance.0, &instance.1, instance.2);
+            |known: &Service| !known.name.is_spelled(&name) || known.address != address || known.port != port;
         self.save_service(definition, RegistrationSource::Api, replace_existing_checks, is_other).await
     }
 
@@ -359,14 +359,14 @@ impl LocalRegistry {
         is_in_the_way: impl Fn(&Service) -> bool,
     ) -> Result<PendingRegistration<'_>, LocalError> {
         validate::service(&definition, source, self.scripts)?;
-        let target = SyncTarget::Service(fold_id(from_definition::service_id(&definition)));
-        let checks: Vec<String> = from_definition::checks(&definition).iter().map(|spec| fold_id(&spec.id)).collect();
+        let target = SyncTarget::Service(definition.effective_id());
+        let checks: Vec<CheckId> = from_definition::checks(&definition).iter().map(|spec| spec.id.clone()).collect();
         let definition = Box::new(definition);
         self.authorize_takeover(&checks, &target, &definition.token).await?;
         let lock = self.sync.lock(&target).await;
-        let key = fold_id(from_definition::service_id(&definition));
+        let key = definition.effective_id();
         if let Some(known) = self.registrations.load().service(&key).filter(|known| is_in_the_way(known)) {
-            return Err(LocalError::IdTaken(known.id.clone()));
+            return Err(LocalError::IdTaken(known.id.to_string()));
         }
         self.check_service_growth(&definition, &checks, replace_existing_checks)?;
         let undo_record = self.registrations.load().undo_record_of_service(&key, &checks);
@@ -380,8 +380,8 @@ impl LocalRegistry {
     /// Deregisters a service with its checks. Returns `false` for an unknown id.
     pub fn deregister_service<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool, LocalError>> {
         async move {
-            let _lock = self.sync.lock(&SyncTarget::Service(fold_id(id))).await;
-            let effect = self.sync.change(RegistrationOperation::DeregisterService { id: id.to_owned() }).await?;
+            let _lock = self.sync.lock(&SyncTarget::Service(id.into())).await;
+            let effect = self.sync.change(RegistrationOperation::DeregisterService { id: id.into() }).await?;
             self.sync.push_or_log(&effect).await;
             Ok(effect.existed)
         }
@@ -395,10 +395,10 @@ impl LocalRegistry {
         source: RegistrationSource,
     ) -> Result<PendingRegistration<'_>, LocalError> {
         validate::check(&check, source, self.scripts)?;
-        let key = fold_id(if check.id.is_empty() { &check.name } else { &check.id });
+        let key = check.effective_id();
         let target = match check.service_id.as_str() {
             "" => SyncTarget::Check(key.clone()),
-            service => SyncTarget::Service(fold_id(service)),
+            service => SyncTarget::Service(service.into()),
         };
         self.authorize_takeover(std::slice::from_ref(&key), &target, &check.token).await?;
         let lock = self.sync.lock(&target).await;
@@ -411,11 +411,11 @@ impl LocalRegistry {
     /// Deregisters a check. Returns `false` for an unknown id.
     pub fn deregister_check<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool, LocalError>> {
         async move {
-            let Some(target) = self.registrations.load().target_of_check(&fold_id(id)) else {
+            let Some(target) = self.registrations.load().target_of_check(&id.into()) else {
                 return Ok(false);
             };
             let _lock = self.sync.lock(&target).await;
-            let effect = self.sync.change(RegistrationOperation::DeregisterCheck { id: id.to_owned() }).await?;
+            let effect = self.sync.change(RegistrationOperation::DeregisterCheck { id: id.into() }).await?;
             self.sync.push_or_log(&effect).await;
             Ok(effect.existed)
         }
@@ -439,7 +439,7 @@ impl LocalRegistry {
         checks: Vec<CheckSpec>,
     ) -> Result<Vec<SyncTarget>, LocalError> {
         for definition in &services {
-            let named = |error| registration_error("service", from_definition::service_id(definition), error);
+            let named = |error| registration_error("service", &definition.effective_id(), error);
             validate::service(definition, RegistrationSource::Config, self.scripts).map_err(named)?;
         }
         for spec in &checks {
@@ -476,7 +476,7 @@ impl LocalRegistry {
 
     /// Subscribes to the services of this agent's node in the catalog.
     pub(crate) fn watch_own_services(&self) -> TopicWatch {
-        self.catalog.watch(Topic::NodeServices(fold_id(&self.sync.node().name).into()))
+        self.catalog.watch(Topic::NodeServices(self.sync.node().name.folded()))
     }
 
     /// Subscribes to the replacement of the whole catalog by a restored one.
@@ -487,7 +487,7 @@ impl LocalRegistry {
     /// Log index at which the catalog's entry of this agent's node was created, if there is one.
     pub(crate) fn own_node_create_index(&self) -> Option<u64> {
         let state = self.catalog.load();
-        state.node_entry(&fold_id(&self.sync.node().name)).found().map(|entry| entry.node.create_index)
+        state.node_entry(&self.sync.node().name).found().map(|entry| entry.node.create_index)
     }
 
     /// Requests a full sync.
@@ -502,7 +502,7 @@ impl LocalRegistry {
 
     /// Whether a service with this id is registered on this agent.
     pub fn has_service(&self, id: &str) -> bool {
-        self.registrations.load().service(&fold_id(id)).is_some()
+        self.registrations.load().service(&id.into()).is_some()
     }
 
     pub(crate) fn is_server(&self) -> bool {
@@ -523,11 +523,11 @@ pub fn write_initial_registrations(
     registered: InitialRegistrations,
 ) -> Result<(), DataDirError> {
     let services = registered.services.into_iter().map(|definition| {
-        let key = fold_id(from_definition::service_id(&definition));
+        let key = definition.effective_id();
         FileChange::WriteService(key, Box::new(StoredService { definition }))
     });
     let checks = registered.checks.into_iter().map(|(spec, status, output)| {
-        FileChange::WriteCheck(fold_id(&spec.id), Box::new(StoredCheck { spec, status, output }))
+        FileChange::WriteCheck(spec.id.clone(), Box::new(StoredCheck { spec, status, output }))
     });
     let written = RegistrationStore::open(data_dir)?.commit(vec![services.chain(checks).collect()]);
     written.map_err(|error| data_dir_error(data_dir, error.to_string()))

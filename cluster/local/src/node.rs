@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use usher_catalog::command::Registration;
-use usher_model::{Node, Service};
+use usher_model::{Node, NodeId, NodeName, Service};
 
 /// Metadata key of the network segment. Every agent sets it on its own node, always to the only segment there is, and
 /// no other node has it.
@@ -12,8 +12,8 @@ pub const SEGMENT: &str = "consul-network-segment";
 /// Attributes of this agent's node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnNode {
-    pub name: String,
-    pub id: String,
+    pub name: NodeName,
+    pub id: NodeId,
     pub address: String,
     pub datacenter: String,
     pub tagged_addresses: BTreeMap<String, String>,
@@ -26,7 +26,7 @@ pub struct OwnNode {
 impl OwnNode {
     #[cfg(test)]
     pub(crate) fn named(name: &str) -> Self {
-        Self { name: name.to_owned(), ..Self::default() }
+        Self { name: name.into(), ..Self::default() }
     }
 
     /// Replaces the metadata that the user sets.
@@ -65,8 +65,8 @@ impl OwnNode {
 
     /// Whether the catalog's entry has the same attributes.
     pub(crate) fn matches(&self, node: &Node) -> bool {
-        self.id == node.id
-            && self.name == node.name
+        self.id.is_spelled(&node.id)
+            && self.name.is_spelled(&node.name)
             && self.address == node.address
             && self.tagged_addresses == node.tagged_addresses
             && self.meta == node.meta

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use usher_catalog::{NodeEntry, Topic};
 use usher_model::UNREPORTED_PREFIX;
 
-use super::{LocalRegistry, catalog_sync::comparison::SyncMode, from_definition::fold_id, registrations::SyncTarget};
+use super::{LocalRegistry, catalog_sync::comparison::SyncMode, registrations::SyncTarget};
 
 /// Delay after a change of the node, and up to as much again: a script may remove all nodes at once.
 const DELAY: Duration = Duration::from_secs(1);
@@ -16,7 +16,7 @@ const MAX_ATTEMPTS: usize = 8;
 
 /// Runs until `stop`.
 pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
-    let name = fold_id(&local.sync.node().name);
+    let name = local.sync.node().name.clone();
     let mut changes = local.catalog.watch(Topic::Node(name.as_str().into()));
     let entry = || local.catalog.load().node_entry(&name).found().cloned();
     let repairing = async {
@@ -49,7 +49,7 @@ impl LocalRegistry {
     fn damaged_targets(&self, earlier: &[Arc<NodeEntry>], current: Option<&NodeEntry>) -> Vec<SyncTarget> {
         let records = self.registrations.load();
         let own_id = self.sync.node().id.clone();
-        if current.is_some_and(|entry| !entry.node.id.is_empty() && !entry.node.id.eq_ignore_ascii_case(&own_id)) {
+        if current.is_some_and(|entry| !entry.node.id.is_empty() && entry.node.id != own_id) {
             return Vec::new();
         }
         let mut targets = BTreeSet::new();
@@ -59,14 +59,14 @@ impl LocalRegistry {
         for entry in earlier.iter().chain(&registered) {
             targets.extend(current.is_none().then_some(SyncTarget::Node));
             let services = entry.services.iter().filter(|it| current.is_none_or(|now| now.service(&it.id).is_none()));
-            let registered = services.map(|it| fold_id(&it.id)).filter(|key| records.service(key).is_some());
+            let registered = services.map(|it| it.id.clone()).filter(|key| records.service(key).is_some());
             targets.extend(registered.map(SyncTarget::Service));
             let checks = entry.checks.iter().filter(|it| current.is_none_or(|now| now.check(&it.id).is_none()));
-            targets.extend(checks.filter_map(|it| records.target_of_check(&fold_id(&it.id))));
+            targets.extend(checks.filter_map(|it| records.target_of_check(&it.id)));
         }
         let stand_ins =
             current.iter().flat_map(|entry| &entry.checks).filter(|it| it.id.starts_with(UNREPORTED_PREFIX));
-        targets.extend(stand_ins.map(|check| SyncTarget::Service(fold_id(&check.service_id))));
+        targets.extend(stand_ins.map(|check| SyncTarget::Service(check.service_id.clone())));
         Vec::from_iter(targets)
     }
 }

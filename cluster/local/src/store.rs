@@ -1,5 +1,5 @@
 //! Registrations on disk: one file each, in `services/` and `checks/` of the data directory, named by the SHA-256 of
-//! the folded id.
+//! the id.
 //!
 //! A file has a line `usher <kind> <version> <crc32 of the rest>`, and JSON. A damaged file is an error that names it:
 //! starting without an acknowledged registration would be worse than not starting.
@@ -17,12 +17,12 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
+use usher_model::fold_case;
 use usher_platform::datadir::{
     DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory,
 };
 
 use super::{
-    from_definition,
     registrations::{FileChange, StoredCheck, StoredService},
     store_journal::{FileBatch, FileContents, Journal},
 };
@@ -76,9 +76,9 @@ impl RegistrationStore {
     /// Reads all registrations.
     pub(crate) fn load(&self) -> Result<StoredRegistrations, DataDirError> {
         let services = load_directory(&self.services, "service", |stored: &StoredService| {
-            from_definition::service_id(&stored.definition).to_owned()
+            stored.definition.effective_id().to_string()
         })?;
-        let checks = load_directory(&self.checks, "check", |stored: &StoredCheck| stored.spec.id.clone())?;
+        let checks = load_directory(&self.checks, "check", |stored: &StoredCheck| stored.spec.id.to_string())?;
         Ok(StoredRegistrations { services, checks })
     }
 
@@ -145,13 +145,15 @@ impl RegistrationStore {
 fn batch_of(operations: Vec<Vec<FileChange>>) -> io::Result<FileBatch> {
     let mut batch = FileBatch::default();
     for change in operations.into_iter().flatten() {
-        let (files, key, contents) = match change {
-            FileChange::WriteService(key, stored) => (&mut batch.services, key, Some(encode("service", &*stored)?)),
-            FileChange::RemoveService(key) => (&mut batch.services, key, None),
-            FileChange::WriteCheck(key, stored) => (&mut batch.checks, key, Some(encode("check", &*stored)?)),
-            FileChange::RemoveCheck(key) => (&mut batch.checks, key, None),
+        let (files, name, contents) = match change {
+            FileChange::WriteService(key, stored) => {
+                (&mut batch.services, name_of(&key), Some(encode("service", &*stored)?))
+            }
+            FileChange::RemoveService(key) => (&mut batch.services, name_of(&key), None),
+            FileChange::WriteCheck(key, stored) => (&mut batch.checks, name_of(&key), Some(encode("check", &*stored)?)),
+            FileChange::RemoveCheck(key) => (&mut batch.checks, name_of(&key), None),
         };
-        files.insert(name_of(&key), contents);
+        files.insert(name, contents);
     }
     Ok(batch)
 }
@@ -199,7 +201,7 @@ fn load_directory<T: DeserializeOwned>(
             continue;
         };
         let stored: T = load_file(kind, &path).map_err(|error| data_dir_error(&path, error.to_string()))?;
-        if name_of(&from_definition::fold_id(&id_of(&stored))) != name {
+        if name_of(&id_of(&stored)) != name {
             return Err(data_dir_error(&path, format!("not the file of the {kind} \"{}\" it holds", id_of(&stored))));
         }
         all.push(stored);
@@ -220,7 +222,7 @@ fn corrupt(problem: String) -> io::Error {
 }
 
 fn name_of(key: &str) -> String {
-    Sha256::digest(key.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(fold_case(key).as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn is_name(name: &str) -> bool {
@@ -263,14 +265,13 @@ mod tests {
     use super::*;
 
     fn service(id: &str) -> FileChange {
-        let definition =
-            ServiceDefinition { id: id.to_owned(), name: "web".to_owned(), ..ServiceDefinition::default() };
-        FileChange::WriteService(from_definition::fold_id(id), Box::new(StoredService { definition }))
+        let definition = ServiceDefinition { id: id.into(), name: "web".into(), ..ServiceDefinition::default() };
+        FileChange::WriteService(id.into(), Box::new(StoredService { definition }))
     }
 
     fn check(id: &str) -> FileChange {
-        let spec = CheckSpec { id: id.to_owned(), name: "c".to_owned(), ..CheckSpec::default() };
-        FileChange::WriteCheck(from_definition::fold_id(id), Box::new(StoredCheck { spec, ..StoredCheck::default() }))
+        let spec = CheckSpec { id: id.into(), name: "c".to_owned(), ..CheckSpec::default() };
+        FileChange::WriteCheck(id.into(), Box::new(StoredCheck { spec, ..StoredCheck::default() }))
     }
 
     fn store() -> (tempfile::TempDir, RegistrationStore) {
@@ -285,8 +286,8 @@ mod tests {
 
     fn ids(store: &RegistrationStore) -> (Vec<String>, Vec<String>) {
         let restored = RegistrationStore::load(store).unwrap();
-        let mut services: Vec<_> = restored.services.into_iter().map(|it| it.definition.id).collect();
-        let mut checks: Vec<_> = restored.checks.into_iter().map(|it| it.spec.id).collect();
+        let mut services: Vec<_> = restored.services.into_iter().map(|it| it.definition.id.to_string()).collect();
+        let mut checks: Vec<_> = restored.checks.into_iter().map(|it| it.spec.id.to_string()).collect();
         services.sort();
         checks.sort();
         (services, checks)
@@ -300,9 +301,8 @@ mod tests {
     fn committed_changes_are_loaded() {
         let (_directory, store) = store();
         commit(&store, vec![service("a/b"), service("W2"), check("c1"), check("c2")]).unwrap();
-        commit(&store, vec![FileChange::RemoveService("w2".to_owned()), FileChange::RemoveCheck("c1".to_owned())])
-            .unwrap();
-        commit(&store, vec![FileChange::RemoveService("never".to_owned())]).unwrap();
+        commit(&store, vec![FileChange::RemoveService("w2".into()), FileChange::RemoveCheck("c1".into())]).unwrap();
+        commit(&store, vec![FileChange::RemoveService("never".into())]).unwrap();
         assert_eq!(ids(&store), (vec!["a/b".to_owned()], vec!["c2".to_owned()]));
     }
 
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn each_operation_is_whole_or_absent_after_a_power_loss() {
-        let remove_check = |id: &str| FileChange::RemoveCheck(id.to_owned());
+        let remove_check = |id: &str| FileChange::RemoveCheck(id.into());
         let operations = [
             (vec![service("a"), check("a1"), check("a2")], "a a1 a2"),
             (vec![service("A"), check("a3"), remove_check("a1")], "A a2 a3"),
@@ -338,7 +338,7 @@ mod tests {
             (vec![service("a")], "a a2"),
             (vec![check("a4"), check("a5")], "a a2 a4 a5"),
             (vec![remove_check("a4"), remove_check("a5")], "a a2"),
-            (vec![FileChange::RemoveService("a".to_owned()), remove_check("a2")], ""),
+            (vec![FileChange::RemoveService("a".into()), remove_check("a2")], ""),
         ];
         let disk = VolatileDisk::empty();
         let store = RegistrationStore::open(disk.path()).unwrap();
@@ -363,7 +363,7 @@ mod tests {
         let (_directory, store) = store();
         commit(&store, vec![service("a"), check("a1"), check("a2")]).unwrap();
         let [remove_service, remove_check] =
-            [FileChange::RemoveService("a".to_owned()), FileChange::RemoveCheck("a1".to_owned())];
+            [FileChange::RemoveService("a".into()), FileChange::RemoveCheck("a1".into())];
         let cases = [
             (vec![service("b"), check("b1")], false),
             (vec![service("a")], false),
@@ -371,7 +371,7 @@ mod tests {
             (vec![service("a"), check("b1")], true),
             (vec![service("b"), check("a1")], true),
             (vec![check("b1"), check("b2")], true),
-            (vec![remove_check, FileChange::RemoveCheck("a2".to_owned())], true),
+            (vec![remove_check, FileChange::RemoveCheck("a2".into())], true),
         ];
         for (changes, expected) in cases {
             assert_eq!(store.needs_journal(&changes), expected, "{changes:?}");
@@ -381,8 +381,8 @@ mod tests {
     #[test]
     fn the_last_change_of_a_file_is_meant() {
         let (_directory, store) = store();
-        commit(&store, vec![service("a"), FileChange::RemoveService("a".to_owned())]).unwrap();
-        commit(&store, vec![FileChange::RemoveCheck("c".to_owned()), check("c")]).unwrap();
+        commit(&store, vec![service("a"), FileChange::RemoveService("a".into())]).unwrap();
+        commit(&store, vec![FileChange::RemoveCheck("c".into()), check("c")]).unwrap();
         assert_eq!(ids(&store), (vec![], vec!["c".to_owned()]));
     }
 
@@ -443,8 +443,8 @@ mod tests {
         let (services, checks) = (before(&store.services), before(&store.checks));
         let in_the_way = store.services.join(name_of("x"));
         fs::create_dir(&in_the_way).unwrap();
-        let changed = FileChange::WriteCheck("c".to_owned(), Box::default());
-        let removed = FileChange::RemoveService("x".to_owned());
+        let changed = FileChange::WriteCheck("c".into(), Box::default());
+        let removed = FileChange::RemoveService("x".into());
         commit(&store, vec![check("d"), changed, service("a"), service("b"), removed]).unwrap_err();
         fs::remove_dir(&in_the_way).unwrap();
         assert_eq!((before(&store.services), before(&store.checks)), (services, checks));
@@ -456,10 +456,19 @@ mod tests {
         commit(&store, vec![service("a"), check("c")]).unwrap();
         // A directory blocks the second temporary file, after the first one was written.
         fs::create_dir(store.services.join(format!("{}.tmp", name_of("b")))).unwrap();
-        let refused = commit(&store, vec![check("d"), service("b"), FileChange::RemoveService("a".to_owned())]);
+        let refused = commit(&store, vec![check("d"), service("b"), FileChange::RemoveService("a".into())]);
         assert!(refused.is_err());
         fs::remove_dir(store.services.join(format!("{}.tmp", name_of("b")))).unwrap();
         assert_eq!(ids(&store), (vec!["a".to_owned()], vec!["c".to_owned()]));
         assert_eq!(fs::read_dir(&store.checks).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn every_spelling_of_an_id_has_the_same_file() {
+        let (_directory, store) = store();
+        commit(&store, vec![service("Web")]).unwrap();
+        assert!(only_file(&store).ends_with("4b5e57f6eb2f42b9039b3d1e13929295f231749c510cbe341cd68036d9af97e2"));
+        commit(&store, vec![FileChange::RemoveService("WEB".into())]).unwrap();
+        assert_eq!(ids(&store), (vec![], vec![]));
     }
 }

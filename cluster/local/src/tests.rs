@@ -88,7 +88,7 @@ impl Host {
 
     async fn try_start(data_dir: Option<&Path>, consensus: &Arc<FakeConsensus>) -> Result<Self, DataDirError> {
         let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
-        let node = OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
+        let node = OwnNode { name: "n1".into(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
         let scripts = ScriptPolicy::default();
         let options = Options {
             node,
@@ -135,14 +135,14 @@ impl Host {
 }
 
 fn service(id: &str, port: i64) -> ServiceDefinition {
-    ServiceDefinition { id: id.to_owned(), name: "web".to_owned(), port, ..ServiceDefinition::default() }
+    ServiceDefinition { id: id.into(), name: "web".into(), port, ..ServiceDefinition::default() }
 }
 
 fn ttl(id: &str, service_id: &str) -> CheckSpec {
     CheckSpec {
-        id: id.to_owned(),
+        id: id.into(),
         name: id.to_owned(),
-        service_id: service_id.to_owned(),
+        service_id: service_id.into(),
         ttl: Some(Duration::from_secs(1)),
         ..CheckSpec::default()
     }
@@ -242,9 +242,9 @@ async fn a_full_sync_reverts_changes_of_others() {
     let host = Host::start(None, &Arc::default()).await;
     host.register(with_check("a", 1, "x")).await;
     host.register(service("b", 2)).await;
-    let deregistration = Deregistration { node: "n1".to_owned(), service_id: "a".to_owned(), check_id: String::new() };
+    let deregistration = Deregistration { node: "n1".into(), service_id: "a".into(), check_id: CheckId::default() };
     host.consensus.propose(Command::Deregister(deregistration)).await.unwrap();
-    let stray = Service { id: "stray".to_owned(), name: "stray".to_owned(), ..Service::default() };
+    let stray = Service { id: "stray".into(), name: "stray".into(), ..Service::default() };
     let node = host.local.sync.node().registration();
     let stray = usher_catalog::command::Registration { service: Some(stray), ..node };
     host.consensus.propose(Command::Register(stray)).await.unwrap();

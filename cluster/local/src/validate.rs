@@ -7,7 +7,7 @@ use std::{net::IpAddr, time::Duration};
 
 pub use usher_model::discoverability::is_dns_label;
 use usher_model::{
-    HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
+    CheckId, HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
     check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES},
     discoverability::{self, DottedNames},
     limits,
@@ -94,7 +94,7 @@ pub(crate) fn check(check: &CheckSpec, source: RegistrationSource, scripts: Scri
     if by_client && !has_known_status(check) {
         return Err(invalid("Bad check status"));
     }
-    let id = if check.id.is_empty() { &check.name } else { &check.id };
+    let id = &check.effective_id();
     limits::check_headers("check", id, check)?;
     validate_check_kind(check, by_client)?;
     if is_managed(id) {
@@ -237,8 +237,8 @@ pub(crate) fn validate_script_allowed(
 }
 
 /// The leader writes this check from membership. Another writer could hide a live node, or show a dead one.
-fn is_managed(check_id: &str) -> bool {
-    check_id.eq_ignore_ascii_case(SERF_HEALTH)
+fn is_managed(check_id: &CheckId) -> bool {
+    check_id == SERF_HEALTH
 }
 
 fn managed() -> LocalError {
@@ -254,7 +254,7 @@ mod tests {
     const SECOND: Option<Duration> = Some(Duration::from_secs(1));
 
     fn named(change: impl FnOnce(&mut ServiceDefinition)) -> ServiceDefinition {
-        let mut definition = ServiceDefinition { name: "x".to_owned(), ..ServiceDefinition::default() };
+        let mut definition = ServiceDefinition { name: "x".into(), ..ServiceDefinition::default() };
         change(&mut definition);
         definition
     }
@@ -312,7 +312,7 @@ mod tests {
             ),
             (with_check(|it| it.udp = "127.0.0.1:1".to_owned()), "Invalid check: Interval must be > 0 for UDP checks"),
             (
-                with_check(|it| (it.dns, it.alias_node, it.interval) = ("x".to_owned(), "n".to_owned(), SECOND)),
+                with_check(|it| (it.dns, it.alias_node, it.interval) = ("x".to_owned(), "n".into(), SECOND)),
                 "Invalid check: Interval cannot be set for Alias checks",
             ),
             (
@@ -347,7 +347,7 @@ mod tests {
                 "Invalid check: Interval and TTL cannot both be specified",
             ),
             (
-                with_check(|it| (it.ttl, it.alias_service) = (SECOND, "y".to_owned())),
+                with_check(|it| (it.ttl, it.alias_service) = (SECOND, "y".into())),
                 "Invalid check: TTL must be not be set for Alias checks",
             ),
             (
@@ -359,7 +359,7 @@ mod tests {
                 "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true",
             ),
             (
-                with_check(|it| (it.id, it.ttl) = ("SerfHealth".to_owned(), SECOND)),
+                with_check(|it| (it.id, it.ttl) = ("SerfHealth".into(), SECOND)),
                 "CheckID \"serfHealth\" is managed by the cluster",
             ),
         ];
@@ -385,11 +385,11 @@ mod tests {
         let cases = [
             named(|_| ()),
             named(|it| it.port = -5),
-            named(|it| it.id = "bad/id".to_owned()),
+            named(|it| it.id = "bad/id".into()),
             named(|it| it.address = "db.example.com".to_owned()),
             with_check(|it| it.ttl = SECOND),
             with_check(|it| (it.http, it.interval) = ("http://127.0.0.1:1".to_owned(), SECOND)),
-            with_check(|it| it.alias_service = "y".to_owned()),
+            with_check(|it| it.alias_service = "y".into()),
             with_check(|it| (it.udp, it.interval) = ("127.0.0.1:1".to_owned(), SECOND)),
             with_check(|it| (it.h2ping, it.interval) = ("127.0.0.1:1".to_owned(), SECOND)),
             with_check(|it| {
@@ -425,7 +425,7 @@ mod tests {
             declared(&with_check(|it| (it.ttl, it.status) = (SECOND, Some(HealthStatus::from("unknown"))))),
             Ok(())
         );
-        let check = |id: &str| CheckSpec { id: id.to_owned(), ttl: SECOND, ..CheckSpec::default() };
+        let check = |id: &str| CheckSpec { id: id.into(), ttl: SECOND, ..CheckSpec::default() };
         assert!(
             validate_declared_check(&check("c"), false).is_ok() && validate_declared_check(&check(""), false).is_err()
         );

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, io, pin::pin, sync::Arc};
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
+use usher_model::CheckId;
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     datadir::is_disk_full,
@@ -135,7 +136,7 @@ impl RegistrationWriter {
     }
 
     /// Publishes the table, with all results that have arrived until now. Returns these results.
-    fn publish(&self, mut next: RegistrationTable) -> BTreeMap<String, CheckResult> {
+    fn publish(&self, mut next: RegistrationTable) -> BTreeMap<CheckId, CheckResult> {
         let (results, last) = self.results.take();
         let changes = next.set_results(results.clone());
         let state = next.state().clone();

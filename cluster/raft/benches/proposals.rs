@@ -86,7 +86,7 @@ fn options(directory: Option<PathBuf>) -> Options {
     Options {
         directory,
         address: ([127, 0, 0, 1], 8300).into(),
-        node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
+        node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".into(),
         node_name: "bench".to_owned(),
         bootstrap: true,
         tuning: usher_raft::RaftTuning::default(),
@@ -98,22 +98,22 @@ fn options(directory: Option<PathBuf>) -> Options {
 /// About 300 bytes: a node with an instance and a check.
 fn registration(number: u64) -> Command {
     let service = Service {
-        id: format!("web-{number}"),
-        name: format!("web-{}", number % 100),
+        id: format!("web-{number}").into(),
+        name: format!("web-{}", number % 100).into(),
         tags: vec!["v1".to_owned(), "primary".to_owned()],
         port: 8080,
         ..Service::default()
     };
     let check = Check {
-        node: format!("node-{number}"),
-        id: format!("service:web-{number}"),
+        node: format!("node-{number}").into(),
+        id: format!("service:web-{number}").into(),
         name: "web is up".to_owned(),
         status: "passing".into(),
         service_id: service.id.clone(),
         ..Check::default()
     };
     Command::Register(Registration {
-        node: format!("node-{number}"),
+        node: format!("node-{number}").into(),
         address: "10.1.2.3".to_owned(),
         datacenter: "dc1".to_owned(),
         service: Some(service),

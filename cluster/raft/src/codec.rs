@@ -369,15 +369,15 @@ mod tests {
 
     fn registration() -> LogEntry {
         let service = Service {
-            id: "web1".to_owned(),
-            name: "web".to_owned(),
+            id: "web1".into(),
+            name: "web".into(),
             tags: vec!["v1".to_owned()],
             port: 80,
             ..Service::default()
         };
-        let check = Check { id: "up".to_owned(), status: HealthStatus::Passing, ..Check::default() };
+        let check = Check { id: "up".into(), status: HealthStatus::Passing, ..Check::default() };
         let command = Command::Register(Registration {
-            node: "n1".to_owned(),
+            node: "n1".into(),
             address: "10.0.0.1".to_owned(),
             service: Some(service),
             checks: vec![check],
@@ -387,12 +387,12 @@ mod tests {
     }
 
     fn deregistration() -> LogEntry {
-        let command = Command::Deregister(Deregistration { node: "n1".to_owned(), ..Deregistration::default() });
+        let command = Command::Deregister(Deregistration { node: "n1".into(), ..Deregistration::default() });
         LogEntry { log_id: log_id(3, 8), payload: EntryPayload::Normal(Proposal::new(command)) }
     }
 
     fn configuration() -> LogEntry {
-        let server = RaftNode { node_id: "id".to_owned(), name: "n1".to_owned(), address: "127.0.0.1:8300".to_owned() };
+        let server = RaftNode { node_id: "id".into(), name: "n1".to_owned(), address: "127.0.0.1:8300".to_owned() };
         let membership = Membership::new(vec![BTreeSet::from([5])], BTreeMap::from([(5, server)])).unwrap();
         LogEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(membership) }
     }
@@ -546,11 +546,12 @@ mod tests {
 
         #[test]
         fn entries_come_back(term in any::<u64>(), index in any::<u64>(), node in ".*", port in any::<i64>(), output in ".*") {
-            let service = Service { name: node.clone(), port, ..Service::default() };
+            let service = Service { name: node.as_str().into(), port, ..Service::default() };
             let check = Check { output, status: HealthStatus::from(node.as_str()), ..Check::default() };
             let service = Some(service);
             let checks = vec![check];
-            let command = Command::Register(Registration { node, service, checks, ..Registration::default() });
+            let registration = Registration { node: node.into(), service, checks, ..Registration::default() };
+            let command = Command::Register(registration);
             let entry = LogEntry { log_id: log_id(term, index), payload: EntryPayload::Normal(Proposal::new(command)) };
             prop_assert_eq!(decode_entry(index, &encode_entry(&entry).unwrap()).unwrap(), entry);
         }

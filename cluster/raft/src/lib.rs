@@ -74,6 +74,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use openraft::{ServerState, async_runtime::watch::WatchReceiver as _, errors::Fatal};
 use tokio::sync::watch;
 use usher_catalog::{Catalog, proposal::ClusterError};
+use usher_model::NodeId;
 use usher_net::transport::{AgentTransport, frame::MemoryBudget};
 use usher_platform::thread_group::ThreadGroup;
 
@@ -106,7 +107,7 @@ pub struct Options {
     pub directory: Option<PathBuf>,
     /// Address at which other servers reach this one.
     pub address: SocketAddr,
-    pub node_id: String,
+    pub node_id: NodeId,
     pub node_name: String,
     /// Bootstraps a cluster of this one server if the log is empty.
     pub bootstrap: bool,
@@ -166,7 +167,7 @@ impl RaftStartError {
 pub struct RaftPeer {
     /// Raft id, never reused.
     pub raft_id: u64,
-    pub node_id: String,
+    pub node_id: NodeId,
     pub node_name: String,
     pub address: String,
     pub leader: bool,

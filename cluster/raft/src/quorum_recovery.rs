@@ -349,7 +349,7 @@ fn resolve(
         let known = known.servers.get(&raft_id).cloned().unwrap_or_default();
         let mut server = RaftNode { address: named.address.clone(), ..known };
         if raft_id == own_raft_id {
-            own_node_id.clone_into(&mut server.node_id);
+            server.node_id = own_node_id.into();
         }
         if servers.insert(raft_id, server).is_some() {
             return Err(format!("server {number}: id: {} is repeated", named.id));
@@ -413,7 +413,7 @@ fn skipped_terms(membership: &Membership) -> u64 {
 
 /// Raft id of a node, if it is the only one: a node that was wiped has had more than one.
 fn raft_id_of_node(known: &BTreeMap<u64, RaftNode>, node_id: &str) -> Option<u64> {
-    let mut ids = known.iter().filter(|(_, server)| server.node_id.eq_ignore_ascii_case(node_id)).map(|(id, _)| *id);
+    let mut ids = known.iter().filter(|(_, server)| server.node_id == node_id).map(|(id, _)| *id);
     ids.next().filter(|_| ids.next().is_none())
 }
 
@@ -448,7 +448,7 @@ mod tests {
 
     #[test]
     fn servers_are_named_by_node_or_raft_id() {
-        let server = |node_id: &str| RaftNode { node_id: node_id.to_owned(), ..RaftNode::default() };
+        let server = |node_id: &str| RaftNode { node_id: node_id.into(), ..RaftNode::default() };
         let servers = [(1, server("own")), (2, server("other")), (3, server("twice")), (4, server("TWICE"))];
         let known = KnownMembers { servers: BTreeMap::from(servers), voters: vec![BTreeSet::from([1, 2])] };
         let resolve_ids = |ids: &[&str]| {

@@ -167,7 +167,7 @@ impl ServerLookup {
     pub(super) fn possible_places(&self) -> BTreeSet<(u64, String)> {
         let state = self.state.lock();
         let places = state.effective.nodes().flat_map(|(id, entry)| {
-            let moved = state.live.iter().filter(|live| live.node_id.eq_ignore_ascii_case(&entry.node_id));
+            let moved = state.live.iter().filter(|live| live.node_id == entry.node_id);
             moved.chain([entry]).map(|server| (*id, server.address.clone()))
         });
         places.filter(|(_, address)| *address != self.own.address).collect()
@@ -268,7 +268,7 @@ mod tests {
     use crate::types::{Membership, log_id};
 
     fn server(name: &str, address: &str) -> RaftNode {
-        RaftNode { node_id: format!("id-of-{}", &name[..1]), name: name.to_owned(), address: address.to_owned() }
+        RaftNode { node_id: format!("id-of-{}", &name[..1]).into(), name: name.to_owned(), address: address.to_owned() }
     }
 
     /// A configuration in which these servers have the Raft ids 1 and 2.
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_server_that_moved_is_found_and_nobody_is_taken_for_another() {
-        let listed = RaftNode { node_id: "ID-of-a".to_owned(), ..server("a", "listed") };
+        let listed = RaftNode { node_id: "ID-of-a".into(), ..server("a", "listed") };
         let at = |live: &[RaftNode]| resolve_address(&listed, live);
         assert_eq!(at(&[]), "listed", "gossip knows nobody yet");
         assert_eq!(at(&[server("a", "new"), server("b", "other")]), "new");

@@ -282,7 +282,7 @@ mod tests {
     };
 
     fn meta(index: u64) -> SnapshotMeta {
-        let server = RaftNode { node_id: "id".to_owned(), name: "n1".to_owned(), address: "127.0.0.1:8300".to_owned() };
+        let server = RaftNode { node_id: "id".into(), name: "n1".to_owned(), address: "127.0.0.1:8300".to_owned() };
         let membership = Membership::new(vec![BTreeSet::from([5])], BTreeMap::from([(5, server)])).unwrap();
         SnapshotMeta {
             last_log_id: Some(log_id(2, index)),

@@ -6,6 +6,7 @@ use std::{fmt, sync::Arc};
 use openraft::vote::leader_id_std;
 use serde::{Deserialize, Serialize};
 use usher_catalog::command::{Command, CommandOutcome};
+use usher_model::NodeId;
 
 openraft::declare_raft_types!(
     /// Type configuration of openraft. As in the paper there is at most one leader a term, so that term and index
@@ -86,7 +87,7 @@ pub(super) struct ProposalResponse(pub(super) Option<CommandOutcome>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RaftNode {
-    pub node_id: String,
+    pub node_id: NodeId,
     pub name: String,
     pub address: String,
 }
@@ -102,7 +103,7 @@ impl fmt::Display for RaftNode {
 #[serde(default)]
 pub struct ServerIdentity {
     pub raft_id: u64,
-    pub node_id: String,
+    pub node_id: NodeId,
     pub name: String,
     pub address: String,
 }

@@ -266,9 +266,9 @@ async fn count(datacenter: usize, agent: Agent) {
 
 fn write(datacenter: usize, number: u32) -> Command {
     let meta = [("of", name(datacenter)), ("number", number.to_string())].map(|(key, value)| (key.to_owned(), value));
-    let service = Service { id: SERVICE.to_owned(), name: SERVICE.to_owned(), meta: meta.into(), ..Service::default() };
+    let service = Service { id: SERVICE.into(), name: SERVICE.into(), meta: meta.into(), ..Service::default() };
     Command::Register(Registration {
-        node: "elsewhere".to_owned(),
+        node: "elsewhere".into(),
         address: "10.9.9.9".to_owned(),
         datacenter: name(datacenter),
         service: Some(service),
@@ -340,7 +340,7 @@ impl ApiHandler for FakeApi {
                 };
             }
             let mark = Command::Register(Registration {
-                node: "marked".to_owned(),
+                node: "marked".into(),
                 address: "10.9.9.8".to_owned(),
                 datacenter: own.clone(),
                 ..Registration::default()

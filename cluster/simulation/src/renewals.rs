@@ -38,7 +38,7 @@ pub(super) const SHORT_LEASE: Duration = Duration::from_secs(1);
 /// Creates both and renews them until the board ends that.
 pub(super) async fn run(shared: SimulationBoard, agent: Agent) {
     let id = Uuid::from_u128(shared.fresh_value().into());
-    let session = Session { id, node: LEASED.to_owned(), ttl: "5s".to_owned(), ttl_time: TTL, ..Session::default() };
+    let session = Session { id, node: LEASED.into(), ttl: "5s".to_owned(), ttl_time: TTL, ..Session::default() };
     for command in [Command::Register(instance(LEASED, LEASE)), Command::Session(SessionChange::Create(session))] {
         loop {
             match agent.local_datacenter().write(command.clone()).await {
@@ -94,9 +94,9 @@ pub(super) async fn register_late(shared: SimulationBoard, agent: Agent) {
 }
 
 fn instance(name: &str, lease: Duration) -> Registration {
-    let service = Service { id: name.to_owned(), name: name.to_owned(), ..Service::default() };
+    let service = Service { id: name.into(), name: name.into(), ..Service::default() };
     Registration {
-        node: name.to_owned(),
+        node: name.into(),
         address: "10.9.9.7".to_owned(),
         datacenter: "dc1".to_owned(),
         service: Some(service),

@@ -48,6 +48,6 @@ pub(super) fn check(agent: &Agent) -> Result<(), String> {
 
 fn definition(check: &str) -> ServiceDefinition {
     let (id, name, ttl) = (check.to_owned(), check.to_owned(), Some(Duration::from_secs(3600)));
-    let checks = vec![CheckSpec { id, name, ttl, ..CheckSpec::default() }];
-    ServiceDefinition { name: SERVICE.to_owned(), token: MANAGEMENT.to_owned(), checks, ..ServiceDefinition::default() }
+    let checks = vec![CheckSpec { id: id.into(), name, ttl, ..CheckSpec::default() }];
+    ServiceDefinition { name: SERVICE.into(), token: MANAGEMENT.to_owned(), checks, ..ServiceDefinition::default() }
 }

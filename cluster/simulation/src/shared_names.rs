@@ -14,7 +14,7 @@ use usher_catalog::{
     virtual_node::VirtualNode,
 };
 use usher_cluster::agent::Agent;
-use usher_model::{Check, HealthStatus, Service};
+use usher_model::{Check, CheckId, HealthStatus, Service};
 
 use super::board::SimulationBoard;
 use crate::closed_cluster::AsManagement as _;
@@ -170,17 +170,18 @@ impl SharedName {
         let register = |registration| TxnOp::Register(Box::new(registration));
         let name = self.text().to_owned();
         let of_service = Registration {
-            node: node.to_owned(),
+            node: node.into(),
             datacenter: "dc1".to_owned(),
             skip_node_update: true,
             ..Registration::default()
         };
-        let removal = Deregistration { node: node.to_owned(), service_id: id.clone(), check_id: String::new() };
+        let removal =
+            Deregistration { node: node.into(), service_id: id.as_str().into(), check_id: CheckId::default() };
         match (self, change) {
             (Self::Addresses, EntryChange::Add) => {
                 let address = Ipv4Addr::from_bits(0x0b00_0000 + entry).to_string();
-                let service = Service { id: id.clone(), name, address, ..Service::default() };
-                let check = Check { id: format!("{DNS}:{id}"), service_id: id, ..dns_check() };
+                let service = Service { id: id.as_str().into(), name: name.into(), address, ..Service::default() };
+                let check = Check { id: format!("{DNS}:{id}").into(), service_id: id.into(), ..dns_check() };
                 let registration = Registration { service: Some(service), checks: vec![check], ..of_service };
                 known.is_none().then(|| state.conditional(vec![register(registration)], &[]))
             }
@@ -198,7 +199,7 @@ impl SharedName {
             (Self::Instances, EntryChange::Remove) => known.map(|_| Command::Deregister(removal)),
             (Self::Instances, EntryChange::Add) if known.is_some() => None,
             (Self::Instances | Self::Metadata, _) => {
-                let new = || Service { id: id.clone(), name, ..Service::default() };
+                let new = || Service { id: id.as_str().into(), name: name.into(), ..Service::default() };
                 let mut service = known.map_or_else(new, |known| Service::clone(known));
                 if self == Self::Metadata {
                     service.meta.insert(entry.to_string(), String::new());
@@ -233,14 +234,18 @@ fn texts(state: &CatalogState) -> Vec<u32> {
 fn replace_texts(id: &str, texts: &[u32]) -> TxnOp {
     if texts.is_empty() {
         let (node, check_id) = (TEXTS_NODE.to_owned(), id.to_owned());
-        return TxnOp::Deregister(Deregistration { node, check_id, ..Deregistration::default() });
+        return TxnOp::Deregister(Deregistration {
+            node: node.into(),
+            check_id: check_id.into(),
+            ..Deregistration::default()
+        });
     }
     let output = texts.iter().map(u32::to_string).collect::<Vec<_>>().join(" ");
     TxnOp::Register(Box::new(Registration {
-        node: TEXTS_NODE.to_owned(),
+        node: TEXTS_NODE.into(),
         address: VirtualNode::ADDRESS.to_owned(),
         datacenter: "dc1".to_owned(),
-        checks: vec![Check { id: id.to_owned(), output, ..dns_check() }],
+        checks: vec![Check { id: id.into(), output, ..dns_check() }],
         ..Registration::default()
     }))
 }

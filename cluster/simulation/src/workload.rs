@@ -115,7 +115,7 @@ async fn swap(shared: &SimulationBoard, host: Host, agent: &Agent, key: Register
 async fn lock(shared: &SimulationBoard, host: Host, agent: &Agent) -> bool {
     let holder = shared.fresh_value();
     let id = Uuid::from_u128(holder.into());
-    let session = Session { id, node: super::cluster::name(host), ..Session::default() };
+    let session = Session { id, node: super::cluster::name(host).into(), ..Session::default() };
     let created = agent.local_datacenter().write(Command::Session(SessionChange::Create(session))).await;
     if !created.is_ok_and(|it| it.outcome.is_ok()) {
         return false;
@@ -311,16 +311,20 @@ fn command(key: RegisterKey, value: RegisterValue) -> Command {
         return Command::Key(KvOperation { verb, ..set(key, value) });
     }
     let Some(value) = value else {
-        return Command::Deregister(Deregistration { node: node(key), service_id: name(key), ..Default::default() });
+        return Command::Deregister(Deregistration {
+            node: node(key).into(),
+            service_id: name(key).into(),
+            ..Default::default()
+        });
     };
     let service = Service {
-        id: name(key),
-        name: name(key),
+        id: name(key).into(),
+        name: name(key).into(),
         meta: BTreeMap::from([("value".to_owned(), value.to_string())]),
         ..Service::default()
     };
     Command::Register(Registration {
-        node: node(key),
+        node: node(key).into(),
         address: "10.9.9.9".to_owned(),
         datacenter: "dc1".to_owned(),
         service: Some(service),

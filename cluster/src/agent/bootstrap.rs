@@ -191,7 +191,7 @@ impl Bootstrap {
     }
 
     async fn identify(&self, server: &ServerMember) -> Result<Identity, ClusterError> {
-        if server.node_id.eq_ignore_ascii_case(&self.own.node_id) {
+        if server.node_id == self.own.node_id {
             return Ok(Identity {
                 server: self.own.clone(),
                 datacenter: self.datacenter.clone(),

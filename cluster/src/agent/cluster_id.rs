@@ -23,6 +23,7 @@ use usher_gossip::{
     Gossip,
     membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
 };
+use usher_model::NodeId;
 use usher_platform::{
     clock,
     conditions::ConditionKind,
@@ -276,7 +277,7 @@ fn has_left(member: &Member) -> bool {
 /// Cluster id of a server that is in a cluster: its leader's. A leader without an id takes that of another server in
 /// its configuration; `None` if it has to create one.
 fn server_cluster_id(known: Option<&str>, status: &RaftStatus, members: &[Member]) -> Option<String> {
-    let cluster_id_of = |node: &str| members.iter().find(|it| it.id().eq_ignore_ascii_case(node)).and_then(cluster_of);
+    let cluster_id_of = |node: &NodeId| members.iter().find(|it| node == it.id()).and_then(cluster_of);
     let mut others = status.peers.iter().filter(|peer| !(peer.leader && status.is_leader));
     let id = match status.is_leader {
         true => known.or_else(|| others.find_map(|peer| cluster_id_of(&peer.node_id))),
@@ -329,7 +330,7 @@ fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<Memb
         (id, Some(status)) => {
             id == Some(own)
                 || id.is_none() && (is_oldest || !member.is_server())
-                || status.peers.iter().any(|peer| peer.node_id.eq_ignore_ascii_case(member.id()))
+                || status.peers.iter().any(|peer| peer.node_id == member.id())
         }
         (Some(id), None) => id == own,
         (None, None) => !member.is_server(),
@@ -373,7 +374,7 @@ mod tests {
     fn status(servers: &[&str], leader: &str, is_leader: bool) -> RaftStatus {
         let peer = |name: &&str| RaftPeer {
             raft_id: 0,
-            node_id: (*name).to_owned(),
+            node_id: (*name).into(),
             node_name: (*name).to_owned(),
             address: String::new(),
             leader: *name == leader,

@@ -19,7 +19,7 @@ use usher_catalog::{
 };
 use usher_gossip::{PoolCoordinates, membership::MemberStatus};
 use usher_local::Proposer;
-use usher_model::coordinate::Coordinate;
+use usher_model::{FoldedName, NodeName, coordinate::Coordinate};
 
 use super::Inner;
 use crate::role::AgentRole;
@@ -43,7 +43,7 @@ const MAX_PENDING: usize = 8 * MAX_COORDINATES_PER_COMMAND;
 /// Coordinates reported to a server and not written yet: the newest of each node.
 #[derive(Default)]
 pub(super) struct CoordinateBatch {
-    pending: Mutex<BTreeMap<(String, String), PendingCoordinate>>,
+    pending: Mutex<BTreeMap<(NodeName, FoldedName), PendingCoordinate>>,
     added: Notify,
 }
 
@@ -56,7 +56,7 @@ impl CoordinateBatch {
     /// Adds a coordinate, to be written if it is at least `min_change` seconds away from the catalog's. Returns whether
     /// there was room.
     pub(super) fn add(&self, entry: CoordinateEntry, min_change: f64) -> bool {
-        let key = (entry.node.to_ascii_lowercase(), entry.segment.to_ascii_lowercase());
+        let key = (entry.node.clone(), FoldedName::new(&entry.segment));
         let mut pending = self.pending.lock();
         if pending.len() >= MAX_PENDING && !pending.contains_key(&key) {
             return false;
@@ -150,7 +150,7 @@ impl Inner {
                 tokio::time::sleep(pause + SPREAD.mul_f64(rand::random::<f64>())).await;
                 let coordinates = self.lan.coordinates().await;
                 let entry = CoordinateEntry {
-                    node: self.node.options.node_name.clone(),
+                    node: self.node.options.node_name.as_str().into(),
                     segment: String::new(),
                     coordinate: coordinates.own,
                 };
@@ -182,7 +182,7 @@ mod tests {
     fn at(node: &str, milliseconds: f64) -> CoordinateEntry {
         let mut coordinate = Coordinate { error: 0.1, ..Coordinate::default() };
         coordinate.vec[0] = milliseconds / 1e3;
-        CoordinateEntry { node: node.to_owned(), segment: String::new(), coordinate }
+        CoordinateEntry { node: node.into(), segment: String::new(), coordinate }
     }
 
     #[test]

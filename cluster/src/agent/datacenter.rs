@@ -353,13 +353,13 @@ impl Datacenter {
     /// the node is merely its container.
     pub fn ensure_node<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
-            if self.inner.node.catalog.load().node_entry(&name.to_ascii_lowercase()).is_found() {
+            if self.inner.node.catalog.load().node_entry(name).is_found() {
                 return Ok(());
             }
             let node = name.to_owned();
             let address = address.to_owned();
             let datacenter = self.name().to_owned();
-            let registration = Registration { node, address, datacenter, ..Registration::default() };
+            let registration = Registration { node: node.into(), address, datacenter, ..Registration::default() };
             let command = Command::Register(registration);
             self.inner.role.forwarder().propose_within(command, self.inner.node.options.rpc_hold).await.map(drop)
         }

@@ -19,8 +19,8 @@ pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {
     tag(&mut tagged_addresses, "lan", options.advertise);
     tag(&mut tagged_addresses, "wan", options.advertise_wan);
     OwnNode {
-        name: options.node_name.clone(),
-        id: id.to_owned(),
+        name: options.node_name.as_str().into(),
+        id: id.into(),
         address: options.advertise.to_string(),
         datacenter: options.datacenter.clone(),
         tagged_addresses,
@@ -34,7 +34,7 @@ pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {
 pub(super) fn own_server(options: &Options, node_id: &str, raft_id: u64) -> ServerIdentity {
     ServerIdentity {
         raft_id,
-        node_id: node_id.to_owned(),
+        node_id: node_id.into(),
         name: options.node_name.clone(),
         address: SocketAddr::new(options.advertise, options.server_port).to_string(),
     }

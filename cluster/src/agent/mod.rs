@@ -447,10 +447,10 @@ impl Agent {
             let own = format!("{}.{}", self.inner.node.options.node_name, self.inner.node.options.datacenter);
             for (name, coordinate) in std::iter::once((own, coordinates.own)).chain(coordinates.others) {
                 let Some((node, datacenter)) = name.rsplit_once('.') else { continue };
-                let entry = CoordinateEntry { node: node.to_owned(), segment: String::new(), coordinate };
+                let entry = CoordinateEntry { node: node.into(), segment: String::new(), coordinate };
                 datacenters.entry(datacenter.to_owned()).or_default().push(entry);
             }
-            datacenters.values_mut().for_each(|servers| servers.sort_by(|a, b| a.node.cmp(&b.node)));
+            datacenters.values_mut().for_each(|servers| servers.sort_by(|a, b| a.node.as_str().cmp(&b.node)));
             datacenters
         })
     }

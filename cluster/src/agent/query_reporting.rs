@@ -100,7 +100,7 @@ impl Inner {
         let sent = SentReport { fingerprint, bytes: report.bytes(), at: Instant::now() };
         let request = QueryReportRequest {
             node: node.options.node_name.clone(),
-            node_id: node.node_id.clone(),
+            node_id: node.node_id.to_string(),
             report,
             token: node.acl_resolver.agent_tokens().agent_token().clone(),
             is_relayed: false,

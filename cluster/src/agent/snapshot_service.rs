@@ -27,6 +27,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_local::Proposer;
+use usher_model::{NodeId, NodeName};
 use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::{self},
@@ -151,20 +152,20 @@ impl Write for ChunkWriter {
 }
 
 /// Node ids of the live agents, by lower-case name.
-struct LiveNodeIds(BTreeMap<String, String>);
+struct LiveNodeIds(BTreeMap<NodeName, NodeId>);
 
 impl LiveNodeIds {
     fn of(members: &[Member]) -> Self {
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive && !member.id().is_empty());
-        Self(alive.map(|member| (member.name.to_ascii_lowercase(), member.id().to_owned())).collect())
+        Self(alive.map(|member| (member.node_name(), member.id().into())).collect())
     }
 
     /// Gives a node the id of the live agent with its name.
     fn remap_node_id(&self, record: &mut SnapshotRecord) {
         if let SnapshotRecord::Node { node, .. } = record
-            && let Some(id) = self.0.get(&node.name.to_ascii_lowercase())
+            && let Some(id) = self.0.get(&node.name)
             && !node.id.is_empty()
-            && !node.id.eq_ignore_ascii_case(id)
+            && node.id != *id
         {
             Arc::make_mut(node).id.clone_from(id);
         }

@@ -67,7 +67,7 @@ async fn refusal(options: Options) -> String {
 /// Waits until node `n1` in the catalog is as expected.
 async fn wait_for_n1(agent: &Agent, expected: &[&str]) {
     let reached = async {
-        let mut watch = agent.catalog().watch(Topic::Node(Arc::from("n1")));
+        let mut watch = agent.catalog().watch(Topic::Node("n1".into()));
         while n1_entries(agent) != expected {
             watch.changed().await;
         }
@@ -88,7 +88,7 @@ fn n1_entries(agent: &Agent) -> Vec<String> {
 
 fn service(id: &str, port: i64) -> ServiceDefinition {
     let check = CheckSpec { ttl: Some(Duration::from_secs(1)), ..CheckSpec::default() };
-    ServiceDefinition { name: id.to_owned(), port, checks: vec![check], ..ServiceDefinition::default() }
+    ServiceDefinition { name: id.into(), port, checks: vec![check], ..ServiceDefinition::default() }
 }
 
 fn with_data_dir(directory: &tempfile::TempDir) -> Options {
@@ -143,7 +143,7 @@ async fn a_new_address_is_written_after_a_restart() {
     let again = start(Options { advertise: moved, ..with_data_dir(&directory) }).await;
     let address = || again.catalog().state().node_entry("n1").found().unwrap().node.address.clone();
     let written = async {
-        let mut watch = again.catalog().watch(Topic::Node(Arc::from("n1")));
+        let mut watch = again.catalog().watch(Topic::Node("n1".into()));
         while address() != "127.0.0.2" {
             watch.changed().await;
         }
@@ -205,7 +205,7 @@ async fn writes_name_their_datacenter() {
     let agent = start(options("n1")).await;
     let node = || {
         let registration = usher_catalog::command::Registration {
-            node: "db".to_owned(),
+            node: "db".into(),
             address: "10.0.0.9".to_owned(),
             ..Default::default()
         };
@@ -238,7 +238,7 @@ async fn a_reload_replaces_the_nodes_metadata() {
     agent.reload(ReloadableConfig { node_meta, ..ReloadableConfig::default() }).await.unwrap();
     let rack = || agent.catalog().state().node_entry("n1").found().and_then(|it| it.node.meta.get("rack").cloned());
     let written = async {
-        let mut watch = agent.catalog().watch(Topic::Node(Arc::from("n1")));
+        let mut watch = agent.catalog().watch(Topic::Node("n1".into()));
         while rack().is_none() {
             watch.changed().await;
         }

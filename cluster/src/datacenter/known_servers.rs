@@ -68,7 +68,7 @@ impl KnownServers {
     pub(crate) fn has_member(&self, name: &str, node_id: &str) -> bool {
         let is_it = |member: &Member| {
             member.status == MemberStatus::Alive
-                && member.name.eq_ignore_ascii_case(name)
+                && member.node_name() == name
                 && member.id().eq_ignore_ascii_case(node_id)
         };
         let members = self.members.borrow();

@@ -17,6 +17,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 use usher_catalog::Catalog;
+use usher_model::FoldedName;
 use usher_platform::clock;
 
 use self::packed::PackedTransition;
@@ -96,13 +97,13 @@ const MIN_INSTANCE_CHANGES: usize = 2;
 #[derive(Debug, Default)]
 struct ChangeLog {
     /// A tree, since a hash table doubles under ever new names although their number stays the same.
-    by_service: BTreeMap<Arc<str>, VecDeque<PackedTransition>>,
+    by_service: BTreeMap<FoldedName, VecDeque<PackedTransition>>,
     count: usize,
 }
 
 impl ChangeLog {
     /// Adds changes of a service that were seen at `now`.
-    fn add(&mut self, service: &Arc<str>, changes: Vec<InstanceTransition>, now: SystemTime) {
+    fn add(&mut self, service: &FoldedName, changes: Vec<InstanceTransition>, now: SystemTime) {
         if changes.is_empty() {
             return;
         }
@@ -123,7 +124,7 @@ impl ChangeLog {
 
     /// Changes of a service in the last hour, the newest first.
     fn of(&self, service: &str, now: SystemTime) -> Vec<InstanceTransition> {
-        let known = self.by_service.get(service.to_ascii_lowercase().as_str());
+        let known = self.by_service.get(&FoldedName::new(service));
         known.into_iter().flatten().rev().filter(|change| is_fresh(change, now)).map(PackedTransition::unpack).collect()
     }
 
@@ -145,7 +146,7 @@ impl ChangeLog {
             thin_flapping(changes, THINNED_SERVICE_CHANGES, THINNED_INSTANCE_CHANGES);
             changes.shrink_to(2 * changes.len());
         }
-        let mut by_age: Vec<(SystemTime, Arc<str>, usize)> = self
+        let mut by_age: Vec<(SystemTime, FoldedName, usize)> = self
             .by_service
             .iter()
             .filter_map(|(service, changes)| Some((changes.back()?.at, service.clone(), changes.len())))
@@ -200,7 +201,7 @@ mod tests {
     fn an_hour_is_remembered() {
         let mut log = ChangeLog::default();
         let start = SystemTime::UNIX_EPOCH + HOUR;
-        let web = Arc::from("web");
+        let web = FoldedName::from("web");
         for minute in 0..60 {
             let at = start + Duration::from_secs(minute * 60);
             log.add(&web, vec![change(at, &minute.to_string())], at);
@@ -219,7 +220,7 @@ mod tests {
         let add_changes = async {
             tokio::time::sleep(LOOK).await;
             for (service, at) in [("old", now - HOUR), ("new", now)] {
-                history.log.lock().add(&Arc::from(service), vec![change(at, "")], at);
+                history.log.lock().add(&FoldedName::from(service), vec![change(at, "")], at);
             }
             tokio::time::sleep(EXPIRY_INTERVAL).await;
         };
@@ -241,10 +242,10 @@ mod tests {
             InstanceTransition { before, after, ..change(at, "flaps") }
         };
         for service in ["quiet", "s0"] {
-            log.add(&Arc::from(service), vec![change(start, "other")], start);
+            log.add(&FoldedName::from(service), vec![change(start, "other")], start);
         }
         for number in 0..300 {
-            (0..60).for_each(|it| log.add(&Arc::from(format!("s{it}")), vec![flap(number)], flap(number).at));
+            (0..60).for_each(|it| log.add(&FoldedName::from(format!("s{it}")), vec![flap(number)], flap(number).at));
         }
         let changes = log.of("s0", flap(300).at);
         let [newest, .., first, other] = &changes[..] else { panic!("{changes:?}") };
@@ -258,12 +259,12 @@ mod tests {
         let mut log = ChangeLog::default();
         let now = SystemTime::now();
         for _ in 0..30_000 {
-            log.add(&Arc::from("flaps"), vec![change(now, "")], now);
+            log.add(&FoldedName::from("flaps"), vec![change(now, "")], now);
         }
         assert_eq!((log.count, log.of("flaps", now).len()), (MAX_SERVICE_CHANGES, MAX_SERVICE_CHANGES));
         for number in 0..30_000_u32 {
             let at = now + Duration::from_millis(number.into());
-            log.add(&Arc::from(format!("s{number}")), vec![change(at, "")], at);
+            log.add(&FoldedName::from(format!("s{number}")), vec![change(at, "")], at);
         }
         assert!(log.count <= MAX_CHANGES, "{}", log.count);
         assert_eq!(log.count, log.by_service.values().map(VecDeque::len).sum::<usize>());

@@ -34,7 +34,7 @@ impl InstanceTransition {
     }
 }
 
-/// Changes of the instances of `service`, a folded name.
+/// Changes of the instances of `service`.
 pub(super) fn diff_service(
     before: &CatalogState,
     after: &CatalogState,
@@ -62,7 +62,7 @@ fn change(
             Some(check) if now != "passing" => format!("registered; {}", describe_check(check)),
             _ => "registered".to_owned(),
         },
-        (Some(old), None) => match after.node_entry(&old.node.name.to_ascii_lowercase()).found() {
+        (Some(old), None) => match after.node_entry(&old.node.name).found() {
             Some(_) => "deregistered".to_owned(),
             None => "its node was removed".to_owned(),
         },
@@ -74,8 +74,8 @@ fn change(
     };
     Some(InstanceTransition {
         at,
-        node: instance.node.name.clone(),
-        id: instance.service.id.clone(),
+        node: instance.node.name.to_string(),
+        id: instance.service.id.to_string(),
         address: address_of(instance).to_owned(),
         port: instance.service.port,
         before: before.to_owned(),

@@ -103,7 +103,7 @@ impl HealthTracker {
             *since = fresh;
         }
         ServerHealth {
-            id: peer.node_id.clone(),
+            id: peer.node_id.to_string(),
             name: peer.node_name.clone(),
             address: peer.address.clone(),
             status: member.map_or(MemberStatus::None, |member| member.status),
@@ -185,7 +185,7 @@ impl HealthTracker {
 impl AutopilotInput<'_> {
     /// A renamed server is a member twice, until its former name is reaped.
     fn member_of(&self, peer: &RaftPeer) -> Option<&ServerMember> {
-        let with_id = self.members.iter().filter(|member| member.node_id.eq_ignore_ascii_case(&peer.node_id));
+        let with_id = self.members.iter().filter(|member| member.node_id == peer.node_id);
         with_id.min_by_key(|member| (!member.is_alive(), member.name != peer.node_name))
     }
 
@@ -217,8 +217,7 @@ impl AutopilotInput<'_> {
     /// under another Raft id.
     fn is_replaced(&self, peer: &RaftPeer) -> bool {
         if self.member_of(peer).is_some() {
-            let responds =
-                |other: &RaftPeer| other.node_id.eq_ignore_ascii_case(&peer.node_id) && !self.is_silent(other);
+            let responds = |other: &RaftPeer| other.node_id == peer.node_id && !self.is_silent(other);
             return self.is_silent(peer) && self.peers.iter().any(responds);
         }
         let at = peer.address.parse::<SocketAddr>().ok();
@@ -229,7 +228,7 @@ impl AutopilotInput<'_> {
 
     /// Whether the server's node has a client agent, because its host was given another role.
     fn is_client_now(&self, peer: &RaftPeer) -> bool {
-        self.is_silent(peer) && self.clients.iter().any(|id| id.eq_ignore_ascii_case(&peer.node_id))
+        self.is_silent(peer) && self.clients.iter().any(|id| *id == peer.node_id)
     }
 
     fn is_silent(&self, peer: &RaftPeer) -> bool {
@@ -242,7 +241,7 @@ impl AutopilotInput<'_> {
     fn unlisted_server(&self, may_identify: impl Fn(&ServerMember) -> bool) -> Option<AutopilotStep> {
         let is_listed = |member: &ServerMember| {
             self.peers.iter().any(|peer| {
-                peer.node_id.eq_ignore_ascii_case(&member.node_id)
+                peer.node_id == member.node_id
                     && peer.node_name == member.name
                     && peer.address.parse() == Ok::<SocketAddr, _>(member.address)
                     && !self.is_silent(peer)
@@ -314,7 +313,7 @@ mod tests {
     fn member(id: u64) -> ServerMember {
         ServerMember {
             name: format!("n{id}"),
-            node_id: format!("id{id}"),
+            node_id: format!("id{id}").into(),
             datacenter: "dc1".to_owned(),
             address: SocketAddr::from(([10, 0, 0, u8::try_from(id).unwrap()], 8300)),
             bootstrap_expect: 0,
@@ -482,7 +481,7 @@ mod tests {
     #[test]
     fn a_wiped_host_comes_back_as_another_server() {
         let mut cluster = Cluster::of(3);
-        cluster.members[2].node_id = "another".to_owned();
+        cluster.members[2].node_id = "another".into();
         assert_eq!(removed(cluster.step()), Some(3));
     }
 

@@ -161,7 +161,7 @@ async fn admit_server(context: &LeaderContext, server: &ServerMember) -> Result<
     }
     check_access_control(context, server)?;
     // A wiped server joins as a new one. Its old id cannot come back, and would only count against the quorum.
-    let is_old = |peer: &&RaftPeer| peer.raft_id != found.raft_id && peer.node_id.eq_ignore_ascii_case(&found.node_id);
+    let is_old = |peer: &&RaftPeer| peer.raft_id != found.raft_id && peer.node_id == found.node_id;
     for old in peers.iter().filter(is_old) {
         if old.address != found.address && context.consensus.is_reachable(old).await {
             return Err(DutyError::Blocked(format!(
@@ -198,7 +198,7 @@ async fn update_known_server(
                 found.name, found.address, known.node_name, known.address
             )));
         }
-        if !found.node_id.eq_ignore_ascii_case(&known.node_id) {
+        if found.node_id != known.node_id {
             check_access_control(context, server)?;
             if is_alive_at_address(context, known) {
                 return Err(DutyError::Blocked(format!(
@@ -234,17 +234,15 @@ fn check_access_control(context: &LeaderContext, server: &ServerMember) -> Resul
 
 /// Whether gossip reports a server as alive at the address that the configuration has.
 fn is_alive_at_address(context: &LeaderContext, peer: &RaftPeer) -> bool {
-    servers_of(context).iter().any(|server| {
-        server.is_alive()
-            && server.node_id.eq_ignore_ascii_case(&peer.node_id)
-            && peer.address.parse() == Ok(server.address)
-    })
+    servers_of(context)
+        .iter()
+        .any(|server| server.is_alive() && server.node_id == peer.node_id && peer.address.parse() == Ok(server.address))
 }
 
 /// Checks that a server may be added.
 fn check_admissible(server: &ServerMember, identity: &Identity, peers: &[RaftPeer]) -> Result<(), DutyError> {
     let found = &identity.server;
-    if !found.node_id.eq_ignore_ascii_case(&server.node_id) {
+    if found.node_id != server.node_id {
         return Err(DutyError::Blocked(format!(
             "at {} there is node {} ({}), but {} ({}) is expected",
             server.address, found.name, found.node_id, server.name, server.node_id

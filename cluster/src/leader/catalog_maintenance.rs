@@ -127,7 +127,7 @@ async fn mark_restored_nodes(context: &LeaderContext) {
         let state = context.node.catalog.state();
         let missing = reconcile::plan_reconciliation(&context.local_server, &members, &state, false, |_| false).missing;
         let mark = |entry: &Arc<NodeEntry>| {
-            Some(MemberWrite::new(entry.node.name.clone(), reconcile::mark_restored(&context.local_server, entry)?))
+            Some(MemberWrite::new(entry.node.name.to_string(), reconcile::mark_restored(&context.local_server, entry)?))
         };
         let writes = missing.iter().filter_map(mark).collect();
         let Err(error) = propose_all(context, writes).await else { return };
@@ -184,7 +184,7 @@ async fn reconcile(
         let may_take_over = |member: &Member| {
             let is_peer = |server: ServerMember| {
                 let address = server.address.to_string();
-                peers.iter().any(|peer| peer.node_id.eq_ignore_ascii_case(&server.node_id) && peer.address == address)
+                peers.iter().any(|peer| peer.node_id == server.node_id && peer.address == address)
             };
             !is_closed || ServerMember::of(member).is_some_and(is_peer)
         };
@@ -208,7 +208,7 @@ async fn reconcile(
         let is_reaped = |old: &&Member| !plan.missing.is_empty() && members.named(&old.name).is_none();
         let reaped: Vec<&Member> = before.iter().filter(is_reaped).collect();
         let was_member = |entry: &NodeEntry| {
-            let mut namesakes = reaped.iter().filter(|old| old.name.eq_ignore_ascii_case(&entry.node.name));
+            let mut namesakes = reaped.iter().filter(|old| entry.node.name == old.name);
             namesakes.any(|old| !is_closed || reconcile::is_registered_as(old, entry))
         };
         absent.observe(plan.missing.iter().map(|entry| entry.node.name.as_str()), now);
@@ -228,7 +228,7 @@ async fn reconcile(
                 }
                 _ => None,
             };
-            commands.extend(command.map(|command| (name.clone(), command)));
+            commands.extend(command.map(|command| (name.to_string(), command)));
         }
         let generation = known_generation(&peers, members);
         let with_conditions = |(name, mut command): (String, Command)| {
@@ -247,7 +247,7 @@ async fn reconcile(
 /// The generation of commands that all servers know. One that gossip does not show may be of the first version.
 fn known_generation(peers: &[RaftPeer], members: &MemberList) -> u32 {
     let servers: Vec<ServerMember> = members.servers().iter().filter_map(ServerMember::of).collect();
-    let is_known = |peer: &RaftPeer| servers.iter().any(|server| server.node_id.eq_ignore_ascii_case(&peer.node_id));
+    let is_known = |peer: &RaftPeer| servers.iter().any(|server| server.node_id == peer.node_id);
     let oldest = servers.iter().map(|server| server.command_generation).min();
     oldest.filter(|_| peers.iter().all(is_known)).unwrap_or(1)
 }

@@ -52,8 +52,7 @@ impl HostWatch {
                 continue;
             };
             let status = members.named(host).map(|member| member.status);
-            let is_present = status.is_some_and(|it| it != MemberStatus::Left)
-                || state.node_entry(&host.to_ascii_lowercase()).is_found();
+            let is_present = status.is_some_and(|it| it != MemberStatus::Left) || state.node_entry(host).is_found();
             let known =
                 before.get(&token.accessor).copied().unwrap_or(HostPresence { was_member: false, last_present: now });
             let last_present = if is_present { now } else { known.last_present };

@@ -19,7 +19,7 @@ use usher_catalog::{
     session::{LockDelay, Session, SessionChange},
     transaction::TxnOp,
 };
-use usher_model::Check;
+use usher_model::{Check, FoldedName};
 use usher_platform::deadline_queue::DeadlineQueue;
 use uuid::Uuid;
 
@@ -38,10 +38,10 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct ExpirationTimers {
     sessions: OrdMap<Uuid, Arc<Session>>,
     delays: OrdMap<Arc<str>, LockDelay>,
-    leases: OrdMap<Arc<str>, Arc<Check>>,
-    session_ends: DeadlineQueue,
-    delay_ends: DeadlineQueue,
-    lease_ends: DeadlineQueue,
+    leases: OrdMap<FoldedName, Arc<Check>>,
+    session_ends: DeadlineQueue<Uuid>,
+    delay_ends: DeadlineQueue<Arc<str>>,
+    lease_ends: DeadlineQueue<FoldedName>,
     /// Whether no lease ends, because their holders may be cut off.
     holds_leases: bool,
     preservation: LeasePreservation,
@@ -69,16 +69,16 @@ impl ExpirationTimers {
             match item {
                 DiffItem::Add(id, session) | DiffItem::Update { new: (id, session), .. } => {
                     if !session.ttl_time.is_zero() {
-                        self.session_ends.set(&id.to_string(), now + session.ttl_time * TTL_MULTIPLIER);
+                        self.session_ends.set(*id, now + session.ttl_time * TTL_MULTIPLIER);
                     }
                 }
-                DiffItem::Remove(id, _) => self.session_ends.remove(&id.to_string()),
+                DiffItem::Remove(id, _) => self.session_ends.remove(id),
             }
         }
         for item in self.delays.diff(&delays) {
             match item {
                 DiffItem::Add(key, delay) | DiffItem::Update { new: (key, delay), .. } => {
-                    self.delay_ends.set(key, now + delay.time);
+                    self.delay_ends.set(key.clone(), now + delay.time);
                 }
                 DiffItem::Remove(key, _) => self.delay_ends.remove(key),
             }
@@ -88,7 +88,7 @@ impl ExpirationTimers {
             match item {
                 DiffItem::Add(name, check) | DiffItem::Update { new: (name, check), .. } => {
                     let duration = lease::duration(check).unwrap_or_default();
-                    self.lease_ends.set(name, now + duration);
+                    self.lease_ends.set(name.clone(), now + duration);
                     self.preservation.renew(name, duration, now);
                 }
                 DiffItem::Remove(name, _) => {
@@ -106,9 +106,8 @@ impl ExpirationTimers {
         if session.ttl_time.is_zero() {
             return Some(session);
         }
-        let name = id.to_string();
-        self.session_ends.get(&name)?;
-        self.session_ends.set(&name, now + session.ttl_time * TTL_MULTIPLIER);
+        self.session_ends.get(id)?;
+        self.session_ends.set(*id, now + session.ttl_time * TTL_MULTIPLIER);
         Some(session)
     }
 
@@ -118,7 +117,7 @@ impl ExpirationTimers {
         let check = self.leases.get(&name)?.clone();
         self.lease_ends.get(&name)?;
         let duration = lease::duration(&check)?;
-        self.lease_ends.set(&name, now + duration);
+        self.lease_ends.set(name.clone(), now + duration);
         self.preservation.renew(&name, duration, now);
         Some(check)
     }
@@ -145,7 +144,7 @@ impl ExpirationTimers {
         if std::mem::replace(&mut self.holds_leases, holds) && !holds && change != Some(HoldChange::Expired) {
             for (name, check) in &self.leases {
                 if self.lease_ends.get(name).is_some() {
-                    self.lease_ends.set(name, now + lease::duration(check).unwrap_or_default());
+                    self.lease_ends.set(name.clone(), now + lease::duration(check).unwrap_or_default());
                 }
             }
         }
@@ -174,8 +173,7 @@ impl ExpirationTimers {
         while commands.len() < BATCH
             && let Some((_, id)) = self.session_ends.pop(now)
         {
-            let id = Uuid::try_parse(&id).ok();
-            commands.extend(id.map(|id| Command::Session(SessionChange::Destroy(id))));
+            commands.push(Command::Session(SessionChange::Destroy(id)));
         }
         while commands.len() < BATCH
             && !self.holds_leases
@@ -199,18 +197,18 @@ impl ExpirationTimers {
     pub(super) fn retry_at(&mut self, command: &Command, at: Instant) {
         match command {
             Command::Session(SessionChange::Destroy(id)) if self.sessions.contains_key(id) => {
-                self.session_ends.set(&id.to_string(), at);
+                self.session_ends.set(*id, at);
             }
             Command::Session(SessionChange::EndDelays(keys)) => {
                 let held = keys.iter().filter(|(key, _)| self.delays.contains_key(key));
-                held.for_each(|(key, _)| self.delay_ends.set(key, at));
+                held.for_each(|(key, _)| self.delay_ends.set(key.clone(), at));
             }
             Command::Transaction(_) => {
                 let Some(removal) = removed_instance(command) else { return };
                 let name = lease::instance_key(&removal.node, &removal.service_id);
                 // One that has a timer again was registered anew meanwhile.
                 if self.leases.contains_key(&name) && self.lease_ends.get(&name).is_none() {
-                    self.lease_ends.set(&name, at);
+                    self.lease_ends.set(name.clone(), at);
                 }
             }
             _ => {}

@@ -117,7 +117,7 @@ impl<'c> HostCensus<'c> {
             |entry: &NodeEntry| entry.check(SERF_HEALTH).is_some_and(|it| it.status != HealthStatus::Critical);
         let mut names = HashSet::with_capacity(members.len());
         for member in members.iter() {
-            let name = member.name.to_ascii_lowercase();
+            let name = member.node_name();
             let is_staying = matches!(member.status, MemberStatus::Alive | MemberStatus::Failed);
             if is_staying && state.node_entry(&name).found().is_some_and(|entry| is_healthy(entry)) {
                 hosts.clients.extend((!member.is_server() && !member.has_announced_stop()).then(|| member.clone()));
@@ -131,7 +131,7 @@ impl<'c> HostCensus<'c> {
         }
         let clients = state.agent_nodes().filter(|entry| is_healthy(entry) && entry.service(CONSUL_SERVICE).is_none());
         let clients = clients.filter(|entry| !is_only_restored(entry));
-        hosts.absent = clients.filter(|entry| !names.contains(&entry.node.name.to_ascii_lowercase())).count();
+        hosts.absent = clients.filter(|entry| !names.contains(&entry.node.name)).count();
         hosts
     }
 

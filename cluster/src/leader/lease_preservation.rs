@@ -1,9 +1,10 @@
 //! Self-preservation, as Eureka has it: if nearly all renewals stop at once, the fault is more likely on their way, and no
 //! lease expires. Pure.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
 use tokio::time::Instant;
+use usher_model::FoldedName;
 use usher_platform::deadline_queue::DeadlineQueue;
 
 use crate::outage::hold_back::{HoldBackOptions, HoldChange, HoldPhase};
@@ -14,9 +15,9 @@ pub(super) struct LeasePreservation {
     options: HoldBackOptions,
     phase: HoldPhase,
     /// The times by which clients renew: half of their leases.
-    renewals_due: DeadlineQueue,
+    renewals_due: DeadlineQueue<FoldedName>,
     /// Leases that have missed that time.
-    overdue: HashSet<Arc<str>>,
+    overdue: HashSet<FoldedName>,
 }
 
 impl LeasePreservation {
@@ -25,12 +26,12 @@ impl LeasePreservation {
     }
 
     /// Records a registration or a renewal.
-    pub(super) fn renew(&mut self, name: &str, lease: Duration, now: Instant) {
+    pub(super) fn renew(&mut self, name: &FoldedName, lease: Duration, now: Instant) {
         self.overdue.remove(name);
-        self.renewals_due.set(name, now + lease / 2);
+        self.renewals_due.set(name.clone(), now + lease / 2);
     }
 
-    pub(super) fn remove(&mut self, name: &str) {
+    pub(super) fn remove(&mut self, name: &FoldedName) {
         self.overdue.remove(name);
         self.renewals_due.remove(name);
     }

@@ -20,7 +20,7 @@ use usher_catalog::{
     transaction::{CatalogVerb, TxnOp},
 };
 use usher_local::node::SEGMENT;
-use usher_model::{Node, SERF_HEALTH};
+use usher_model::{FoldedName, Node, SERF_HEALTH};
 
 use super::serf_health::alive_check;
 
@@ -33,8 +33,8 @@ pub(super) fn is_other_agents_node(entry: &NodeEntry, id: &str) -> bool {
     if usher_platform::simulation::Bug::NamesAreKept.is_reintroduced() {
         return false;
     }
-    let known = entry.node.id.as_str();
-    !id.is_empty() && !known.is_empty() && !known.eq_ignore_ascii_case(id) && entry.check(SERF_HEALTH).is_some()
+    let known = &entry.node.id;
+    !id.is_empty() && !known.is_empty() && known != id && entry.check(SERF_HEALTH).is_some()
 }
 
 /// Removes the node with its services, checks and sessions, if it has not changed since it was read.
@@ -67,7 +67,7 @@ pub(crate) async fn await_name_takeover(
         let takeover = vec![remove_node(former), TxnOp::Register(Box::new(registration))];
         return Some(std::mem::replace(command, Arc::new(Command::Transaction(takeover))));
     }
-    let mut node = catalog.watch(Topic::Node(name.into()));
+    let mut node = catalog.watch(Topic::Node(name));
     let takeover = async {
         while contested_node(command, &catalog.state()).is_some() {
             node.changed().await;
@@ -83,8 +83,8 @@ pub(crate) async fn await_name_takeover(
     None
 }
 
-/// Lower-case name of a node in `command` that belongs to another agent than the one registering it.
-fn contested_node(command: &Command, state: &CatalogState) -> Option<String> {
+/// Name of a node in `command` that belongs to another agent than the one registering it.
+fn contested_node(command: &Command, state: &CatalogState) -> Option<FoldedName> {
     match command {
         Command::Register(registration) => claimed_node(registration, state),
         // A transaction that changes nodes, such as the leader's own, states whose they are.
@@ -98,12 +98,12 @@ fn contested_node(command: &Command, state: &CatalogState) -> Option<String> {
     }
 }
 
-fn claimed_node(registration: &Registration, state: &CatalogState) -> Option<String> {
+fn claimed_node(registration: &Registration, state: &CatalogState) -> Option<FoldedName> {
     // Only agents register a network segment.
     if registration.node_id.is_empty() || !registration.node_meta.contains_key(SEGMENT) {
         return None;
     }
-    let name = registration.node.to_ascii_lowercase();
+    let name = registration.node.folded();
     state
         .node_entry(&name)
         .found()
@@ -124,8 +124,8 @@ mod tests {
 
     fn registration(id: &str, checks: Vec<Check>) -> Registration {
         Registration {
-            node_id: id.to_owned(),
-            node: "Web".to_owned(),
+            node_id: id.into(),
+            node: "Web".into(),
             address: "10.0.0.1".to_owned(),
             node_meta: BTreeMap::from([(SEGMENT.to_owned(), String::new())]),
             checks,
@@ -136,7 +136,7 @@ mod tests {
     /// Creates a catalog in which the agent with id `old` has the name.
     fn catalog() -> Arc<Catalog> {
         let catalog = Arc::new(Catalog::default());
-        let alive = Check { id: SERF_HEALTH.to_owned(), status: HealthStatus::Passing, ..Check::default() };
+        let alive = Check { id: SERF_HEALTH.into(), status: HealthStatus::Passing, ..Check::default() };
         publish(&catalog, 1, Command::Register(registration("old", vec![alive])));
         catalog
     }

@@ -32,7 +32,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::{Member, MemberStatus, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
-use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 use super::{
     node_takeover::{is_other_agents_node, remove_node},
@@ -59,7 +59,7 @@ pub(crate) fn reconcile_member(
     state: &CatalogState,
     consul_is_taken: bool,
 ) -> Option<Command> {
-    let entry = state.node_entry(&member.name.to_ascii_lowercase()).found().map(AsRef::as_ref);
+    let entry = state.node_entry(&member.name).found().map(AsRef::as_ref);
     match member.status {
         MemberStatus::Alive => register_alive(own, member, entry, consul_is_taken),
         MemberStatus::Failed => mark_critical(own, entry?),
@@ -70,7 +70,7 @@ pub(crate) fn reconcile_member(
 
 /// The command that removes the node of a reaped member, which gossip does not know any more.
 pub(crate) fn deregister_reaped(own: &LocalServer, name: &str, state: &CatalogState) -> Option<Command> {
-    deregister_left(own, state.node_entry(&name.to_ascii_lowercase()).found()?)
+    deregister_left(own, state.node_entry(name).found()?)
 }
 
 /// The command that marks the node of an unreachable agent as critical, if an agent had registered it.
@@ -100,7 +100,7 @@ fn set_health(own: &LocalServer, entry: &NodeEntry, status: HealthStatus, output
 /// or an older snapshot was restored.
 pub(crate) fn free_own_name(own: &LocalServer, members: &[Member], state: &CatalogState) -> Option<Command> {
     let member = members.iter().find(|member| member.name == own.name)?;
-    let entry = state.node_entry(&own.name.to_ascii_lowercase()).found()?;
+    let entry = state.node_entry(&own.name).found()?;
     is_other_agents_node(entry, member.id()).then(|| Command::Transaction(vec![remove_node(entry)]))
 }
 
@@ -130,8 +130,7 @@ fn register_alive(
         return Some(Command::Transaction(vec![remove_node(former), TxnOp::Register(Box::new(registration))]));
     }
     // Of a known node only id and address are compared, since its agent registers the rest.
-    let node_shown =
-        entry.is_some_and(|it| it.node.id.eq_ignore_ascii_case(id) && it.node.address == member.address.to_string());
+    let node_shown = entry.is_some_and(|it| it.node.id == id && it.node.address == member.address.to_string());
     let health = if tags::has_tag(member, tags::CUT_OFF) { cut_off_check } else { alive_check }(&member.name);
     let health_shown = entry.and_then(|it| it.check(SERF_HEALTH)).is_some_and(|check| checks_match(&health, check));
     let service = ServerMember::of(member).map(|server| consul_service(&server)).filter(|_| !consul_is_taken);
@@ -144,10 +143,10 @@ fn register_alive(
     let checks = if health_shown { Vec::new() } else { vec![health] };
     let mut registration = registration(own, &member.name, id, &member.address.to_string());
     registration.skip_node_update = node_shown;
-    if let Some(known) = entry.filter(|it| it.node.id.eq_ignore_ascii_case(id)) {
+    if let Some(known) = entry.filter(|it| it.node.id == id) {
         registration.tagged_addresses.clone_from(&known.node.tagged_addresses);
         registration.node_meta.clone_from(&known.node.meta);
-    } else if member.name.eq_ignore_ascii_case(&own.name) {
+    } else if member.node_name() == own.name {
         // This server knows all data of its own node, which then needs no second write.
         registration.tagged_addresses.clone_from(&own.tagged_addresses);
         registration.node_meta.clone_from(&own.meta);
@@ -168,7 +167,8 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec
         match (is_listed, entry.check(&check_id)) {
             (true, None) => checks.push(unreported_check(&node.name, &service.id)),
             (false, Some(_)) => {
-                let removal = Deregistration { node: node.name.clone(), check_id, ..Deregistration::default() };
+                let removal =
+                    Deregistration { node: node.name.clone(), check_id: check_id.into(), ..Deregistration::default() };
                 commands.push(Command::Deregister(removal));
             }
             _ => {}
@@ -184,7 +184,7 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec
 fn deregister_left(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
     let name = &entry.node.name;
     let is_agent_node = entry.check(SERF_HEALTH).is_some();
-    if !is_agent_node || name.eq_ignore_ascii_case(&own.name) {
+    if !is_agent_node || *name == own.name {
         return None;
     }
     Some(Command::Deregister(Deregistration { node: name.clone(), ..Deregistration::default() }))
@@ -192,8 +192,8 @@ fn deregister_left(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
 
 fn registration(own: &LocalServer, name: &str, id: &str, address: &str) -> Registration {
     Registration {
-        node_id: id.to_owned(),
-        node: name.to_owned(),
+        node_id: id.into(),
+        node: name.into(),
         address: address.to_owned(),
         datacenter: own.datacenter.clone(),
         ..Registration::default()
@@ -211,8 +211,8 @@ fn consul_service(server: &ServerMember) -> Service {
         ("version", &server.version),
     ];
     Service {
-        id: CONSUL_SERVICE.to_owned(),
-        name: CONSUL_SERVICE.to_owned(),
+        id: CONSUL_SERVICE.into(),
+        name: CONSUL_SERVICE.into(),
         port: i64::from(server.address.port()),
         meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect::<BTreeMap<_, _>>(),
         ..Service::default()
@@ -221,7 +221,7 @@ fn consul_service(server: &ServerMember) -> Service {
 
 /// Whether the member is the agent that registered the node, as far as gossip shows.
 pub(crate) fn is_registered_as(member: &Member, entry: &NodeEntry) -> bool {
-    entry.node.id.eq_ignore_ascii_case(member.id()) && entry.node.address == member.address.to_string()
+    entry.node.id == member.id() && entry.node.address == member.address.to_string()
 }
 
 /// Plans all writes of the leader, and lists nodes without a member.
@@ -241,7 +241,7 @@ pub(crate) fn plan_reconciliation(
     let mut awaits_registration = false;
     let mut moved = BTreeSet::new();
     for member in holders.values() {
-        let is_own = member.name.eq_ignore_ascii_case(&own.name);
+        let is_own = member.node_name() == own.name;
         let is_claimed = |entry: &NodeEntry| {
             let has_moved = member.status == MemberStatus::Alive
                 && entry.check(SERF_HEALTH).is_some()
@@ -249,7 +249,7 @@ pub(crate) fn plan_reconciliation(
             is_other_agents_node(entry, member.id()) || has_moved
         };
         let former = state
-            .node_entry(&member.name.to_ascii_lowercase())
+            .node_entry(&member.name)
             .found()
             .filter(|entry| is_claimed(entry) && !is_own && !may_take_over(member));
         awaits_registration |= former.is_some() && member.status == MemberStatus::Alive;
@@ -263,26 +263,24 @@ pub(crate) fn plan_reconciliation(
         commands.extend(command.map(|command| (member.name.clone(), command)));
         if member.status == MemberStatus::Alive
             && member.tags.contains_key(tags::CUT_OFF)
-            && let Some(entry) = state.node_entry(&member.name.to_ascii_lowercase()).found()
+            && let Some(entry) = state.node_entry(&member.name).found()
             && is_registered_as(member, entry)
         {
             commands.extend(mark_unreported(own, member, entry).into_iter().map(|it| (member.name.clone(), it)));
         }
     }
-    let known = |entry: &NodeEntry| holders.contains_key(&entry.node.name.to_ascii_lowercase());
+    let known = |entry: &NodeEntry| holders.contains_key(&entry.node.name);
     let missing = state.agent_nodes().filter(|entry| !known(entry)).cloned().collect();
     ReconciliationPlan { commands, missing, moved, awaits_registration }
 }
 
 /// The member that has each name, by lower-case name. Gossip distinguishes `Web` from `web`, the catalog does not. A
 /// live member has priority, then the one in the catalog, so that the name does not alternate.
-fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<String, &'a Member> {
-    let mut holders: BTreeMap<String, &Member> = BTreeMap::new();
+fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<NodeName, &'a Member> {
+    let mut holders: BTreeMap<NodeName, &Member> = BTreeMap::new();
     for member in members {
-        let name = member.name.to_ascii_lowercase();
-        let is_in_catalog = |it: &Member| {
-            state.node_entry(&name).found().is_some_and(|entry| entry.node.id.eq_ignore_ascii_case(it.id()))
-        };
+        let name = member.node_name();
+        let is_in_catalog = |it: &Member| state.node_entry(&name).found().is_some_and(|entry| entry.node.id == it.id());
         let priority =
             |it: &Member| (it.status == MemberStatus::Alive, it.status == MemberStatus::Leaving, is_in_catalog(it));
         match holders.get(&name) {
@@ -446,7 +444,7 @@ mod tests {
     fn a_reinstalled_host_replaces_its_old_node() {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&member("n2", MemberStatus::Alive, false));
-        let web = Service { id: "web".to_owned(), name: "web".to_owned(), ..Service::default() };
+        let web = Service { id: "web".into(), name: "web".into(), ..Service::default() };
         let registration = Registration { service: Some(web), ..registration(&own(), "n2", "id-n2", "10.0.0.1") };
         fixture.apply(Command::Register(registration));
         let second_command =

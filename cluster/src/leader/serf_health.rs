@@ -28,8 +28,8 @@ pub(super) fn cut_off_check(node: &str) -> Check {
 /// The check that gossip updates on each node with an agent.
 pub(super) fn serf_health_check(node: &str, status: HealthStatus, output: &str) -> Check {
     Check {
-        node: node.to_owned(),
-        id: SERF_HEALTH.to_owned(),
+        node: node.into(),
+        id: SERF_HEALTH.into(),
         name: "Serf Health Status".to_owned(),
         status,
         output: output.to_owned(),

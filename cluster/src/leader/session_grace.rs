@@ -37,7 +37,7 @@ impl SessionGrace {
         self.0.observe(orphaned.iter().map(|(id, _)| id.as_str()), now);
         let expired = orphaned.iter().filter(|(id, _)| self.0.elapsed(id, now) >= SESSION_GRACE);
         expired
-            .map(|(_, session)| (session.node.clone(), Command::Session(SessionChange::Destroy(session.id))))
+            .map(|(_, session)| (session.node.to_string(), Command::Session(SessionChange::Destroy(session.id))))
             .collect()
     }
 
@@ -53,8 +53,8 @@ fn is_failed_host(check: &Check) -> bool {
 
 fn is_on_failed_host(session: &Session, state: &CatalogState) -> bool {
     let mut checks = session.node_checks.iter().chain(&session.service_checks);
-    let entry = state.node_entry(&session.node.to_ascii_lowercase()).found();
-    checks.any(|id| id.eq_ignore_ascii_case(SERF_HEALTH))
+    let entry = state.node_entry(&session.node).found();
+    checks.any(|id| id == SERF_HEALTH)
         && entry.and_then(|entry| entry.check(SERF_HEALTH)).is_some_and(|check| is_failed_host(check))
 }
 
@@ -78,7 +78,7 @@ mod tests {
     fn with_session() -> CatalogState {
         let mut state = CatalogState::default();
         set_health(&mut state, HealthStatus::Passing, 1);
-        let node_checks = vec![SERF_HEALTH.to_owned()];
+        let node_checks = vec![SERF_HEALTH.into()];
         let session = Session { id: Uuid::from_u128(1), node: "n".into(), node_checks, ..Session::default() };
         state.apply(2, Command::Session(SessionChange::Create(session)), &mut ChangeSet::default()).unwrap();
         state

@@ -150,8 +150,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
 /// Whether the command removes an instance that fail-open returns.
 fn removes_returned_instance(command: &Command, state: &CatalogState) -> bool {
     removed_instance(command).is_some_and(|removal| {
-        let service =
-            state.node_entry(&removal.node.to_ascii_lowercase()).found().and_then(|it| it.service(&removal.service_id));
+        let service = state.node_entry(&removal.node).found().and_then(|it| it.service(&removal.service_id));
         service.is_some_and(|it| state.is_returned_by_fail_open(&removal.node, it, clock::unix_time().as_secs()))
     })
 }
@@ -188,7 +187,7 @@ mod tests {
             let registration = Registration {
                 node: "n".into(),
                 address: "10.0.0.1".into(),
-                service: Some(Service { id: id.to_string(), name: "web".into(), ..Service::default() }),
+                service: Some(Service { id: id.to_string().into(), name: "web".into(), ..Service::default() }),
                 checks: vec![lease::new_check(&id.to_string(), time)],
                 ..Registration::default()
             };
@@ -205,7 +204,7 @@ mod tests {
         for (id, is_renewed) in [(lasting, true), (brief, false)] {
             assert_eq!(datacenter.renew_session(&id).await.unwrap().map(|it| it.id), is_renewed.then_some(id));
             let lease = datacenter.renew_lease("n", &id.to_string()).await.unwrap();
-            assert_eq!(lease.map(|it| it.service_id.clone()), is_renewed.then(|| id.to_string()));
+            assert_eq!(lease.map(|it| it.service_id.to_string()), is_renewed.then(|| id.to_string()));
         }
         agent.shutdown().await;
     }

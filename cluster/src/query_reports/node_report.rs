@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use usher_model::api::QueryStats;
+use usher_model::{NodeName, api::QueryStats};
 use usher_platform::clock::since_1970;
 
 use super::{packed::PackedNames, report::QueryReport};
@@ -10,7 +10,7 @@ use super::{packed::PackedNames, report::QueryReport};
 /// A report with its origin.
 #[derive(Debug)]
 pub struct NodeReport {
-    pub(super) node: String,
+    pub(super) node: NodeName,
     /// The time that its ages refer to, by this host's clock, in seconds since 1970.
     pub(super) received: u64,
     pub(super) names: PackedNames,
@@ -21,7 +21,7 @@ pub struct NodeReport {
 impl NodeReport {
     pub(crate) fn new(node: String, report: &QueryReport, now: SystemTime) -> Self {
         let names = PackedNames::new(&report.names);
-        Self { node, received: since_1970(now).as_secs(), names, is_partial: report.is_partial }
+        Self { node: node.into(), received: since_1970(now).as_secs(), names, is_partial: report.is_partial }
     }
 
     /// All of this agent's own statistics, which were read at `now`.

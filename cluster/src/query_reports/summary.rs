@@ -7,8 +7,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use usher_model::api::{
-    ClientStatsView, ClientsView, MINUTES, NameStatsView, QueryCoverage, QueryOutcome, TopNamesView, format_time,
+use usher_model::{
+    AnyCase,
+    api::{
+        ClientStatsView, ClientsView, MINUTES, NameStatsView, QueryCoverage, QueryOutcome, TopNamesView, format_time,
+    },
 };
 use usher_platform::clock::since_1970;
 
@@ -161,14 +164,14 @@ impl QuerySummary<'_> {
     fn coverage(&self) -> QueryCoverage {
         let max_age = limits::max_age(self.agents);
         let current = self.reports.iter().filter(|report| report.age_at(self.now) <= max_age);
-        let current: HashSet<String> = current.map(|report| report.node.to_ascii_lowercase()).collect();
+        let current: HashSet<_> = current.map(|report| AnyCase(&report.node)).collect();
         let expected = self.expected_nodes.iter().flatten();
         QueryCoverage {
             cluster: self.expected_nodes.is_some(),
             error: String::new(),
             nodes: self.reports.len(),
             partial: self.reports.iter().filter(|report| report.is_partial).count(),
-            silent: expected.filter(|node| !current.contains(&node.to_ascii_lowercase())).cloned().collect(),
+            silent: expected.filter(|node| !current.contains(&AnyCase(node))).cloned().collect(),
         }
     }
 }

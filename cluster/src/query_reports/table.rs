@@ -7,6 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use usher_model::NodeName;
 
 use super::{limits::MAX_TABLE_BYTES, node_report::NodeReport};
 
@@ -15,7 +16,7 @@ const KEEP_TIME: Duration = Duration::from_secs(3600);
 
 /// Reports with their sizes, by the node's name in lower case.
 #[derive(Debug, Default)]
-pub struct QueryReportTable(Mutex<BTreeMap<String, (Arc<NodeReport>, usize)>>);
+pub struct QueryReportTable(Mutex<BTreeMap<NodeName, (Arc<NodeReport>, usize)>>);
 
 impl QueryReportTable {
     /// Replaces the report of a node with one that has just been received.
@@ -23,7 +24,7 @@ impl QueryReportTable {
         let now = report.time_of(0);
         let bytes = size_of::<NodeReport>() + report.names.bytes();
         let mut reports = self.0.lock();
-        reports.insert(report.node.to_ascii_lowercase(), (Arc::new(report), bytes));
+        reports.insert(report.node.clone(), (Arc::new(report), bytes));
         reports.retain(|_, (report, _)| report.age_at(now) < KEEP_TIME);
         let mut total: usize = reports.values().map(|(_, bytes)| bytes).sum();
         while total > MAX_TABLE_BYTES {

@@ -102,7 +102,7 @@ pub(crate) fn admit(
         }
     }
     let proof = proof.ok_or(UNKNOWN_TICKET)?;
-    let entry = state.node_entry(&node.to_ascii_lowercase()).found();
+    let entry = state.node_entry(node).found();
     let has_token = known.iter().any(|it| it.host().is_some());
     let given = proof.as_ticket();
     match given {
@@ -129,8 +129,9 @@ pub(crate) fn admit(
         // The host keeps the services that the catalog has on its node. Others it could register with its tokens, too.
         let mut valid = service_tokens.iter().filter_map(|secret| state.token_by_secret(secret));
         let may_all = valid.any(|token| token.until.is_none() && token.policies.contains(&AclPolicy::MANAGEMENT));
-        let is_its_own =
-            |name: &&String| may_all || entry.is_some_and(|entry| entry.services.iter().any(|it| it.name == **name));
+        let is_its_own = |name: &&String| {
+            may_all || entry.is_some_and(|entry| entry.services.iter().any(|it| it.name.is_spelled(name)))
+        };
         let identity = |name: &String| ServiceIdentity { name: name.clone(), datacenters: Vec::new() };
         let services = services.iter().filter(is_its_own).map(identity).collect();
         created.inherit(&AclToken { services, ..AclToken::default() });

@@ -8,7 +8,7 @@ use usher_catalog::{
     rotation::{RotationChange, RotationPhase, RunningRotation},
 };
 use usher_gossip::membership::{Member, MemberStatus};
-use usher_model::api::RotationPlan;
+use usher_model::{FoldedName, api::RotationPlan};
 
 use super::member_security::MemberSecurity;
 
@@ -63,10 +63,10 @@ pub(crate) fn plan(state: &CatalogState, members: &[Member], has_grace: bool) ->
         token.host().or(token.as_ticket().filter(|ticket| ticket.is_for_return).map(|ticket| ticket.node))
     });
     // The others share a token. One that has left may be the lost one, which nothing tells from those that were stopped.
-    let mut may_return: BTreeMap<String, bool> = with_token.map(|host| (host.to_ascii_lowercase(), true)).collect();
+    let mut may_return: BTreeMap<FoldedName, bool> = with_token.map(|host| (host.into(), true)).collect();
     let mut plan = RotationPlan::default();
     for member in members {
-        let name = member.name.to_ascii_lowercase();
+        let name = FoldedName::new(&member.name);
         match member.status {
             MemberStatus::Left if member.is_server() => plan.former_servers.push(member.name.clone()),
             _ if member.is_server() || state.revocation(&name).is_some() => {}
@@ -75,7 +75,7 @@ pub(crate) fn plan(state: &CatalogState, members: &[Member], has_grace: bool) ->
         }
     }
     for (host, may_return) in may_return {
-        if may_return && has_grace { &mut plan.returning } else { &mut plan.locked_out }.push(host);
+        if may_return && has_grace { &mut plan.returning } else { &mut plan.locked_out }.push(host.to_string());
     }
     plan.tickets = tokens.iter().filter(|token| token.as_ticket().is_some_and(|ticket| !ticket.is_for_return)).count();
     plan

@@ -94,10 +94,10 @@ mod tests {
     #[test]
     fn settings_and_prepared_queries_name_the_services() {
         let mut state = CatalogState::default();
-        let service = |name: &str| Service { id: name.to_owned(), name: name.to_owned(), ..Service::default() };
+        let service = |name: &str| Service { id: name.into(), name: name.into(), ..Service::default() };
         for (index, name) in (1..).zip(["web-a", "web-b", "db"]) {
             let registration = Registration {
-                node: "n".to_owned(),
+                node: "n".into(),
                 address: "10.0.0.1".to_owned(),
                 service: Some(service(name)),
                 ..Registration::default()

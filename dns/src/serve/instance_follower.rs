@@ -95,7 +95,7 @@ fn watch_source(state: &DnsServerState, source: &InstanceSource) -> Vec<TopicWat
     let mut watches = vec![state.catalog().watch(Topic::Knowledge)];
     for catalog in others.chain([state.catalog().clone()]) {
         watches.push(catalog.watch(Topic::Queries));
-        watches.extend(source.service.as_deref().map(|service| catalog.watch(Topic::Service(Arc::from(service)))));
+        watches.extend(source.service.as_deref().map(|service| catalog.watch(Topic::Service(service.into()))));
     }
     watches
 }

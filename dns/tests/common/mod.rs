@@ -114,7 +114,7 @@ impl DnsFixture {
         let coordinate_of = |(node, milliseconds): &(&str, f64)| {
             let mut coordinate = Coordinate::default();
             coordinate.vec[0] = milliseconds / 1e3;
-            CoordinateEntry { node: (*node).to_owned(), segment: String::new(), coordinate }
+            CoordinateEntry { node: (*node).into(), segment: String::new(), coordinate }
         };
         self.apply(Command::UpdateCoordinates(nodes.iter().map(coordinate_of).collect()));
     }
@@ -132,7 +132,7 @@ impl DnsFixture {
     /// Registers a check for an instance, or for the node.
     pub fn check(&mut self, node: &str, address: &str, service_id: &str, status: &str) {
         let check = Check {
-            id: format!("check-{service_id}"),
+            id: format!("check-{service_id}").into(),
             service_id: service_id.into(),
             status: HealthStatus::from(status),
             ..Check::default()

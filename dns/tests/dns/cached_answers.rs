@@ -158,7 +158,7 @@ fn repeated_queries_keep_the_chance_of_each_instance() {
         fixture.add(&node, &address, service("even", "", 80));
         fixture.add(&node, &address, weighted(service("weighted", "", 80), if number == 1 { 6 } else { 1 }, 1));
         let shared = Service {
-            id: format!("shared{number}"),
+            id: format!("shared{number}").into(),
             ..service("shared", &format!("10.0.0.{}", number.max(3) - 2), 80)
         };
         fixture.add(&node, &address, shared);

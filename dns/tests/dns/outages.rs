@@ -29,7 +29,7 @@ fn fixture() -> DnsFixture {
 fn set_node_check(fixture: &mut DnsFixture, number: u8, id: &str, status: HealthStatus) {
     let (node, address) = (format!("n{number}"), format!("10.0.0.{number}"));
     let checks = vec![Check { id: id.into(), status, ..Check::default() }];
-    fixture.register(Registration { node, address, checks, ..Registration::default() });
+    fixture.register(Registration { node: node.into(), address, checks, ..Registration::default() });
 }
 
 fn fail(fixture: &mut DnsFixture, number: u8) {

@@ -27,7 +27,7 @@ fn register(
     let service =
         Service { tagged_addresses: service_tags.iter().map(tagged).collect(), ..service(name, service_address, 80) };
     fixture.register(Registration {
-        node: format!("{name}-host"),
+        node: format!("{name}-host").into(),
         address: node.into(),
         tagged_addresses: pairs(node_tags),
         service: Some(service),

@@ -177,7 +177,7 @@ impl MirroredNode {
     /// Whether it comes from a snapshot of the side that has `original`. Without agents nothing else would update it.
     fn is_restored_from(&self, original: &Self, copies: &KnownCopies) -> bool {
         let same = |service: &MirroredService, other: &MirroredService| {
-            service.fields.id == other.fields.id
+            service.fields.id.is_spelled(&other.fields.id)
                 && service.create_index.0 > 0
                 && service.create_index.0 == other.create_index.0
         };
@@ -254,11 +254,13 @@ impl MirroredNode {
         }
         groups.extend(changed.into_values());
         let gone = known.checks.iter().filter(|check| !self.checks.iter().any(|it| it.id == check.id));
-        let services =
-            known.services.iter().filter(|service| !self.services.iter().any(|it| it.fields.id == service.fields.id));
-        let services: Vec<&MirroredService> = services.collect();
+        // An id in another spelling is written as a new one, which succeeds only once the old one is gone.
+        let is_kept =
+            |service: &MirroredService| self.services.iter().any(|it| it.fields.id.is_spelled(&service.fields.id));
+        let services: Vec<_> = known.services.iter().filter(|service| !is_kept(service)).collect();
         // The checks of a service are deleted with it.
-        let standalone = gone.filter(|check| !services.iter().any(|service| service.fields.id == check.service_id));
+        let standalone =
+            gone.filter(|check| !services.iter().any(|service| service.fields.id.is_spelled(&check.service_id)));
         groups.extend(standalone.map(|check| {
             let deleted = json!({"Node": self.name, "CheckID": check.id, "ModifyIndex": check.modify_index.0});
             vec![json!({"Check": {"Verb": "delete-cas", "Check": deleted}})]
@@ -500,5 +502,15 @@ mod tests {
         }
         let copy_of_another = nodes(json!([{"Node": "n1", "Meta": {"followed-from": "cloud"}}]));
         assert_eq!(plan(&from, &copy_of_another, "consul").shared, 1);
+    }
+
+    #[test]
+    fn an_id_in_a_new_spelling_replaces_its_copy() {
+        let mut from = nodes(json!([host("a", 80, "passing")]));
+        let to = copied(&from);
+        let old = from[0].services[0].fields.id.clone();
+        from[0].services[0].fields.id = old.to_uppercase().into();
+        let planned = describe(&plan(&from, &to, "consul"));
+        assert!(planned.contains(&format!("delete-cas Service {old}")), "{planned:?}");
     }
 }

@@ -18,7 +18,7 @@ pub fn load_definitions(paths: &[PathBuf], out: &mut Output) -> Result<Vec<Servi
 /// IDs of the services in files. To deregister services, the definitions need no other valid fields.
 pub fn load_ids(paths: &[PathBuf], out: &mut Output) -> Result<Vec<String>, CommandError> {
     let services = read(paths, false, out)?;
-    Ok(services.into_iter().map(|service| if service.id.is_empty() { service.name } else { service.id }).collect())
+    Ok(services.into_iter().map(|service| service.effective_id().to_string()).collect())
 }
 
 fn read(paths: &[PathBuf], to_register: bool, out: &mut Output) -> Result<Vec<ServiceDefinition>, CommandError> {

@@ -182,8 +182,8 @@ fn service_from_flags(args: &Args) -> Result<Option<ServiceDefinition>, CommandE
         return Err(CommandError::Usage(message));
     }
     let mut service = ServiceDefinition {
-        id: args.id.clone(),
-        name: args.name.clone(),
+        id: args.id.as_str().into(),
+        name: args.name.as_str().into(),
         tags: args.tag.clone(),
         address: args.address.clone(),
         meta: args.meta.iter().map(|pair| (pair.key.clone(), pair.value.clone())).collect(),

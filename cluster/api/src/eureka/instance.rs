@@ -86,8 +86,8 @@ pub(super) fn parse_registration(
         }
     }
     let mut service = Service {
-        id: service_id(app, &id),
-        name: app.to_ascii_lowercase(),
+        id: service_id(app, &id).into(),
+        name: app.to_ascii_lowercase().into(),
         address,
         port,
         ports,
@@ -353,7 +353,7 @@ mod tests {
         let mut state = CatalogState::default();
         let (node, address) = ("eureka".to_owned(), "127.0.0.1".to_owned());
         let (service, checks) = (Some(registered.service), vec![registered.lease]);
-        let registration = Registration { node, address, service, checks, ..Registration::default() };
+        let registration = Registration { node: node.into(), address, service, checks, ..Registration::default() };
         state.apply(1, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         state.service_entry("orders").found().unwrap().instances.first().unwrap().clone()
     }

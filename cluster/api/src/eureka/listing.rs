@@ -184,9 +184,10 @@ mod tests {
 
     fn with(state: &CatalogState, index: u64, id: &str, port: i64) -> CatalogState {
         let mut next = state.clone();
-        let service = Service { id: id.to_owned(), name: "Web".to_owned(), port, ..Service::default() };
+        let service = Service { id: id.into(), name: "Web".into(), port, ..Service::default() };
         let (node, address) = ("n".to_owned(), "10.0.0.1".to_owned());
-        let registration = Registration { node, address, service: Some(service), ..Registration::default() };
+        let registration =
+            Registration { node: node.into(), address, service: Some(service), ..Registration::default() };
         next.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         next
     }

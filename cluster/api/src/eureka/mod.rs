@@ -32,7 +32,7 @@ use usher_catalog::{
     virtual_node::VirtualNode,
 };
 use usher_model::{
-    Check,
+    Check, CheckId,
     permission::{Permission, Resource},
 };
 
@@ -188,7 +188,7 @@ fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {
 }
 
 fn app_instances<'a>(state: &'a CatalogState, app: &str) -> impl Iterator<Item = &'a Arc<ServiceInstance>> {
-    state.service_entry(&app.to_ascii_lowercase()).found().into_iter().flat_map(|entry| &entry.instances)
+    state.service_entry(app).found().into_iter().flat_map(|entry| &entry.instances)
 }
 
 fn instance_json(instance: &Arc<ServiceInstance>) -> Value {
@@ -298,7 +298,8 @@ pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
         return Err(ApiError::not_found());
     }
     let node = VirtualNode::EUREKA.node_of(&service_id, &state).to_owned();
-    let deregistration = Deregistration { node, service_id, check_id: String::new() };
+    let deregistration =
+        Deregistration { node: node.into(), service_id: service_id.into(), check_id: CheckId::default() };
     match datacenter.write(Command::Deregister(deregistration)).await?.outcome {
         // Deregistered since the check above.
         Ok(_) | Err(CommandRefusal::Invalid(_)) => Ok(Reply::empty()),
@@ -319,7 +320,7 @@ fn lease_of<'a>(state: &'a CatalogState, service_id: &str) -> Option<&'a Arc<Che
 /// The command that registers an instance, unless it has changed since `state`.
 fn registration(datacenter: &str, LeasedInstance { service, lease }: LeasedInstance, state: &CatalogState) -> Command {
     let registration = Registration {
-        node: VirtualNode::EUREKA.node_of(&service.id, state).to_owned(),
+        node: VirtualNode::EUREKA.node_of(&service.id, state).into(),
         datacenter: datacenter.to_owned(),
         skip_node_update: true,
         service: Some(service),

@@ -25,7 +25,10 @@ use usher_gossip::{
     event::{ACTION_EVENT, NewEvent},
     membership::MemberStatus,
 };
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    NodeName,
+    permission::{Permission, Resource},
+};
 
 use super::{
     context::{AgentContext, ItemPermission},
@@ -41,7 +44,7 @@ const UNNAMED_AGENT: &str = "another agent";
 #[serde(rename_all = "PascalCase")]
 struct RemoteAction {
     /// The node whose agent performs the action.
-    node: String,
+    node: NodeName,
     /// The instance; empty for the whole node.
     #[serde(rename = "ServiceID", default)]
     service_id: String,
@@ -88,12 +91,11 @@ pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
         let text = format!("{} is in datacenter {datacenter}: open the UI of an agent there", action.node);
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
-    let is_node = |name: &str| name.eq_ignore_ascii_case(&action.node);
-    if is_node(&agent.options().node_name) {
+    if action.node == agent.options().node_name {
         perform(agent, &action, &cx.authorizer).await.map_err(ApiError::failed)?;
         return Ok(Reply::empty());
     }
-    if agent.members_lan().iter().any(|it| is_node(&it.name) && it.status == MemberStatus::Alive) {
+    if agent.members_lan().iter().any(|it| action.node == it.name && it.status == MemberStatus::Alive) {
         let payload = serde_json::to_vec(&action).map_err(ApiError::failed)?;
         cx.datacenter()?.fire(NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() }).await?;
         return Ok(Reply::empty());
@@ -211,7 +213,7 @@ pub(crate) async fn handle_event(agent: &Agent, payload: &[u8]) {
         Ok(action) => action,
         Err(error) => return tracing::warn!(target: "agent", %error, "ignoring an invalid request of another agent"),
     };
-    if !action.node.eq_ignore_ascii_case(&agent.options().node_name) {
+    if action.node != agent.options().node_name {
         return;
     }
     let RemoteAction { service_id, kind, reason, .. } = &action;
@@ -259,7 +261,11 @@ async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) 
 fn deregister_command(action: &RemoteAction) -> Command {
     let node = action.node.clone();
     let service_id = action.service_id.clone();
-    Command::Deregister(Deregistration { node, service_id, ..Deregistration::default() })
+    Command::Deregister(Deregistration {
+        node: node.into(),
+        service_id: service_id.into(),
+        ..Deregistration::default()
+    })
 }
 
 #[cfg(test)]

@@ -93,9 +93,9 @@ impl<'a> ProblemGroup<'a> {
         let start = facts.history.as_ref().map(|history| history.start).filter(|_| is_older);
         let named = |names: &BTreeSet<&str>| names.iter().take(MAX_NAMED).map(|name| (*name).to_owned()).collect();
         let name_instance = |it: &&ServiceInstance| InstanceName {
-            service: it.service.name.clone(),
-            id: it.service.id.clone(),
-            node: it.node.name.clone(),
+            service: it.service.name.to_string(),
+            id: it.service.id.to_string(),
+            node: it.node.name.to_string(),
         };
         let (advice, commands) = self.next_steps(kind, severity, facts);
         let condition =

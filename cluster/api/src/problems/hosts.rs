@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use usher_gossip::membership::MemberStatus;
-use usher_model::{HealthStatus, SERF_HEALTH, api::HealthCounts};
+use usher_model::{AnyCase, HealthStatus, SERF_HEALTH, api::HealthCounts};
 
 use super::facts::ClusterFacts;
 
@@ -22,7 +22,7 @@ pub(super) enum HostState {
 /// The hosts with an agent that the caller may read, without those that have left.
 pub(super) struct HostTable<'a> {
     /// By name in lower case.
-    hosts: BTreeMap<String, (&'a str, HostState)>,
+    hosts: BTreeMap<AnyCase<'a>, (&'a str, HostState)>,
 }
 
 impl<'a> HostTable<'a> {
@@ -31,10 +31,10 @@ impl<'a> HostTable<'a> {
         for entry in facts.state.agent_nodes() {
             let has_failed = entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Critical);
             let state = if has_failed { HostState::Failed } else { HostState::Alive };
-            hosts.insert(entry.node.name.to_ascii_lowercase(), (entry.node.name.as_str(), state));
+            hosts.insert(AnyCase(&entry.node.name), (entry.node.name.as_str(), state));
         }
         for member in &facts.members {
-            let key = member.name.to_ascii_lowercase();
+            let key = AnyCase(&member.name);
             let name = member.name.as_str();
             let is_marked = hosts.get(&key).is_some_and(|(_, state)| *state == HostState::Failed);
             match member.status {
@@ -49,7 +49,7 @@ impl<'a> HostTable<'a> {
             };
         }
         for name in &facts.cut_off {
-            hosts.insert(name.to_ascii_lowercase(), (name.as_str(), HostState::CutOff));
+            hosts.insert(AnyCase(name), (name.as_str(), HostState::CutOff));
         }
         hosts.retain(|_, (name, _)| facts.may_read_node(name));
         Self { hosts }
@@ -57,7 +57,7 @@ impl<'a> HostTable<'a> {
 
     /// The state of a node; `None` if it has no agent.
     pub(super) fn state(&self, node: &str) -> Option<HostState> {
-        self.hosts.get(&node.to_ascii_lowercase()).map(|(_, state)| *state)
+        self.hosts.get(&AnyCase(node)).map(|(_, state)| *state)
     }
 
     pub(super) fn names_in(&self, wanted: HostState) -> impl Iterator<Item = &'a str> {

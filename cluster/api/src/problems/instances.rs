@@ -24,7 +24,7 @@ pub(crate) fn list_failing_instances(facts: &ClusterFacts<'_>, service: &str) ->
 fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> InstanceReport {
     let entries: Vec<&ServiceEntry> = match service {
         "" => facts.state.service_entries().collect(),
-        name => facts.state.service_entry(&name.to_ascii_lowercase()).found().map(AsRef::as_ref).into_iter().collect(),
+        name => facts.state.service_entry(name).found().map(AsRef::as_ref).into_iter().collect(),
     };
     let hosts = HostTable::of(facts);
     let mut report = InstanceReport::default();
@@ -54,9 +54,9 @@ fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) ->
         _ => status.as_str(),
     };
     InstanceStatus {
-        service: service.name.clone(),
-        id: service.id.clone(),
-        node: node.name.clone(),
+        service: service.name.to_string(),
+        id: service.id.to_string(),
+        node: node.name.to_string(),
         address: if service.address.is_empty() { &node.address } else { &service.address }.clone(),
         port: service.port,
         tags: service.tags.clone(),

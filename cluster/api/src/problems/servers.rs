@@ -58,7 +58,7 @@ fn quorum(voters: usize) -> usize {
 
 fn is_alive(facts: &ClusterFacts<'_>, peer: &RaftPeer) -> bool {
     let mut servers = facts.members.iter().filter(|member| member.is_server());
-    servers.any(|member| member.status == MemberStatus::Alive && member.id().eq_ignore_ascii_case(&peer.node_id))
+    servers.any(|member| member.status == MemberStatus::Alive && peer.node_id == member.id())
 }
 
 fn describe_quorum(voters: usize, living: usize) -> String {

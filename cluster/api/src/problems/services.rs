@@ -47,7 +47,7 @@ pub(super) fn examine<'a>(
     }
     let healthy = counts.passing + counts.warning;
     // Of some services an agent without a server knows only its own instances.
-    let has_all = !facts.state.has_only_own_instances(&name.to_ascii_lowercase());
+    let has_all = !facts.state.has_only_own_instances(name);
     match (healthy, counts.passing == counts.total()) {
         (0, _) if has_all => report.services.critical += 1,
         (_, false) => report.services.warning += 1,

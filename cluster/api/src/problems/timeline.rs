@@ -50,7 +50,7 @@ impl ServiceTimeline {
         if self.changes.is_empty() {
             return &[];
         }
-        self.changes.get(&(instance.node.name.clone(), instance.service.id.clone())).map_or(&[], Vec::as_slice)
+        self.changes.get(&(instance.node.name.to_string(), instance.service.id.to_string())).map_or(&[], Vec::as_slice)
     }
 
     /// The change that gave an instance its health. An agent's own corrections of an old catalog are not recorded.

@@ -334,7 +334,7 @@ fn services() -> impl Strategy<Value = (Service, Vec<Check>)> {
                 ..Service::default()
             };
             let checks = (0..).zip(statuses).map(|(number, (status, name))| Check {
-                id: format!("c{number}"),
+                id: format!("c{number}").into(),
                 name,
                 status: status.into(),
                 service_id: "w1".into(),

@@ -174,7 +174,7 @@ impl NodeState {
         let gossip = entry.check(SERF_HEALTH).map(|check| &check.status);
         match state_of(entry.checks_of("").map(AsRef::as_ref)) {
             _ if gossip == Some(&HealthStatus::Critical) => Self::Failed,
-            _ if cut_off.iter().any(|name| name.eq_ignore_ascii_case(&entry.node.name)) => Self::CutOff,
+            _ if cut_off.iter().any(|name| entry.node.name == *name) => Self::CutOff,
             _ if entry.check(NODE_MAINTENANCE_ID).is_some() => Self::Maintenance,
             "critical" => Self::Critical,
             "warning" => Self::Warning,

@@ -44,7 +44,7 @@ impl NodeRow<'_> {
 pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -> Vec<&'s NodeEntry> {
     let nodes = state.nodes().value;
     let readable = nodes.iter().filter(|node| cx.may_read_item(&ItemPermission::node(&node.name)));
-    readable.filter_map(|node| state.node_entry(&node.name.to_ascii_lowercase()).found()).map(AsRef::as_ref).collect()
+    readable.filter_map(|node| state.node_entry(&node.name).found()).map(AsRef::as_ref).collect()
 }
 
 /// Renders the page: unhealthy hosts first, then those with failing instances. `?filter=` has words to find in names
@@ -76,7 +76,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
                 td.state { (widgets::status(state.as_str())) }
                 th scope="row" {
                     a href=(site.link(&["nodes", &node.name])) { (node.name) }
-                    @if let Some(peer) = peers.iter().find(|peer| peer.node_id.eq_ignore_ascii_case(&node.id)) {
+                    @if let Some(peer) = peers.iter().find(|peer| peer.node_id == node.id) {
                         " " span.tag { @if peer.leader && has_leader { "leader" } @else { "server" } }
                     }
                 }

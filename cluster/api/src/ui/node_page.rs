@@ -30,7 +30,7 @@ pub(super) fn view(
     path: &str,
 ) -> Reply {
     let name = path.split('/').next().unwrap_or_default();
-    let named = [path, name].into_iter().find_map(|name| state.node_entry(&name.to_ascii_lowercase()).found());
+    let named = [path, name].into_iter().find_map(|name| state.node_entry(name).found());
     let Some(entry) = named.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))) else {
         return site.not_found(&format!("There is no node {name}."));
     };
@@ -113,7 +113,7 @@ fn instances(cx: &RequestContext, site: &Site<'_>, entry: &NodeEntry) -> Markup 
 fn distances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, node: &str) -> Markup {
     let Some(own) = state.coordinate_of(node) else { return html! {} };
     let all = state.coordinates().value;
-    let others = all.iter().filter(|it| !it.node.eq_ignore_ascii_case(node));
+    let others = all.iter().filter(|it| it.node != node);
     let others = others.filter(|it| cx.may_read_item(&ItemPermission::node(&it.node)));
     let mut others: Vec<_> = others.map(|it| (own.distance_to(&it.coordinate), &it.node)).collect();
     others.sort();

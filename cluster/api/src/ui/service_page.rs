@@ -42,7 +42,7 @@ const MIN_FILTERED: usize = 8;
 fn find_service<'s>(state: &'s KnownCatalog, path: &str) -> Option<&'s ServiceEntry> {
     let mut name = path.trim_end_matches('/');
     loop {
-        if let Some(entry) = state.service_entry(&name.to_ascii_lowercase()).found() {
+        if let Some(entry) = state.service_entry(name).found() {
             return Some(entry);
         }
         name = name.rsplit_once('/')?.0;
@@ -130,15 +130,15 @@ fn instances(
 ) -> Markup {
     let query = ListQuery::new(cx, site.link(&["services", entry.name()]), INSTANCES_PER_PAGE);
     let is_shown = |it: &&ServiceInstance| {
-        let texts = [&it.service.id, &it.node.name, address_of(it)].into_iter().chain(&it.service.tags);
+        let texts = [it.service.id.as_str(), &it.node.name, address_of(it)].into_iter();
         cx.may_read_item(&ItemPermission::node(&it.node.name))
             && (query.status.is_empty() || aggregated_status(it) == query.status)
-            && query.matches(&texts.map(String::as_str))
+            && query.matches(&texts.chain(it.service.tags.iter().map(String::as_str)))
     };
     let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).filter(is_shown).collect();
     instances.sort_by_key(|it| widgets::severity(aggregated_status(it)));
     let report = list_instances(&ClusterFacts::gather(cx, datacenter), entry.name());
-    let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&it.node, &it.id), it)).collect();
+    let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
     html! {
         section.card data-key="instances" {
             div.head {
@@ -150,7 +150,7 @@ fn instances(
             }
             @if instances.is_empty() { (widgets::empty("No instance matches.")) }
             @for instance in query.page_of(&instances) {
-                @let finding = findings.get(&(&instance.node.name, &instance.service.id)).copied();
+                @let finding = findings.get(&(&*instance.node.name, &*instance.service.id)).copied();
                 (instance_row(site, instance, finding, &removal_effect(instance, counts, open)))
             }
             (query.pager(instances.len()))

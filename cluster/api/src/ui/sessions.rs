@@ -2,7 +2,10 @@
 
 use maud::html;
 use usher_catalog::{CatalogState, session::SessionBehavior};
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    CheckId,
+    permission::{Permission, Resource},
+};
 
 use super::{
     frame::{Site, UiSection},
@@ -25,7 +28,7 @@ pub(super) fn list(cx: &RequestContext, site: &Site<'_>, state: &CatalogState) -
                 td { a href=(site.link(&["nodes", &session.node])) { (session.node) } }
                 td {
                     @if !session.ttl.is_empty() { (session.ttl) " after its last renewal, or " }
-                    "with its checks: " (session.node_checks.iter().chain(&session.service_checks).map(String::as_str).collect::<Vec<_>>().join(", "))
+                    "with its checks: " (session.node_checks.iter().chain(&session.service_checks).map(CheckId::as_str).collect::<Vec<_>>().join(", "))
                 }
                 td { @if session.behavior == SessionBehavior::Delete { "deleted" } @else { "released" } }
             }

@@ -99,7 +99,7 @@ fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) ->
                 th scope="row" { (explain_link(cx, site, entry.name())) }
                 td { (counts.meter()) }
                 td.reason {
-                    @if state.has_only_own_instances(&entry.name().to_ascii_lowercase()) {
+                    @if state.has_only_own_instances(entry.name()) {
                         "Instances on other hosts are not known."
                     } @else if state.is_overruled(entry.name()) {
                         "Corrected by this agent's checks and gossip."

@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn the_reason_is_that_of_the_first_of_the_worst_checks() {
         let check = |status: &str, output: &str| Check {
-            id: "disk".to_owned(),
+            id: "disk".into(),
             status: status.into(),
             output: output.to_owned(),
             ..Check::default()

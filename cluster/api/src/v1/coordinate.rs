@@ -69,7 +69,7 @@ pub(crate) async fn update(cx: RequestContext) -> Result<Reply, ApiError> {
     let Some(coordinate) = update.coordinate.filter(Coordinate::is_valid) else {
         return Err(ApiError::internal("incompatible coordinate"));
     };
-    let update = CoordinateEntry { node: update.node, segment: update.segment, coordinate };
+    let update = CoordinateEntry { node: update.node.into(), segment: update.segment, coordinate };
     datacenter.update_coordinate(update).await?;
     Ok(Reply::empty())
 }
@@ -103,7 +103,7 @@ fn coordinate(mut fields: BodyFields) -> Result<Option<Coordinate>, BodyError> {
 }
 
 fn node_coordinate(CoordinateEntry { node, segment, coordinate }: &CoordinateEntry) -> NodeCoordinate {
-    NodeCoordinate { node: node.clone(), segment: segment.clone(), coord: (*coordinate).into() }
+    NodeCoordinate { node: node.to_string(), segment: segment.clone(), coord: (*coordinate).into() }
 }
 
 #[cfg(test)]

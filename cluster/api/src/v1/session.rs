@@ -12,7 +12,7 @@ use usher_catalog::{
     session::{Session, SessionBehavior, SessionChange},
 };
 use usher_model::{
-    SERF_HEALTH,
+    CheckId, FoldedName, SERF_HEALTH,
     api::CreatedSession,
     permission::{Permission, Resource},
 };
@@ -40,11 +40,11 @@ const SECONDS_BELOW: i64 = 1000;
 pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
     let mut session = session(&cx.body, cx.options.session_ttl_min)?;
     if session.node.is_empty() {
-        session.node = cx.source_node.clone();
+        session.node = cx.source_node.as_str().into();
     }
     session.id = Uuid::new_v4();
     let created = CreatedSession { id: session.id.to_string() };
-    let own = session.node.eq_ignore_ascii_case(&cx.source_node);
+    let own = session.node == cx.source_node;
     let change = SessionChange::Create(session);
     let deadline = Instant::now() + cx.datacenter()?.options().rpc_hold;
     while let Err(refusal) = cx.datacenter()?.write(Command::Session(change.clone())).await?.outcome {
@@ -94,8 +94,8 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/session/node/:node`.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
-    let node: Arc<str> = cx.require_path_param("Missing node name")?.into();
-    let topic = Topic::SessionsOfNode(Arc::clone(&node));
+    let node: FoldedName = cx.require_path_param("Missing node name")?.into();
+    let topic = Topic::SessionsOfNode(node.clone());
     let (found, meta) = query::read(&cx, topic, |state| state.sessions_of_node(&node)).await?;
     Ok(Reply::json(&views(&cx, &found))?.with_meta(meta.without_cache()))
 }
@@ -144,7 +144,7 @@ pub(crate) fn session(bytes: &[u8], min_ttl: Duration) -> Result<Session, ApiErr
 }
 
 fn defaults() -> Session {
-    Session { lock_delay: DEFAULT_LOCK_DELAY, node_checks: vec![SERF_HEALTH.to_owned()], ..Session::default() }
+    Session { lock_delay: DEFAULT_LOCK_DELAY, node_checks: vec![SERF_HEALTH.into()], ..Session::default() }
 }
 
 /// Returns the session and the text of its behavior. Unlike elsewhere, unknown fields are accepted: Consul's clients
@@ -162,14 +162,14 @@ fn decode(bytes: &[u8]) -> Result<(Session, String), BodyError> {
     };
     let mut service_checks = Vec::new();
     for value in fields.list("ServiceChecks")? {
-        service_checks.push(BodyFields::of(value, "SessionRequest.ServiceChecks")?.string("ID")?);
+        service_checks.push(BodyFields::of(value, "SessionRequest.ServiceChecks")?.string("ID")?.into());
     }
     let session = Session {
         name: fields.string("Name")?,
-        node: fields.string("Node")?,
+        node: fields.string("Node")?.into(),
         lock_delay,
         ttl: fields.string("TTL")?,
-        node_checks: node_checks(&mut fields)?,
+        node_checks: node_checks(&mut fields)?.into_iter().map(CheckId::from).collect(),
         service_checks,
         ..Session::default()
     };
@@ -202,7 +202,7 @@ struct SessionView<'a> {
     behavior: &'static str,
     #[serde(rename = "TTL")]
     ttl: &'a str,
-    node_checks: &'a [String],
+    node_checks: &'a [CheckId],
     service_checks: Option<Vec<ServiceCheckView<'a>>>,
     create_index: u64,
     modify_index: u64,
@@ -283,6 +283,6 @@ mod tests {
             assert_eq!(read(body).unwrap().node_checks, expected, "{body}");
         }
         let session = read(r#"{"ServiceChecks": [{"ID": "service:web", "Namespace": ""}]}"#).unwrap();
-        assert_eq!((session.node_checks.len(), session.service_checks), (1, vec!["service:web".to_owned()]));
+        assert_eq!((session.node_checks.len(), session.service_checks), (1, vec!["service:web".into()]));
     }
 }

@@ -247,8 +247,8 @@ fn parse_node_operation(mut fields: BodyFields) -> Result<Result<TxnOp, InvalidO
     let mut object = fields.object("Node")?.unwrap_or_default();
     fields.finish()?;
     let node = Node {
-        id: object.string("ID")?,
-        name: object.string("Node")?,
+        id: object.string("ID")?.into(),
+        name: object.string("Node")?.into(),
         address: object.string("Address")?,
         datacenter: object.string("Datacenter")?,
         tagged_addresses: object.string_map("TaggedAddresses")?,
@@ -284,16 +284,16 @@ fn parse_service_operation(mut fields: BodyFields) -> Result<Result<TxnOp, Inval
         return Ok(Err(InvalidOperation { reason: failure.message, writes: true }));
     }
     let Some(known) = known else { return Ok(Err(unknown("Service", &verb))) };
-    Ok(Ok(TxnOp::Service(known, node, Box::new(service))))
+    Ok(Ok(TxnOp::Service(known, node.into(), Box::new(service))))
 }
 
 fn parse_check_operation(mut fields: BodyFields) -> Result<Result<TxnOp, InvalidOperation>, BodyError> {
     let verb = fields.string("Verb")?;
     let (mut check, node) = decode_check(fields.take("Check").unwrap_or_default())?;
     fields.finish()?;
-    check.node = node;
+    check.node = node.into();
     if check.id.is_empty() {
-        check.id.clone_from(&check.name);
+        check.id = check.name.as_str().into();
     }
     let Some(known) = entry_verb(&verb) else { return Ok(Err(unknown("Check", &verb))) };
     Ok(Ok(TxnOp::Check(known, Box::new(check))))

@@ -51,11 +51,13 @@ pub fn is_dns_label(name: &str) -> bool {
 
 /// Warnings of an instance's name, tags, addresses and ports.
 pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<String> {
-    let name = &service.name;
+    let name = service.name.as_str();
     let of_name = name_problem(name, dotted_names).map(|problem| ("Service name", name, problem));
     // A query may have several labels before the service: together they are one tag.
-    let of_tags =
-        service.tags.iter().filter_map(|tag| Some(("Service tag", tag, tag.split('.').find_map(label_problem)?)));
+    let of_tags = service
+        .tags
+        .iter()
+        .filter_map(|tag| Some(("Service tag", tag.as_str(), tag.split('.').find_map(label_problem)?)));
     let labels = of_name.into_iter().chain(of_tags).map(|(subject, label, problem)| {
         format!("{subject} will not be discoverable via DNS due to {problem}: label=\"{label}\"")
     });
@@ -132,7 +134,7 @@ mod tests {
     use super::*;
 
     fn count(dotted_names: DottedNames, change: impl FnOnce(&mut Service)) -> usize {
-        let mut service = Service { name: "x".to_owned(), ..Service::default() };
+        let mut service = Service { name: "x".into(), ..Service::default() };
         change(&mut service);
         service_warnings(&service, dotted_names).len()
     }
@@ -140,12 +142,12 @@ mod tests {
     #[test]
     fn names_dns_cannot_carry_are_warned_of() {
         for name in ["a-1", "redis_test", "a:b/c", "X", "pay.api", "a.b.c.d.e.f.g.h.i"] {
-            assert_eq!(count(DottedNames::Found, |it| it.name = name.to_owned()), 0, "{name}");
+            assert_eq!(count(DottedNames::Found, |it| it.name = name.into()), 0, "{name}");
         }
         for name in ["pay..api", "pay.", "a.b.c.d.e.f.g.h.i.j", "x y", "größe", &"x".repeat(64)] {
-            assert_eq!(count(DottedNames::Found, |it| it.name = name.to_owned()), 1, "{name}");
+            assert_eq!(count(DottedNames::Found, |it| it.name = name.into()), 1, "{name}");
         }
-        assert_eq!(count(DottedNames::NotFound, |it| it.name = "pay.api".to_owned()), 1);
+        assert_eq!(count(DottedNames::NotFound, |it| it.name = "pay.api".into()), 1);
         let tags = ["", "a_b", "v1.2", "v1..2", "a b"].map(str::to_owned);
         assert_eq!(count(DottedNames::Found, |it| it.tags = tags.into()), 3);
         assert_eq!(count(DottedNames::Found, |it| it.port = -5), 1);

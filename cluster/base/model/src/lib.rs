@@ -1,8 +1,8 @@
 //! The data model: nodes, service instances and health checks, their definitions, and what the API says of them. Pure.
 //!
 //! Commands carry these values, the log stores them ([`msgpack`] with names, so every field has a default and fields may
-//! be added), and readers receive them. Names follow Consul's data model. Those that are keys (node, service, service id,
-//! check id) are compared without regard to ASCII case.
+//! be added), and readers receive them. Names follow Consul's data model. Those that are keys have the types of
+//! [`name`], which ignore ASCII case.
 
 #![forbid(unsafe_code)]
 
@@ -14,6 +14,7 @@ pub mod definition;
 pub mod discoverability;
 pub mod limits;
 pub mod msgpack;
+pub mod name;
 pub mod permission;
 pub mod registrar;
 pub mod service;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use self::check::CheckDefinition;
 pub use self::{
     check::HealthStatus,
+    name::{AnyCase, CheckId, FoldedName, NodeId, NodeName, PreparedQueryName, ServiceId, ServiceName, fold_case},
     service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights},
 };
 
@@ -53,13 +55,13 @@ pub fn is_maintenance(check_id: &str) -> bool {
 }
 
 /// A host that runs services.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Node {
     /// The agent's UUID, or empty for a node that was registered without one.
-    pub id: String,
+    pub id: NodeId,
     /// The node's name, unique in its datacenter.
-    pub name: String,
+    pub name: NodeName,
     /// An IP address, or a host name for an external node.
     pub address: String,
     pub datacenter: String,
@@ -72,22 +74,37 @@ pub struct Node {
     pub modify_index: u64,
 }
 
+/// Compares names with their case.
+impl PartialEq for Node {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { id, name, address, datacenter, tagged_addresses, meta, create_index, modify_index } = self;
+        id.is_spelled(&other.id)
+            && name.is_spelled(&other.name)
+            && *address == other.address
+            && *datacenter == other.datacenter
+            && *tagged_addresses == other.tagged_addresses
+            && *meta == other.meta
+            && *create_index == other.create_index
+            && *modify_index == other.modify_index
+    }
+}
+
 /// A health check of a node or of one service instance, with its last result.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Check {
     /// The node the check belongs to.
-    pub node: String,
+    pub node: NodeName,
     /// Unique on its node.
-    pub id: String,
+    pub id: CheckId,
     pub name: String,
     pub status: HealthStatus,
     pub notes: String,
     pub output: String,
     /// Id of the instance checked; empty for a check of the whole node.
-    pub service_id: String,
+    pub service_id: ServiceId,
     /// The name of the service checked, filled in from the instance.
-    pub service_name: String,
+    pub service_name: ServiceName,
     /// The tags of the service checked, filled in from the instance. Its checks share them.
     pub service_tags: Arc<[String]>,
     /// The kind of check (`ttl`, `http`, …); empty where a registration gave none.
@@ -97,6 +114,40 @@ pub struct Check {
     pub create_index: u64,
     /// The Raft index that last changed the check.
     pub modify_index: u64,
+}
+
+/// Compares names with their case.
+impl PartialEq for Check {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            node,
+            id,
+            service_id,
+            service_name,
+            name,
+            status,
+            notes,
+            output,
+            service_tags,
+            kind,
+            definition,
+            create_index,
+            modify_index,
+        } = self;
+        node.is_spelled(&other.node)
+            && id.is_spelled(&other.id)
+            && service_id.is_spelled(&other.service_id)
+            && service_name.is_spelled(&other.service_name)
+            && *name == other.name
+            && *status == other.status
+            && *notes == other.notes
+            && *output == other.output
+            && *service_tags == other.service_tags
+            && *kind == other.kind
+            && *definition == other.definition
+            && *create_index == other.create_index
+            && *modify_index == other.modify_index
+    }
 }
 
 impl Check {

@@ -89,7 +89,7 @@ pub fn check_service(Service { id, name, tags, ports, tagged_addresses, .. }: &S
 pub fn check_definition(definition: &ServiceDefinition) -> Result<(), LimitExceeded> {
     let ServiceDefinition { id, name, tags, ports, tagged_addresses, checks, lease, .. } = definition;
     check_service_parts(name, [id.len().max(name.len()), tags.len(), ports.len(), tagged_addresses.len()])?;
-    let id = if id.is_empty() { name } else { id };
+    let id = if id.is_empty() { name.as_str() } else { id };
     let count = checks.len() + usize::from(lease.is_some());
     InstanceSize::new(id, name, tags, count).check_growth(InstanceSize::default(), id)?;
     checks.iter().try_for_each(|check| check_headers("service", name, check))

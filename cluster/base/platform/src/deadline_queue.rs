@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::Arc,
+    hash::Hash,
     time::Duration,
 };
 
@@ -10,34 +10,26 @@ use tokio::time::Instant;
 
 /// The queue. It has at most one entry per key.
 #[derive(Clone, Debug, Default)]
-pub struct DeadlineQueue {
-    at: HashMap<Arc<str>, Instant>,
-    order: BTreeSet<(Instant, Arc<str>)>,
+pub struct DeadlineQueue<K> {
+    at: HashMap<K, Instant>,
+    order: BTreeSet<(Instant, K)>,
 }
 
-impl DeadlineQueue {
+impl<K: Clone + Hash + Ord> DeadlineQueue<K> {
     /// Sets the deadline of `key`, replacing an earlier one.
-    pub fn set(&mut self, key: &str, at: Instant) {
-        let key = match self.at.get_key_value(key) {
-            None => Arc::from(key),
-            Some((key, before)) => {
-                let key = key.clone();
-                let before = *before;
-                self.order.remove(&(before, key.clone()));
-                key
-            }
-        };
+    pub fn set(&mut self, key: K, at: Instant) {
+        self.remove(&key);
         self.at.insert(key.clone(), at);
         self.order.insert((at, key));
     }
 
     /// Deadline of `key`.
-    pub fn get(&self, key: &str) -> Option<Instant> {
+    pub fn get(&self, key: &K) -> Option<Instant> {
         self.at.get(key).copied()
     }
 
     /// Removes `key`.
-    pub fn remove(&mut self, key: &str) {
+    pub fn remove(&mut self, key: &K) {
         if let Some((key, at)) = self.at.remove_entry(key) {
             self.order.remove(&(at, key));
         }
@@ -55,7 +47,7 @@ impl DeadlineQueue {
     }
 
     /// Removes and returns the earliest entry if its deadline has passed.
-    pub fn pop(&mut self, now: Instant) -> Option<(Instant, Arc<str>)> {
+    pub fn pop(&mut self, now: Instant) -> Option<(Instant, K)> {
         if self.next_due()? > now {
             return None;
         }
@@ -77,17 +69,17 @@ mod tests {
         for (key, seconds) in [("a", 3), ("b", 1), ("c", 2), ("a", 1), ("b", 4), ("d", 1)] {
             due.set(key, at(seconds));
         }
-        due.remove("d");
-        due.remove("nosuch");
-        assert_eq!((due.next_due(), due.get("b")), (Some(at(1)), Some(at(4))));
+        due.remove(&"d");
+        due.remove(&"nosuch");
+        assert_eq!((due.next_due(), due.get(&"b")), (Some(at(1)), Some(at(4))));
         let mut popped = Vec::new();
         while let Some((_, key)) = due.pop(at(3)) {
             popped.push(key);
         }
-        assert_eq!(popped, [Arc::from("a"), Arc::from("c")]);
+        assert_eq!(popped, ["a", "c"]);
         due.postpone(Duration::from_secs(1));
         assert_eq!(due.pop(at(4)), None);
-        assert_eq!(due.pop(at(5)), Some((at(5), Arc::from("b"))));
+        assert_eq!(due.pop(at(5)), Some((at(5), "b")));
         assert_eq!(due.next_due(), None);
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use imbl::{OrdMap, OrdSet};
+use usher_model::NodeName;
 use uuid::Uuid;
 
 use super::{
@@ -18,8 +19,8 @@ pub(crate) struct AclTables {
     /// Accessor ids by secret. Tokens of two datacenters may have the same secret; then the lowest id counts, on every
     /// server alike.
     pub(crate) by_secret: OrdSet<(SecretDigest, Uuid)>,
-    /// Accessor ids of the tokens, tickets and revocations of hosts, by the host's name in lower case.
-    by_host: OrdSet<(String, Uuid)>,
+    /// Accessor ids of the tokens, tickets and revocations of hosts, by the host's name.
+    by_host: OrdSet<(NodeName, Uuid)>,
     pub(crate) policy_set: Arc<PolicySet>,
     pub(crate) auth_methods: OrdMap<String, Arc<AuthMethod>>,
     pub(crate) binding_rules: OrdMap<Uuid, Arc<BindingRule>>,
@@ -97,7 +98,7 @@ impl AclTables {
     pub(crate) fn put_token(&mut self, token: AclToken) {
         self.remove_token(&token.accessor);
         self.by_secret.insert((token.secret.digest(), token.accessor));
-        self.by_host.extend(token.named_host().map(|host| (host.to_ascii_lowercase(), token.accessor)));
+        self.by_host.extend(token.named_host().map(|host| (NodeName::from(host), token.accessor)));
         self.tokens.insert(token.accessor, Arc::new(TokenEntry { token: Arc::new(token), compiled: OnceLock::new() }));
     }
 
@@ -105,7 +106,7 @@ impl AclTables {
         let entry = self.tokens.remove(accessor)?;
         self.by_secret.remove(&(entry.token.secret.digest(), *accessor));
         if let Some(host) = entry.token.named_host() {
-            self.by_host.remove(&(host.to_ascii_lowercase(), *accessor));
+            self.by_host.remove(&(NodeName::from(host), *accessor));
         }
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::SecretOfOneToken.is_reintroduced() {
@@ -122,7 +123,7 @@ impl AclTables {
 
     /// The tokens of a host, the tickets for its name, and its revocation.
     pub(crate) fn about_host(&self, node: &str) -> Vec<Arc<AclToken>> {
-        let node = node.to_ascii_lowercase();
+        let node = NodeName::from(node);
         let named = self.by_host.range((node.clone(), Uuid::nil())..=(node, Uuid::max()));
         named.filter_map(|(_, accessor)| self.tokens.get(accessor)).map(|entry| entry.token.clone()).collect()
     }

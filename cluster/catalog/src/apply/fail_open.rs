@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use usher_model::FoldedName;
+
 use crate::{
     entry::ServiceEntry,
     fail_open::{FailOpenChange, FailOpenRule},
-    folded_name::{FoldedName, folded_name},
     outcome::CommandRefusal,
     state::CatalogState,
     watch::{ChangeSet, Topic},
@@ -49,7 +50,7 @@ impl CatalogState {
     fn renew_services(&mut self, pattern: &str, changes: &mut ChangeSet) {
         let names: Vec<FoldedName> = match FailOpenRule::prefix_of(pattern) {
             Some(prefix) => self.services.keys().filter(|name| name.starts_with(prefix)).cloned().collect(),
-            None => vec![folded_name(pattern)],
+            None => vec![FoldedName::new(pattern)],
         };
         for name in names {
             if let Some(entry) = self.services.get_mut(&name) {

@@ -2,12 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use usher_model::{HealthStatus, Service};
+use usher_model::{FoldedName, HealthStatus, Service};
 
 use super::node_writer::NodeWriter;
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
-    folded_name::{FoldedName, folded_name},
     watch::Topic,
 };
 
@@ -15,7 +14,7 @@ impl NodeWriter<'_> {
     /// Builds an instance and puts it into its service's entry.
     pub(super) fn put_instance(&mut self, node: &NodeEntry, service: &Arc<Service>) {
         let instance = Arc::new(ServiceInstance::new(node, service));
-        let name = folded_name(&service.name);
+        let name = service.name.folded();
         let mut new = Arc::default();
         let slot = self.state.services.get_mut(&name);
         let known = slot.is_some();
@@ -39,7 +38,7 @@ impl NodeWriter<'_> {
         if old.is_none_or(|old| old.service != *service || old.node != node.node) {
             self.touch_instances();
         }
-        let renamed = old.is_some_and(|old| old.service.name != service.name);
+        let renamed = old.is_some_and(|old| !old.service.name.is_spelled(&service.name));
         if let Some(ip) = instance.own_ip().filter(|_| renamed) {
             self.changes.add(Topic::Address(ip));
         }
@@ -49,7 +48,7 @@ impl NodeWriter<'_> {
 
     /// Removes an instance from its service's entry, and the entry with its last instance.
     pub(super) fn remove_instance(&mut self, node: &FoldedName, service: &Service) {
-        let name = folded_name(&service.name);
+        let name = service.name.folded();
         let Some(slot) = self.state.services.get_mut(&name) else { return };
         let entry = ServiceEntry::make_mut(slot);
         let change = entry.instances.remove(node, &service.id);
@@ -69,7 +68,7 @@ impl NodeWriter<'_> {
         self.touch_instances();
         self.changes.add(Topic::ServiceChecks(name.clone()));
         if let Some(ip) = old.own_ip() {
-            self.state.instance_addresses.remove(&(ip, name.clone(), node.clone(), folded_name(&service.id)));
+            self.state.instance_addresses.remove(&(ip, name.clone(), node.clone(), service.id.folded()));
             self.changes.add(Topic::Address(ip));
         }
         self.changes.add(Topic::Service(name));
@@ -79,7 +78,7 @@ impl NodeWriter<'_> {
         if old == new {
             return;
         }
-        let id = folded_name(&service.id);
+        let id = service.id.folded();
         if let Some(ip) = old {
             self.state.instance_addresses.remove(&(ip, name.clone(), self.node.clone(), id.clone()));
             self.changes.add(Topic::Address(ip));

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use usher_model::FoldedName;
+
 use crate::{
-    folded_name::{FoldedName, folded_name},
     node_coordinates::{CoordinateEntry, replace_segment},
     state::CatalogState,
     watch::{ChangeSet, Topic},
@@ -17,7 +18,7 @@ pub(crate) fn update_coordinates(
     changes: &mut ChangeSet,
 ) {
     for entry in entries {
-        let node = folded_name(&entry.node);
+        let node = entry.node.folded();
         let current = state.coordinates.get(&node).map_or(&[][..], |coordinates| coordinates);
         if !state.nodes.contains_key(&node) || current.iter().any(|known| **known == entry) {
             continue;

@@ -5,12 +5,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use usher_model::{Check, HealthStatus, Node, Service};
+use usher_model::{Check, FoldedName, HealthStatus, Node, Service, ServiceId, ServiceName};
 
 use super::{node_coordinates, session};
 use crate::{
     entry::{HostAddress, NodeEntry},
-    folded_name::{FoldedName, fold_case, folded_name},
     registration::Registration,
     state::CatalogState,
     watch::{ChangeSet, Topic},
@@ -30,15 +29,15 @@ pub(super) struct NodeWriter<'a> {
 
 /// Instances of the node to rebuild.
 enum RebuildSet {
-    /// Those with these folded ids.
-    Some(BTreeSet<String>),
+    /// Those with these ids.
+    Some(BTreeSet<ServiceId>),
     All,
 }
 
 impl RebuildSet {
     fn add(&mut self, id: &str) {
         if let Self::Some(ids) = self {
-            ids.insert(fold_case(id).into_owned());
+            ids.insert(id.into());
         }
     }
 }
@@ -76,7 +75,7 @@ impl<'a> NodeWriter<'a> {
             self.remove_node_lookups(old);
         }
         if !node.id.is_empty() {
-            self.state.node_ids.insert(folded_name(&node.id), self.node.clone());
+            self.state.node_ids.insert(node.id.folded(), self.node.clone());
         }
         let address = HostAddress::parse(&node.address);
         if let Some(ip) = address.ip() {
@@ -110,7 +109,7 @@ impl<'a> NodeWriter<'a> {
             self.remove_instance(name, service);
         }
         for check in &entry.checks {
-            self.state.failing_checks.remove(&(name.clone(), folded_name(&check.id)));
+            self.state.failing_checks.remove(&(name.clone(), check.id.folded()));
             self.update_lease(name, Some(check), None);
             self.touch_checks(&check.status);
         }
@@ -130,9 +129,7 @@ impl<'a> NodeWriter<'a> {
     /// Adds or replaces an instance.
     pub(super) fn put_service(&mut self, mut service: Service) {
         let Some(entry) = self.state.nodes.get(&self.node) else { return };
-        if service.id.is_empty() {
-            service.id.clone_from(&service.name);
-        }
+        service.id = service.effective_id();
         let old = entry.service(&service.id).cloned();
         service.create_index = old.as_ref().map_or(self.index, |old| old.create_index);
         service.modify_index = old.as_ref().map_or(self.index, |old| old.modify_index);
@@ -152,11 +149,11 @@ impl<'a> NodeWriter<'a> {
         self.touch_node();
         self.rebuild.add(&service.id);
         let Some(old) = old else { return };
-        if !old.name.eq_ignore_ascii_case(&service.name) {
+        if old.name != service.name {
             let node = self.node.clone();
             self.remove_instance(&node, &old);
         }
-        if old.name != service.name || old.tags != service.tags {
+        if !old.name.is_spelled(&service.name) || old.tags != service.tags {
             self.update_checks_of_service(&service);
         }
     }
@@ -193,8 +190,8 @@ impl<'a> NodeWriter<'a> {
                 copy_service_into_check(&mut check, service, shared.unwrap_or_else(|| service.tags.as_slice().into()));
             }
             _ => {
-                check.service_id.clear();
-                check.service_name.clear();
+                check.service_id = ServiceId::default();
+                check.service_name = ServiceName::default();
                 check.service_tags = Arc::default();
             }
         }
@@ -260,9 +257,9 @@ impl<'a> NodeWriter<'a> {
         self.changes.add(Topic::Node(self.node.clone()));
         self.changes.add(Topic::NodeChecks(self.node.clone()));
         if let Some(check) = new.as_ref().filter(|check| check.status != HealthStatus::Passing) {
-            self.state.failing_checks.insert((self.node.clone(), folded_name(id)), check.clone());
+            self.state.failing_checks.insert((self.node.clone(), FoldedName::new(id)), check.clone());
         } else if old.as_ref().is_some_and(|check| check.status != HealthStatus::Passing) {
-            self.state.failing_checks.remove(&(self.node.clone(), folded_name(id)));
+            self.state.failing_checks.remove(&(self.node.clone(), FoldedName::new(id)));
         }
         let node = self.node.clone();
         self.update_lease(&node, old.as_deref(), new.as_ref());
@@ -276,7 +273,7 @@ impl<'a> NodeWriter<'a> {
                 self.rebuild = RebuildSet::All;
             } else {
                 self.rebuild.add(&check.service_id);
-                self.services_to_touch.insert(folded_name(&check.service_name));
+                self.services_to_touch.insert(check.service_name.folded());
             }
         }
     }
@@ -293,9 +290,9 @@ impl<'a> NodeWriter<'a> {
     }
 
     fn remove_node_lookups_of(&mut self, name: &FoldedName, node: &Node) {
-        let id = fold_case(&node.id);
-        if self.state.node_ids.get(&*id) == Some(name) {
-            self.state.node_ids.remove(&*id);
+        let id = node.id.folded();
+        if self.state.node_ids.get(&id) == Some(name) {
+            self.state.node_ids.remove(&id);
         }
         if let Some(ip) = HostAddress::parse(&node.address).ip() {
             self.state.node_addresses.remove(&(ip, name.clone()));

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use usher_model::FoldedName;
 use uuid::Uuid;
 
 use crate::{
-    folded_name::{ancestor_names, folded_name},
+    name_ancestors::ancestor_names,
     outcome::CommandRefusal,
     prepared_query::{CompiledQuery, PreparedQuery, QueryChange},
     state::CatalogState,
@@ -69,7 +70,7 @@ fn touch_query(query: &PreparedQuery, changes: &mut ChangeSet) {
     if query.template.is_set() {
         return changes.add(Topic::QueryTemplates);
     }
-    let name = folded_name(&query.name);
+    let name = FoldedName::new(&query.name);
     ancestor_names(&name).for_each(|ancestor| changes.add(Topic::Query(ancestor)));
     changes.add(Topic::Query(name));
 }
@@ -95,7 +96,7 @@ fn validate_name(state: &CatalogState, query: &PreparedQuery) -> Result<(), Comm
     if name.is_empty() && !query.template.is_set() {
         return Ok(());
     }
-    let taken = state.prepared_queries.named(&folded_name(name)).is_some_and(|known| known.query.id != query.id);
+    let taken = state.prepared_queries.named(&FoldedName::new(name)).is_some_and(|known| known.query.id != query.id);
     let text = match taken {
         true if name.is_empty() => "a query template with an empty name already exists".to_owned(),
         true => format!("name '{name}' aliases an existing query name"),

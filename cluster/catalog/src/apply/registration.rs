@@ -5,7 +5,6 @@ use super::{
     validation::{NodeAction, validate_registration},
 };
 use crate::{
-    folded_name::folded_name,
     outcome::CommandOutcome,
     registration::{Deregistration, Registration},
     state::CatalogState,
@@ -21,7 +20,7 @@ pub(crate) fn register(
     let action = validate_registration(state, &registration)?;
     let service = registration.service.take();
     let checks = std::mem::take(&mut registration.checks);
-    let mut writer = NodeWriter::new(state, index, changes, folded_name(&registration.node));
+    let mut writer = NodeWriter::new(state, index, changes, registration.node.folded());
     writer.keeps_sessions = registration.keeps_sessions;
     match action {
         NodeAction::Keep => {}
@@ -48,7 +47,7 @@ pub(crate) fn deregister(
     deregistration: &Deregistration,
     changes: &mut ChangeSet,
 ) {
-    let node = folded_name(&deregistration.node);
+    let node = deregistration.node.folded();
     let mut writer = NodeWriter::new(state, index, changes, node.clone());
     if !deregistration.service_id.is_empty() {
         writer.remove_service(&deregistration.service_id);

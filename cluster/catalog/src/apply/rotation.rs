@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use usher_model::NodeName;
 use uuid::Uuid;
 
 use crate::{
@@ -94,10 +95,10 @@ fn last_changes(
     let until = now.saturating_add(rotation.grace_ms);
     let mut ended = Vec::new();
     let mut tickets = Vec::new();
-    let mut by_host: BTreeMap<String, Vec<Arc<AclToken>>> = BTreeMap::new();
+    let mut by_host: BTreeMap<NodeName, Vec<Arc<AclToken>>> = BTreeMap::new();
     for token in state.tokens().value {
         if let Some(host) = token.host() {
-            by_host.entry(host.to_ascii_lowercase()).or_default().push(token);
+            by_host.entry(host.into()).or_default().push(token);
         } else if let Some(ticket) = token.as_ticket() {
             ended.push(token.accessor);
             let until = token.until.map(|own| own.min(until));
@@ -114,7 +115,7 @@ fn last_changes(
         ended.push(former.accessor);
         let shares_it = |host: &&String| {
             former.is_shared_by_agents()
-                && !by_host.contains_key(&host.to_ascii_lowercase())
+                && !by_host.contains_key(&NodeName::from(host.as_str()))
                 && state.revocation(host).is_none()
         };
         tickets.extend(failed.iter().filter(shares_it).map(|host| former.return_ticket(host, now, until)));

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use usher_model::HealthStatus;
+use usher_model::{AnyCase, FoldedName, HealthStatus};
 use uuid::Uuid;
 
 use super::{kv, prepared_query};
 use crate::{
-    folded_name::{FoldedName, fold_case, folded_name},
     outcome::CommandRefusal,
     session::{LockDelay, Session, SessionBehavior, SessionChange},
     state::CatalogState,
@@ -43,7 +42,7 @@ fn create(
     session: Session,
     changes: &mut ChangeSet,
 ) -> Result<(), CommandRefusal> {
-    let Some(node) = state.nodes.get(&*fold_case(&session.node)) else {
+    let Some(node) = state.nodes.get(&AnyCase(&session.node)) else {
         return Err(CommandRefusal::Invalid("Missing node registration".to_owned()));
     };
     for id in session.check_ids() {
@@ -63,13 +62,13 @@ fn create(
     Ok(())
 }
 
-/// Ends the sessions of a removed node. Its name must be folded.
+/// Ends the sessions of a removed node.
 pub(super) fn end_sessions_of_node(state: &mut CatalogState, index: u64, node: &FoldedName, changes: &mut ChangeSet) {
     let ids: Vec<_> = state.sessions.of_node(node).map(|session| session.id).collect();
     ids.iter().for_each(|id| end_session(state, index, id, changes));
 }
 
-/// Ends the sessions that depend on a check which was removed or is critical. The node's name must be folded.
+/// Ends the sessions that depend on a check which was removed or is critical.
 pub(super) fn end_sessions_of_check(
     state: &mut CatalogState,
     index: u64,
@@ -77,7 +76,7 @@ pub(super) fn end_sessions_of_check(
     check: &str,
     changes: &mut ChangeSet,
 ) {
-    let ids = state.sessions.of_check(node, &fold_case(check));
+    let ids = state.sessions.of_check(node, check);
     ids.iter().for_each(|id| end_session(state, index, id, changes));
 }
 
@@ -101,5 +100,5 @@ fn end_session(state: &mut CatalogState, index: u64, id: &Uuid, changes: &mut Ch
 fn touch_session(session: &Session, changes: &mut ChangeSet) {
     changes.add(Topic::Sessions);
     changes.add(Topic::Session(session.id));
-    changes.add(Topic::SessionsOfNode(folded_name(&session.node)));
+    changes.add(Topic::SessionsOfNode(session.node.folded()));
 }

@@ -6,11 +6,12 @@
 
 use std::sync::{Arc, OnceLock};
 
+use usher_model::FoldedName;
+
 use crate::{
     acl::Secret,
     entry::{NodeEntry, ServiceEntry},
     fail_open::FailOpenRule,
-    folded_name::{FoldedName, folded_name},
     node_coordinates::DistanceRanks,
     rules::TokenRules,
     state::CatalogState,
@@ -51,7 +52,7 @@ impl CatalogState {
                 SubscriptionKey::Service(name),
                 SubscriptionSnapshot::Service { instances, index, checks_index, below, fail_open },
             ) => {
-                let name = folded_name(name);
+                let name = FoldedName::new(name);
                 self.replace_fail_open_rules(&name, fail_open, changes);
                 self.replace_services_below(&name, below, changes);
                 self.subscribed_mut().services.insert(name.clone(), meta);
@@ -59,7 +60,7 @@ impl CatalogState {
                 self.replace_service(name, entry, index, changes);
             }
             (SubscriptionKey::Node(name), SubscriptionSnapshot::Node { node, index, checks_index, below }) => {
-                let name = folded_name(name);
+                let name = FoldedName::new(name);
                 self.replace_nodes_below(&name, below, changes);
                 self.subscribed_mut().nodes.insert(name.clone(), meta);
                 let entry = node.map(|entry| entry.with_indexes(index, checks_index));
@@ -74,17 +75,18 @@ impl CatalogState {
             }
             (SubscriptionKey::Query(name), SubscriptionSnapshot::Query { query, below }) => {
                 let query = SubscribedQuery { query, below };
-                let old = self.subscribed_mut().queries.insert(folded_name(name), (meta, query.clone()));
+                let old = self.subscribed_mut().queries.insert(FoldedName::new(name), (meta, query.clone()));
                 if old.is_some_and(|(_, old)| old != query) {
                     changes.add(Topic::Queries);
-                    changes.add(Topic::Query(folded_name(name)));
+                    changes.add(Topic::Query(FoldedName::new(name)));
                 }
             }
             (
                 SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. },
                 SubscriptionSnapshot::Near(nodes),
             ) => {
-                let ranks: Arc<DistanceRanks> = Arc::new(nodes.iter().map(|node| folded_name(node)).zip(0..).collect());
+                let ranks: Arc<DistanceRanks> =
+                    Arc::new(nodes.iter().map(|node| FoldedName::new(node)).zip(0..).collect());
                 let old = self.subscribed_mut().near.insert(key.clone(), (meta, ranks.clone()));
                 if old.is_some_and(|(_, old)| old != ranks) {
                     changes.add(Topic::Coordinates);
@@ -119,7 +121,7 @@ impl CatalogState {
     pub fn remove_subscription(&mut self, key: &SubscriptionKey) {
         match key {
             SubscriptionKey::Service(name) => {
-                let name = folded_name(name);
+                let name = FoldedName::new(name);
                 self.subscribed_mut().services.remove(&name);
                 self.subscribed_mut().fail_open.remove(&name);
                 self.services.remove(&name);
@@ -127,7 +129,7 @@ impl CatalogState {
                 self.service_ancestors.set_has_below(&name, false);
             }
             SubscriptionKey::Node(name) => {
-                let name = folded_name(name);
+                let name = FoldedName::new(name);
                 self.subscribed_mut().nodes.remove(&name);
                 self.nodes.remove(&name);
                 self.node_tombstones.remove(&name);
@@ -137,7 +139,7 @@ impl CatalogState {
                 self.subscribed_mut().addresses.remove(address);
             }
             SubscriptionKey::Query(name) => {
-                self.subscribed_mut().queries.remove(&folded_name(name));
+                self.subscribed_mut().queries.remove(&FoldedName::new(name));
             }
             SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
                 self.subscribed_mut().near.remove(key);

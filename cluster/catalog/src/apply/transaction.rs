@@ -4,14 +4,13 @@
 //! every operation succeeds. After a failure the others still run, so that the client gets all errors at once. Each
 //! operation sees the effects of those before it.
 
-use usher_model::{Check, Node, Service};
+use usher_model::{AnyCase, Check, Node, NodeName, Service};
 
 use super::{
     kv,
     registration::{deregister, register},
 };
 use crate::{
-    folded_name::fold_case,
     outcome::{CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
     registration::{Deregistration, Registration},
     state::CatalogState,
@@ -56,7 +55,7 @@ fn apply_operation(state: &mut CatalogState, index: u64, operation: TxnOp, chang
     match operation {
         TxnOp::Key(operation) => kv::apply(state, index, operation, changes),
         TxnOp::Node(verb, node) => apply_to_node(state, index, verb, *node, changes),
-        TxnOp::Service(verb, node, service) => apply_to_service(state, index, verb, node, *service, changes),
+        TxnOp::Service(verb, node, service) => apply_to_service(state, index, verb, node.into(), *service, changes),
         TxnOp::Check(verb, check) => apply_to_check(state, index, verb, *check, changes),
         TxnOp::Register(registration) => register(state, index, *registration, changes),
         TxnOp::Deregister(deregistration) => {
@@ -82,7 +81,7 @@ fn apply_to_node(
     changes: &mut ChangeSet,
 ) -> CommandOutcome {
     let name = node.name.clone();
-    let find = |state: &CatalogState| state.nodes.get(&*fold_case(&name)).map(|entry| entry.node.clone());
+    let find = |state: &CatalogState| state.nodes.get(&AnyCase(&name)).map(|entry| entry.node.clone());
     let item = format!("node {name:?}");
     let known = find(state);
     match check_verb(verb, known.as_ref().map(|node| node.modify_index), node.modify_index, &item)? {
@@ -111,12 +110,12 @@ fn apply_to_service(
     state: &mut CatalogState,
     index: u64,
     verb: CatalogVerb,
-    node: String,
+    node: NodeName,
     service: Service,
     changes: &mut ChangeSet,
 ) -> CommandOutcome {
-    let id = if service.id.is_empty() { service.name.clone() } else { service.id.clone() };
-    let find = |state: &CatalogState| state.nodes.get(&*fold_case(&node))?.service(&id).cloned();
+    let id = service.effective_id();
+    let find = |state: &CatalogState| state.nodes.get(&AnyCase(&node))?.service(&id).cloned();
     let item = format!("service {id:?} on node {node:?}");
     let known = find(state);
     match check_verb(verb, known.as_ref().map(|service| service.modify_index), service.modify_index, &item)? {
@@ -143,7 +142,7 @@ fn apply_to_check(
 ) -> CommandOutcome {
     let node = check.node.clone();
     let id = check.id.clone();
-    let find = |state: &CatalogState| state.nodes.get(&*fold_case(&node))?.check(&id).cloned();
+    let find = |state: &CatalogState| state.nodes.get(&AnyCase(&node))?.check(&id).cloned();
     let item = format!("check {id:?} on node {node:?}");
     let known = find(state);
     match check_verb(verb, known.as_ref().map(|check| check.modify_index), check.modify_index, &item)? {
@@ -151,7 +150,7 @@ fn apply_to_check(
         VerbAction::Write => {
             let registration = registration_for_node(state, &node)?;
             let service = &check.service_id;
-            let has_service = state.nodes.get(&*fold_case(&node)).is_some_and(|entry| entry.service(service).is_some());
+            let has_service = state.nodes.get(&AnyCase(&node)).is_some_and(|entry| entry.service(service).is_some());
             if !service.is_empty() && !has_service {
                 return Err(CommandRefusal::Outdated("Missing service registration".to_owned()));
             }
@@ -168,10 +167,10 @@ fn apply_to_check(
 
 /// A registration that leaves the node itself unchanged.
 fn registration_for_node(state: &CatalogState, node: &str) -> Result<Registration, CommandRefusal> {
-    if !state.nodes.contains_key(&*fold_case(node)) {
+    if !state.nodes.contains_key(&AnyCase(node)) {
         return Err(CommandRefusal::Outdated("Missing node registration".to_owned()));
     }
-    Ok(Registration { node: node.to_owned(), skip_node_update: true, ..Registration::default() })
+    Ok(Registration { node: node.into(), skip_node_update: true, ..Registration::default() })
 }
 
 /// The action to take once a verb's conditions are met.

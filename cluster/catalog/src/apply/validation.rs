@@ -3,17 +3,11 @@
 //! Clients of Consul match the texts of refusals.
 
 use usher_model::{
-    HealthStatus, Node, SERF_HEALTH,
+    AnyCase, FoldedName, HealthStatus, Node, SERF_HEALTH,
     service::meta::{MetaOwner, validate_meta},
 };
 
-use crate::{
-    entry::NodeEntry,
-    folded_name::{FoldedName, fold_case},
-    outcome::CommandRefusal,
-    registration::Registration,
-    state::CatalogState,
-};
+use crate::{entry::NodeEntry, outcome::CommandRefusal, registration::Registration, state::CatalogState};
 
 /// Effect of a registration on its node.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,8 +25,8 @@ pub(super) fn validate_registration(
     state: &CatalogState,
     registration: &Registration,
 ) -> Result<NodeAction, CommandRefusal> {
-    let name = fold_case(&registration.node);
-    let known = state.nodes.get(&*name).map(|entry| &**entry);
+    let name = registration.node.folded();
+    let known = state.nodes.get(&name).map(|entry| &**entry);
     let action = validate_node(state, registration, known)?;
     if let Some(service) = &registration.service {
         validate_meta(&service.meta, MetaOwner::Instance).map_err(|reason| {
@@ -44,10 +38,10 @@ pub(super) fn validate_registration(
     }
     for check in &registration.checks {
         let id = check.service_id.as_str();
-        let in_registration = registration.service.as_ref().is_some_and(|service| service.id.eq_ignore_ascii_case(id));
+        let in_registration = registration.service.as_ref().is_some_and(|service| service.id == id);
         let on_node = known.is_some_and(|entry| entry.service(id).is_some());
         if !id.is_empty() && !in_registration && !on_node {
-            return Err(CommandRefusal::MissingService { node: registration.node.clone() });
+            return Err(CommandRefusal::MissingService { node: registration.node.to_string() });
         }
     }
     Ok(action)
@@ -65,14 +59,14 @@ fn validate_node(
     if id.is_empty() {
         return Ok(NodeAction::Put);
     }
-    let Some(from) = state.node_ids.get(&*fold_case(id)) else {
+    let Some(from) = state.node_ids.get(&AnyCase(id)) else {
         // A live node without an id may be given one.
         if let Some(holder) = known.filter(|entry| !entry.node.id.is_empty() && is_name_reserved(entry, id)) {
             return Err(name_conflict(registration, &format!("{id:?}"), &holder.node));
         }
         return Ok(NodeAction::Put);
     };
-    if **from == *fold_case(&registration.node) {
+    if *from == registration.node.folded() {
         return Ok(NodeAction::Put);
     }
     if let Some(holder) = known.filter(|entry| is_name_reserved(entry, id)) {
@@ -84,7 +78,7 @@ fn validate_node(
 /// Whether the entry belongs to another node than `id` that is alive. Nodes without a passing agent check may be replaced.
 fn is_name_reserved(entry: &NodeEntry, id: &str) -> bool {
     let alive = entry.check(SERF_HEALTH).is_some_and(|check| check.status != HealthStatus::Critical);
-    alive && !entry.node.id.eq_ignore_ascii_case(id)
+    alive && entry.node.id != id
 }
 
 fn name_conflict(registration: &Registration, node_id: &str, holder: &Node) -> CommandRefusal {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use usher_model::{
-    Check, SERF_HEALTH, Service,
+    Check, FoldedName, NodeName, SERF_HEALTH, Service, fold_case,
     permission::{AccessLevel, Permission, PermissionDenied, Resource},
 };
 
@@ -15,7 +15,6 @@ use crate::{
     command::Command,
     entry::NodeEntry,
     fail_open::{FailOpenChange, FailOpenRule},
-    folded_name::fold_case,
     kv::{KvOperation, KvVerb},
     outcome::{CommandRefusal, FailedOperation, OperationResult},
     prepared_query::{PreparedQuery, QueryChange},
@@ -39,7 +38,7 @@ pub enum CommandRejection {
 type AuthorizationResult = Result<(), CommandRejection>;
 
 impl Authorizer {
-    fn require_node_write(&self, node: &str) -> AuthorizationResult {
+    fn require_node_write(&self, node: &NodeName) -> AuthorizationResult {
         Ok(self.require(&Permission::write(Resource::Node, node))?)
     }
 
@@ -76,7 +75,7 @@ impl Authorizer {
 
     fn authorize_registration(&self, registration: &Registration, state: &CatalogState) -> AuthorizationResult {
         let Registration { node, service, checks, .. } = registration;
-        let entry = state.node_entry(&fold_case(node)).found();
+        let entry = state.node_entry(node).found();
         let is_unchanged =
             |entry: &Arc<NodeEntry>| registration.skip_node_update || registration.leaves_unchanged(&entry.node);
         if !entry.is_some_and(is_unchanged) && !has_only_owned_texts(registration) {
@@ -84,7 +83,7 @@ impl Authorizer {
         }
         if let Some(service) = service {
             self.require_service_write(&service.name)?;
-            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            let id = &service.effective_id();
             // Taking over the id of another service's instance needs permission to write that service, too.
             if let Some(known) = entry.and_then(|entry| entry.service(id)) {
                 self.require_service_write(&known.name)?;
@@ -97,11 +96,11 @@ impl Authorizer {
                 continue;
             }
             let is_own = |service: &Service| {
-                let id = if service.id.is_empty() { &service.name } else { &service.id };
-                !check.service_id.is_empty() && check.service_id.eq_ignore_ascii_case(id)
+                let id = &service.effective_id();
+                !check.service_id.is_empty() && check.service_id == *id
             };
             // Permission to write the service of this registration was required above.
-            if check.id.eq_ignore_ascii_case(SERF_HEALTH) || !service.as_ref().is_some_and(is_own) {
+            if check.id == SERF_HEALTH || !service.as_ref().is_some_and(is_own) {
                 self.require_check_write(check, node, entry.map(AsRef::as_ref))?;
             }
             // The same goes for the id of a check.
@@ -114,20 +113,20 @@ impl Authorizer {
 
     /// Registering a known node id under another name renames the node that has it, so that needs permission to write
     /// both.
-    fn authorize_node_change(&self, node: &str, id: &str, state: &CatalogState) -> AuthorizationResult {
+    fn authorize_node_change(&self, node: &NodeName, id: &str, state: &CatalogState) -> AuthorizationResult {
         self.require_node_write(node)?;
         // The lookup also finds a node by the beginning of its id.
-        let holder = state.node_by_id(id).filter(|holder| !id.is_empty() && holder.node.id.eq_ignore_ascii_case(id));
+        let holder = state.node_by_id(id).filter(|holder| !id.is_empty() && holder.node.id == id);
         holder.map_or(Ok(()), |holder| self.require_node_write(&holder.node.name))
     }
 
     /// A check belongs to its service, or else to its node. The one that gossip updates always belongs to the node: the
     /// leader removes a node that has it and no agent.
-    fn require_check_write(&self, check: &Check, node: &str, entry: Option<&NodeEntry>) -> AuthorizationResult {
-        if check.id.eq_ignore_ascii_case(SERF_HEALTH) {
+    fn require_check_write(&self, check: &Check, node: &NodeName, entry: Option<&NodeEntry>) -> AuthorizationResult {
+        if check.id == SERF_HEALTH {
             return self.require_node_write(node);
         }
-        let id = fold_case(&check.id);
+        let id = check.id.folded();
         if let Some(permission) = challenge_permission(node, &id) {
             return Ok(self.require(&permission)?);
         }
@@ -147,7 +146,7 @@ impl Authorizer {
     fn authorize_deregistration(&self, deregistration: &Deregistration, state: &CatalogState) -> AuthorizationResult {
         let Deregistration { node, service_id, check_id } = deregistration;
         let on_node = self.require_node_write(node);
-        let entry = state.node_entry(&fold_case(node)).found();
+        let entry = state.node_entry(node).found();
         if on_node.is_ok() || service_id.is_empty() && check_id.is_empty() {
             return on_node;
         }
@@ -167,7 +166,7 @@ impl Authorizer {
     }
 
     fn authorize_session_change(&self, change: &SessionChange, state: &CatalogState) -> AuthorizationResult {
-        let require_on = |node: &str| Ok(self.require(&Permission::write(Resource::Session, node))?);
+        let require_on = |node: &NodeName| Ok(self.require(&Permission::write(Resource::Session, node))?);
         match change {
             SessionChange::Create(created) => require_on(&created.node),
             // Ending a missing session does nothing.
@@ -216,13 +215,13 @@ impl Authorizer {
             }
             TxnOp::Node(CatalogVerb::Delete | CatalogVerb::DeleteCas, node) => self.require_node_write(&node.name),
             TxnOp::Service(_, node, service) => {
-                let id = if service.id.is_empty() { &service.name } else { &service.id };
-                let known = state.node_entry(&fold_case(node)).found().and_then(|entry| entry.service(id));
+                let id = &service.effective_id();
+                let known = state.node_entry(node).found().and_then(|entry| entry.service(id));
                 known.map_or(Ok(()), |known| self.require_service_write(&known.name))?;
                 self.require_service_write(&service.name)
             }
             TxnOp::Check(_, check) => {
-                let entry = state.node_entry(&fold_case(&check.node)).found().map(AsRef::as_ref);
+                let entry = state.node_entry(&check.node).found().map(AsRef::as_ref);
                 let known = entry.and_then(|entry| entry.check(&check.id));
                 known.map_or(Ok(()), |known| self.require_check_write(known, &check.node, entry))?;
                 self.require_check_write(check, &check.node, entry)
@@ -254,7 +253,7 @@ impl Authorizer {
 /// Whether a check differs from the known one in its result alone.
 fn is_result_of(check: &Check, known: &Check) -> bool {
     !check.service_id.is_empty()
-        && check.service_id.eq_ignore_ascii_case(&known.service_id)
+        && check.service_id == known.service_id
         && check.name == known.name
         && check.notes == known.notes
         && check.kind == known.kind
@@ -263,10 +262,8 @@ fn is_result_of(check: &Check, known: &Check) -> bool {
 
 /// The permission for the TXT record of an ACME challenge (RFC 8555 8.4): who writes it gets certificates for the name after
 /// it. `None` for other checks, and for names that belong to nobody.
-fn challenge_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission<'a>> {
-    let name = folded_id
-        .strip_prefix("_acme-challenge.")
-        .filter(|_| node.eq_ignore_ascii_case(VirtualNode::DNS_TXT.name()))?;
+fn challenge_permission<'a>(node: &NodeName, id: &'a FoldedName) -> Option<Permission<'a>> {
+    let name = id.strip_prefix("_acme-challenge.").filter(|_| node == VirtualNode::DNS_TXT.name())?;
     Some(match name.rsplit_once('.').unwrap_or(("", name)) {
         // A wildcard for all of them.
         ("", "service") => Permission::write_service_prefix(""),
@@ -281,8 +278,8 @@ fn challenge_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission
 
 /// The permission for a TXT record at the very name of a node or a service, such as the mark of a DHCP server. `None` for
 /// other checks.
-fn own_text_permission<'a>(node: &str, folded_id: &'a str) -> Option<Permission<'a>> {
-    match folded_id.rsplit_once('.').filter(|_| node.eq_ignore_ascii_case(VirtualNode::DNS_TXT.name()))? {
+fn own_text_permission<'a>(node: &NodeName, id: &'a FoldedName) -> Option<Permission<'a>> {
+    match id.rsplit_once('.').filter(|_| node == VirtualNode::DNS_TXT.name())? {
         (node, "node") => Some(Permission::write(Resource::Node, node)),
         (service, "service") => Some(Permission::write(Resource::Service, service)),
         _ => None,
@@ -294,9 +291,9 @@ fn has_only_owned_texts(registration: &Registration) -> bool {
     let Registration { node, datacenter, checks, .. } = registration;
     let address = VirtualNode::ADDRESS.to_owned();
     let datacenter = datacenter.clone();
-    let is_owned = |id: &str| challenge_permission(node, id).or_else(|| own_text_permission(node, id)).is_some();
+    let is_owned = |id: &FoldedName| challenge_permission(node, id).or_else(|| own_text_permission(node, id)).is_some();
     !checks.is_empty()
-        && checks.iter().all(|check| is_owned(&fold_case(&check.id)))
+        && checks.iter().all(|check| is_owned(&check.id.folded()))
         && *registration
             == Registration {
                 node: node.clone(),

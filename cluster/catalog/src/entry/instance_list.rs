@@ -7,13 +7,12 @@ use std::{any::Any, cmp::Ordering, fmt, iter::FlatMap, slice, sync::Arc};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use usher_model::{Check, HealthStatus, Node, Service};
+use usher_model::{AnyCase, Check, HealthStatus, Node, Service};
 
 use super::{
     ReaderCache, ServiceInstance,
     difference::{ItemChange, changes_between},
 };
-use crate::folded_name::cmp_ignore_case;
 
 /// Instances ordered by node and id, with their tags and their numbers by health.
 #[derive(Clone, Default)]
@@ -68,7 +67,7 @@ fn instances_of(chunks: &[Arc<InstanceChunk>]) -> InstanceIter<'_> {
 }
 
 fn compare(instance: &ServiceInstance, node: &str, id: &str) -> Ordering {
-    cmp_ignore_case(&instance.node.name, node).then_with(|| cmp_ignore_case(&instance.service.id, id))
+    AnyCase(&instance.node.name).cmp(&AnyCase(node)).then_with(|| AnyCase(&instance.service.id).cmp(&AnyCase(id)))
 }
 
 impl InstanceList {
@@ -148,7 +147,7 @@ impl InstanceList {
     /// Adds the instance, or replaces the one with the same node and id.
     pub(crate) fn put(&mut self, instance: Arc<ServiceInstance>) -> ListEffect {
         let (number, at) = self.position(&instance.node.name, &instance.service.id);
-        let is_renamed = number == 0 && matches!(at, Ok(0) | Err(0)) && self.name() != instance.service.name;
+        let is_renamed = number == 0 && matches!(at, Ok(0) | Err(0)) && !instance.service.name.is_spelled(self.name());
         if self.chunks.is_empty() {
             self.chunks = vec![Arc::default()];
         }
@@ -185,7 +184,7 @@ impl InstanceList {
         }
         self.join_if_small(number);
         self.join_if_small(number.saturating_sub(1));
-        let is_renamed = (number, at) == (0, 0) && self.name() != old.service.name;
+        let is_renamed = (number, at) == (0, 0) && !old.service.name.is_spelled(self.name());
         let tags_changed = self.count(Some(&old), None);
         ListEffect { old: Some(old), listing_changed: tags_changed || is_renamed }
     }
@@ -305,7 +304,7 @@ mod tests {
     use super::*;
 
     fn instance(number: u32, tag: u32, status: HealthStatus) -> Arc<ServiceInstance> {
-        let service = Service { id: format!("i{number:04}"), tags: vec![tag.to_string()], ..Service::default() };
+        let service = Service { id: format!("i{number:04}").into(), tags: vec![tag.to_string()], ..Service::default() };
         let checks = vec![Arc::new(Check { status, ..Check::default() })];
         Arc::new(ServiceInstance::from_parts(Arc::default(), Arc::new(service), checks))
     }

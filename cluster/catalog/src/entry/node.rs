@@ -84,7 +84,7 @@ impl NodeEntry {
     pub fn checks_of(&self, service_id: &str) -> impl Iterator<Item = &Arc<Check>> {
         self.checks_by_instance
             .range_from(SortKey::by_id(service_id))
-            .take_while(move |check| check.service_id.eq_ignore_ascii_case(service_id))
+            .take_while(move |check| check.service_id == service_id)
     }
 
     /// Adds the instance, or replaces the one with the same id.
@@ -99,7 +99,7 @@ impl NodeEntry {
 
     /// Removes the check `old`, if any, and adds `new`, if any.
     pub(crate) fn replace_check(&mut self, old: Option<&Check>, new: Option<&Arc<Check>>) {
-        let keeps_key = |old: &&Check| new.is_some_and(|new| old.service_id.eq_ignore_ascii_case(&new.service_id));
+        let keeps_key = |old: &&Check| new.is_some_and(|new| old.service_id == new.service_id);
         if let Some(old) = old.filter(|old| !keeps_key(old)) {
             self.checks_by_instance.remove(ByInstance::sort_key(old));
             self.checks.remove(SortKey::by_id(&old.id));

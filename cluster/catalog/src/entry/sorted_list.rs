@@ -7,10 +7,9 @@ use std::{cmp::Ordering, fmt, marker::PhantomData, sync::Arc};
 
 use equivalent::{Comparable, Equivalent};
 use imbl::{OrdSet, ordset};
-use usher_model::{Check, Service};
+use usher_model::{AnyCase, Check, Service};
 
 use super::difference::{ItemChange, changes_between};
-use crate::folded_name::cmp_ignore_case;
 
 /// Order of a list: two ids, compared without regard to ASCII case. The second decides where the first is equal.
 pub trait SortOrder<T> {
@@ -34,7 +33,7 @@ impl<'a> SortKey<'a> {
     }
 
     fn cmp(self, other: SortKey<'_>) -> Ordering {
-        cmp_ignore_case(self.0, other.0).then_with(|| cmp_ignore_case(self.1, other.1))
+        AnyCase(self.0).cmp(&AnyCase(other.0)).then_with(|| AnyCase(self.1).cmp(&AnyCase(other.1)))
     }
 }
 

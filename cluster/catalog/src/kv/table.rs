@@ -10,7 +10,7 @@ use crate::tombstones::Tombstones;
 pub(crate) struct KvTable {
     pairs: KvTree,
     len: usize,
-    pub(crate) tombstones: Tombstones,
+    pub(crate) tombstones: Tombstones<Arc<str>>,
 }
 
 impl KvTable {
@@ -46,7 +46,7 @@ impl KvTable {
 
     /// Adds a key or replaces it.
     pub(crate) fn put(&mut self, pair: Arc<KvPair>) {
-        self.tombstones.remove(&pair.key);
+        self.tombstones.remove(&*pair.key);
         self.len += usize::from(self.pairs.put(pair).is_none());
     }
 

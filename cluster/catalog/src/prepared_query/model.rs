@@ -4,12 +4,12 @@ use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use usher_model::{
-    HealthStatus,
+    CheckId, HealthStatus, fold_case,
     service::meta::{MetaOwner, validate_meta_pair},
 };
 use uuid::Uuid;
 
-use crate::{acl::Secret, entry::ServiceInstance, folded_name::fold_case};
+use crate::{acl::Secret, entry::ServiceInstance};
 
 /// A stored service lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,7 +150,7 @@ impl ServiceQuery {
             _ if !self.only_passing => return true,
             _ => {}
         }
-        let counts = |id: &String| !self.ignore_checks.contains(id);
+        let counts = |id: &CheckId| !self.ignore_checks.iter().any(|ignored| id.is_spelled(ignored));
         instance.checks.iter().filter(|check| counts(&check.id)).all(|check| match check.status {
             HealthStatus::Passing => true,
             HealthStatus::Critical => false,

@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use imbl::{HashMap, OrdMap, OrdSet};
+use usher_model::{AnyCase, FoldedName, fold_case};
 use usher_syntax::filter::CompiledPattern;
 use uuid::Uuid;
 
 use super::{PreparedQuery, TemplateError, template};
-use crate::{
-    folded_name::{FoldedName, folded_name},
-    name_ancestors::NameAncestors,
-};
+use crate::name_ancestors::NameAncestors;
 
 /// All prepared queries. A clone shares everything.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -73,17 +71,19 @@ impl PreparedQueryTable {
         self.all.get(id)
     }
 
-    /// The query with that name (folded), or the template with exactly that prefix.
+    /// The query with that name, or the template with exactly that prefix.
     pub(crate) fn named(&self, name: &str) -> Option<&Arc<CompiledQuery>> {
-        self.by_name.get(name).or_else(|| self.templates.get(name))
+        self.by_name.get(&AnyCase(name)).or_else(|| self.templates.get(&AnyCase(name)))
     }
 
-    /// The template with the longest prefix of `name` (folded).
+    /// The template with the longest prefix of `name`.
     pub(crate) fn template_for(&self, name: &str) -> Option<&Arc<CompiledQuery>> {
         if self.templates.is_empty() {
             return None;
         }
-        (0..=name.len()).rev().filter_map(|end| name.get(..end)).find_map(|prefix| self.templates.get(prefix))
+        // Folded once, so that no prefix is copied for its hash.
+        let name = fold_case(name);
+        (0..=name.len()).rev().filter_map(|end| name.get(..end)).find_map(|prefix| self.templates.get(&AnyCase(prefix)))
     }
 
     /// Ids of the queries that are bound to a session.
@@ -92,7 +92,7 @@ impl PreparedQueryTable {
         self.by_session.range(from..).take_while(|(bound, _)| *bound == session).map(|(_, id)| *id).collect()
     }
 
-    /// Whether names of queries end in a dot and `name` (folded).
+    /// Whether names of queries end in a dot and `name`.
     pub(crate) fn has_names_below(&self, name: &str) -> bool {
         self.name_ancestors.has_below(name)
     }
@@ -101,7 +101,7 @@ impl PreparedQueryTable {
         let entry = Arc::new(entry);
         let query = &entry.query;
         self.remove_entry(&query.id);
-        let name = folded_name(&query.name);
+        let name = FoldedName::new(&query.name);
         if query.template.is_set() {
             self.templates.insert(name, entry.clone());
         } else if !name.is_empty() {
@@ -125,7 +125,7 @@ impl PreparedQueryTable {
 
     fn remove_entry(&mut self, id: &Uuid) -> bool {
         let Some(old) = self.all.remove(id) else { return false };
-        let name = folded_name(&old.query.name);
+        let name = FoldedName::new(&old.query.name);
         if old.query.template.is_set() {
             self.templates.remove(&name);
         } else {
@@ -140,7 +140,7 @@ impl PreparedQueryTable {
 
     /// Adds a query from a snapshot. Fails if its id or name is taken, or if it is an invalid template.
     pub(crate) fn add_restored(&mut self, query: Arc<PreparedQuery>) -> Result<(), String> {
-        let name = folded_name(&query.name);
+        let name = FoldedName::new(&query.name);
         let taken = self.all.contains_key(&query.id) || (!name.is_empty() && self.named(&name).is_some());
         if taken {
             return Err(format!("{} is recorded twice, or its name is", query.id));

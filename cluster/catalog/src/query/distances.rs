@@ -4,11 +4,10 @@ use std::hash::{Hash, Hasher};
 
 use std::sync::Arc;
 
-use usher_model::coordinate::Coordinate;
+use usher_model::{AnyCase, coordinate::Coordinate};
 
 use super::Indexed;
 use crate::{
-    folded_name::fold_case,
     node_coordinates::{CoordinateEntry, DistanceRanks, Origin},
     state::{CatalogState, sorted_by_name},
 };
@@ -24,13 +23,13 @@ impl CatalogState {
     /// The coordinates of one node, ordered by segment (`Topic::Coordinates`).
     pub fn node_coordinates(&self, node: &str) -> Indexed<Vec<Arc<CoordinateEntry>>> {
         let coordinates =
-            self.coordinates.get(&*fold_case(node)).map_or_else(Vec::new, |coordinates| coordinates.to_vec());
+            self.coordinates.get(&AnyCase(node)).map_or_else(Vec::new, |coordinates| coordinates.to_vec());
         Indexed::new(self.table_indexes.coordinates, coordinates)
     }
 
     /// The coordinate of a node, in the datacenter's segment if it has one there.
     pub fn coordinate_of(&self, node: &str) -> Option<&Coordinate> {
-        self.coordinates.get(&*fold_case(node))?.first().map(|entry| &entry.coordinate)
+        self.coordinates.get(&AnyCase(node))?.first().map(|entry| &entry.coordinate)
     }
 
     /// Sorts items by the distance of their node from `from`. Items on `from` itself come first, those on nodes without
@@ -95,7 +94,7 @@ impl NodeDistances<'_> {
             Self::Measured { state, coordinate, .. } => {
                 state.coordinate_of(node).map_or(f64::INFINITY, |other| coordinate.seconds_to(other))
             }
-            Self::Ranked { ranks, .. } => ranks.get(&*fold_case(node)).map_or(f64::INFINITY, |rank| f64::from(*rank)),
+            Self::Ranked { ranks, .. } => ranks.get(&AnyCase(node)).map_or(f64::INFINITY, |rank| f64::from(*rank)),
         }
     }
 }

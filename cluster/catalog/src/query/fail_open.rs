@@ -1,6 +1,6 @@
 //! Reads the rules by which services fail open.
 
-use usher_model::{HealthStatus, Service};
+use usher_model::{AnyCase, HealthStatus, Service};
 
 use crate::{
     entry::ServiceEntry,
@@ -14,7 +14,7 @@ impl CatalogState {
         self.fail_open.rules()
     }
 
-    /// The rule that applies to the service with that name (lower case) at `now`, in seconds since 1970.
+    /// The rule that applies to the service with that name at `now`, in seconds since 1970.
     pub fn fail_open_rule<'s>(&'s self, name: &'s str, now: u64) -> Option<&'s FailOpenRule> {
         self.fail_open_rules_of(name).find(|rule| rule.is_in_force(now))
     }
@@ -25,13 +25,13 @@ impl CatalogState {
             return None;
         }
         let instances = entry.instances.iter().map(|instance| (&**instance, instance.status != HealthStatus::Critical));
-        self.fail_open_rule(&entry.name().to_ascii_lowercase(), now)?.judge(instances)
+        self.fail_open_rule(entry.name(), now)?.judge(instances)
     }
 
     /// Whether a failing instance is returned at `now`, for the plain name of its service or for one of its tags.
     pub fn is_returned_by_fail_open(&self, node: &str, service: &Service, now: u64) -> bool {
-        let name = service.name.to_ascii_lowercase();
-        let Some((rule, entry)) = self.fail_open_rule(&name, now).zip(self.service_entry(&name).found()) else {
+        let name = &service.name;
+        let Some((rule, entry)) = self.fail_open_rule(name, now).zip(self.service_entry(name).found()) else {
             return false;
         };
         let failing = entry.instance(node, &service.id).filter(|instance| instance.status == HealthStatus::Critical);
@@ -46,7 +46,7 @@ impl CatalogState {
 
     /// The rules for a service, the most specific first.
     pub(crate) fn fail_open_rules_of<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s FailOpenRule> {
-        let subscribed = self.subscribed.as_ref().and_then(|subscribed| subscribed.fail_open.get(name));
+        let subscribed = self.subscribed.as_ref().and_then(|subscribed| subscribed.fail_open.get(&AnyCase(name)));
         subscribed.into_iter().flat_map(|rules| rules.iter()).chain(self.fail_open.matching(name))
     }
 }

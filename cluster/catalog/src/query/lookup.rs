@@ -3,9 +3,10 @@
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
+use usher_model::AnyCase;
+
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
-    folded_name::fold_case,
     prepared_query::PreparedQuery,
     state::CatalogState,
     subscription::{AddressNames, SubscriptionKey, SubscriptionMeta},
@@ -58,24 +59,24 @@ impl<T> Lookup<T> {
 }
 
 impl CatalogState {
-    /// The service with that name, which must be lower case.
+    /// The service with that name.
     pub fn service_entry(&self, name: &str) -> Lookup<&Arc<ServiceEntry>> {
         if let Some(subscribed) = &self.subscribed
-            && !touch(subscribed.services.get(name))
+            && !touch(subscribed.services.get(&AnyCase(name)))
             // The list of all names denies a service without a subscription of its own.
             && subscribed.service_names.as_ref().is_none_or(|(_, names)| names.mentions(name))
         {
             return Lookup::NotLoaded(SubscriptionKey::service(name));
         }
-        Lookup::of_loaded(self.services.get(name))
+        Lookup::of_loaded(self.services.get(&AnyCase(name)))
     }
 
-    /// The node with that name, which must be lower case.
+    /// The node with that name.
     pub fn node_entry(&self, name: &str) -> Lookup<&Arc<NodeEntry>> {
-        if self.subscribed.as_ref().is_some_and(|subscribed| !touch(subscribed.nodes.get(name))) {
+        if self.subscribed.as_ref().is_some_and(|subscribed| !touch(subscribed.nodes.get(&AnyCase(name)))) {
             return Lookup::NotLoaded(SubscriptionKey::node(name));
         }
-        Lookup::of_loaded(self.nodes.get(name))
+        Lookup::of_loaded(self.nodes.get(&AnyCase(name)))
     }
 
     /// The first node, by name, with that address.
@@ -99,7 +100,7 @@ impl CatalogState {
     /// Resolves a name or an id to a query, which may be rendered from a template. The id of a template resolves to nothing.
     pub fn resolve_prepared_query(&self, name: &str) -> Lookup<Cow<'_, PreparedQuery>> {
         let Some(subscribed) = &self.subscribed else { return Lookup::of_loaded(self.resolve_stored_query(name)) };
-        let Some((meta, held)) = subscribed.queries.get(&*fold_case(name)) else {
+        let Some((meta, held)) = subscribed.queries.get(&AnyCase(name)) else {
             return Lookup::NotLoaded(SubscriptionKey::query(name));
         };
         meta.usage.touch();

@@ -56,16 +56,14 @@ mod subscribed;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    ops::Bound,
     sync::Arc,
 };
 
-use usher_model::{Check, HealthStatus, Node, SERF_HEALTH};
+use usher_model::{AnyCase, Check, FoldedName, HealthStatus, Node, SERF_HEALTH, ServiceName};
 
 pub use self::{acl::AclVersion, distances::NodeDistances, lookup::Lookup};
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
-    folded_name::{FoldedName, fold_case},
     state::CatalogState,
 };
 
@@ -147,8 +145,8 @@ impl CatalogState {
 
     /// One service: its instances with their nodes and health (`Topic::Service`).
     pub fn service(&self, name: &str) -> Indexed<Option<Arc<ServiceEntry>>> {
-        let name = fold_case(name);
-        match self.services.get(&*name) {
+        let name = AnyCase(name);
+        match self.services.get(&name) {
             Some(entry) => Indexed::new(entry.index, Some(entry.clone())),
             None => Indexed::new(self.service_tombstones.index(&name), None),
         }
@@ -156,12 +154,12 @@ impl CatalogState {
 
     /// Checks of a service's instances, without those of their nodes, ordered by node and id (`Topic::ServiceChecks`).
     pub fn service_checks(&self, name: &str) -> Indexed<Vec<Arc<Check>>> {
-        let name = fold_case(name);
-        let Some(entry) = self.services.get(&*name) else {
+        let name = AnyCase(name);
+        let Some(entry) = self.services.get(&name) else {
             return Indexed::new(self.service_tombstones.index(&name), Vec::new());
         };
         let mut checks: Vec<_> = entry.instances.iter().flat_map(|instance| instance.own_checks()).cloned().collect();
-        checks.sort_by(|left, right| check_sort_key(left).cmp(&check_sort_key(right)));
+        checks.sort_by(|left, right| (&left.node, &left.id).cmp(&(&right.node, &right.id)));
         Indexed::new(entry.checks_index, checks)
     }
 
@@ -203,23 +201,21 @@ impl CatalogState {
     }
 
     fn indexed_node(&self, name: &str, index: impl Fn(&NodeEntry) -> u64) -> Indexed<Option<Arc<NodeEntry>>> {
-        let name = fold_case(name);
-        match self.nodes.get(&*name) {
+        let name = AnyCase(name);
+        match self.nodes.get(&name) {
             Some(entry) => Indexed::new(index(entry), Some(entry.clone())),
             None => Indexed::new(self.node_tombstones.index(&name), None),
         }
     }
 
     fn services_by_node_meta(&self, wanted: &[(String, String)]) -> Vec<(Arc<str>, Vec<String>)> {
-        let mut found: BTreeMap<String, (&str, BTreeSet<&str>)> = BTreeMap::new();
+        let mut found: BTreeMap<&ServiceName, (&str, BTreeSet<&str>)> = BTreeMap::new();
         for entry in self.sorted_nodes() {
             if !wanted.iter().all(|(key, value)| entry.node.meta.get(key) == Some(value)) {
                 continue;
             }
             for service in &entry.services {
-                let (_, tags) = found
-                    .entry(fold_case(&service.name).into_owned())
-                    .or_insert_with(|| (service.name.as_str(), BTreeSet::new()));
+                let (_, tags) = found.entry(&service.name).or_insert_with(|| (service.name.as_str(), BTreeSet::new()));
                 tags.extend(service.tags.iter().map(String::as_str));
             }
         }
@@ -237,12 +233,12 @@ impl CatalogState {
         self.nodes.values().filter(|entry| entry.check(SERF_HEALTH).is_some())
     }
 
-    /// Whether names of nodes end in a dot and `name` (lower case), as `a.b` does for `b`.
+    /// Whether names of nodes end in a dot and `name`, as `a.b` does for `b`.
     pub fn has_nodes_below(&self, name: &str) -> bool {
         self.node_ancestors.has_below(name)
     }
 
-    /// Whether names of services end in a dot and `name` (lower case).
+    /// Whether names of services end in a dot and `name`.
     pub fn has_services_below(&self, name: &str) -> bool {
         self.service_ancestors.has_below(name)
     }
@@ -263,17 +259,14 @@ impl CatalogState {
 
     /// The node with that id, or the only one whose id has that prefix (at least two characters), ignoring case.
     pub fn node_by_id(&self, id: &str) -> Option<&Arc<NodeEntry>> {
-        let id = fold_case(id);
-        if let Some(name) = self.node_ids.get(&*id) {
+        let id = FoldedName::new(id);
+        if let Some(name) = self.node_ids.get(&id) {
             return self.nodes.get(name);
         }
         if id.len() < MIN_ID_PREFIX {
             return None;
         }
-        let mut found = self
-            .node_ids
-            .range::<_, str>((Bound::Included(&*id), Bound::Unbounded))
-            .take_while(|(known, _)| known.starts_with(&*id));
+        let mut found = self.node_ids.range(id.clone()..).take_while(|(known, _)| known.starts_with(&*id));
         let (_, name) = found.next()?;
         if found.next().is_some() {
             return None;
@@ -284,11 +277,7 @@ impl CatalogState {
 
 fn display_name(key: &FoldedName, name: &str) -> Arc<str> {
     if **key == *name {
-        return key.clone();
+        return key.clone().into();
     }
     Arc::from(name)
-}
-
-fn check_sort_key(check: &Check) -> (std::borrow::Cow<'_, str>, std::borrow::Cow<'_, str>) {
-    (fold_case(&check.node), fold_case(&check.id))
 }

@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 use uuid::Uuid;
 
 use super::Indexed;
-use crate::{folded_name::fold_case, prepared_query::PreparedQuery, state::CatalogState};
+use crate::{prepared_query::PreparedQuery, state::CatalogState};
 
 impl CatalogState {
     /// All prepared queries, ordered by id (`Topic::Queries`).
@@ -23,7 +23,7 @@ impl CatalogState {
         }
     }
 
-    /// Whether names of queries end in a dot and `name` (lower case), as `a.b` does for `b`.
+    /// Whether names of queries end in a dot and `name`, as `a.b` does for `b`.
     pub fn has_queries_below(&self, name: &str) -> bool {
         self.subscribed_query(name)
             .map_or_else(|| self.prepared_queries.has_names_below(name), |subscribed| subscribed.below)
@@ -35,14 +35,13 @@ impl CatalogState {
             return None;
         }
         let by_id = || self.prepared_queries.get(&Uuid::try_parse(name).ok()?);
-        let folded = fold_case(name);
-        match by_id().or_else(|| self.prepared_queries.named(&folded)) {
+        match by_id().or_else(|| self.prepared_queries.named(name)) {
             Some(entry) if !entry.query.template.is_set() => return Some(Cow::Borrowed(&*entry.query)),
             // A template cannot be run by its id.
             Some(entry) if !entry.query.name.eq_ignore_ascii_case(name) => return None,
             _ => {}
         }
-        let entry = self.prepared_queries.template_for(&folded)?;
+        let entry = self.prepared_queries.template_for(name)?;
         // The template was rendered once before it was stored, and whether that fails does not depend on the name.
         entry.render(name).ok().map(Cow::Owned)
     }

@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use super::Indexed;
 use crate::{
-    folded_name::fold_case,
     session::{LockDelay, Session},
     state::CatalogState,
 };
@@ -28,7 +27,7 @@ impl CatalogState {
 
     /// The sessions of a node, ordered by id (`Topic::SessionsOfNode`).
     pub fn sessions_of_node(&self, node: &str) -> Indexed<Vec<Arc<Session>>> {
-        self.indexed_sessions(self.sessions.of_node(&fold_case(node)))
+        self.indexed_sessions(self.sessions.of_node(node))
     }
 
     /// The table of sessions, for comparison with a later version.

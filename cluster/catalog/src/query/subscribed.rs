@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
+use usher_model::AnyCase;
+
 use super::distances::NodeDistances;
 use crate::{
     acl::AclRecord,
-    folded_name::fold_case,
     node_coordinates::Origin,
     service_names::ServiceNames,
     signing_keys::SigningKeys,
@@ -49,11 +50,15 @@ impl CatalogState {
                 }
             }
             SubscriptionKey::Address(address) => SubscriptionSnapshot::Address {
-                nodes: self.nodes_by_address(*address).take(MAX_ADDRESS_NAMES).map(|it| it.node.name.clone()).collect(),
+                nodes: self
+                    .nodes_by_address(*address)
+                    .take(MAX_ADDRESS_NAMES)
+                    .map(|it| it.node.name.to_string())
+                    .collect(),
                 services: self
                     .instances_by_address(*address)
                     .take(MAX_ADDRESS_NAMES)
-                    .map(|it| it.service.name.clone())
+                    .map(|it| it.service.name.to_string())
                     .collect(),
             },
             SubscriptionKey::Query(name) => SubscriptionSnapshot::Query {
@@ -96,8 +101,8 @@ impl CatalogState {
             SubscriptionKey::Address(address) => {
                 let (_, names) = subscribed.addresses.get(address)?;
                 SubscriptionSnapshot::Address {
-                    nodes: names.node.iter().map(|it| it.node.name.clone()).collect(),
-                    services: names.instance.iter().map(|it| it.service.name.clone()).collect(),
+                    nodes: names.node.iter().map(|it| it.node.name.to_string()).collect(),
+                    services: names.instance.iter().map(|it| it.service.name.to_string()).collect(),
                 }
             }
             SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
@@ -121,7 +126,7 @@ impl CatalogState {
 
     /// The subscribed prepared query of that name; `None` in a complete state or if it is not subscribed to.
     pub(crate) fn subscribed_query(&self, name: &str) -> Option<&SubscribedQuery> {
-        self.subscribed.as_ref()?.queries.get(&*fold_case(name)).map(|(_, query)| query)
+        self.subscribed.as_ref()?.queries.get(&AnyCase(name)).map(|(_, query)| query)
     }
 
     /// Access control of another datacenter with its index, if it is subscribed to and allowed.
@@ -186,10 +191,10 @@ impl CatalogState {
     pub(crate) fn subscription_meta(&self, key: &SubscriptionKey) -> Option<&SubscriptionMeta> {
         let subscribed = self.subscribed.as_ref()?;
         match key {
-            SubscriptionKey::Service(name) => subscribed.services.get(name.as_str()),
-            SubscriptionKey::Node(name) => subscribed.nodes.get(name.as_str()),
+            SubscriptionKey::Service(name) => subscribed.services.get(&AnyCase(name.as_str())),
+            SubscriptionKey::Node(name) => subscribed.nodes.get(&AnyCase(name.as_str())),
             SubscriptionKey::Address(address) => subscribed.addresses.get(address).map(|(meta, _)| meta),
-            SubscriptionKey::Query(name) => subscribed.queries.get(name.as_str()).map(|(meta, _)| meta),
+            SubscriptionKey::Query(name) => subscribed.queries.get(&AnyCase(name.as_str())).map(|(meta, _)| meta),
             SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
                 subscribed.near.get(key).map(|(meta, _)| meta)
             }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use usher_model::{CheckId, NodeName};
 use uuid::Uuid;
 
 use crate::outcome::CommandRefusal;
@@ -13,7 +14,7 @@ use crate::outcome::CommandRefusal;
 pub struct Session {
     pub id: Uuid,
     pub name: String,
-    pub node: String,
+    pub node: NodeName,
     /// How long after its end the keys it held cannot be locked, at most [`Session::MAX_LOCK_DELAY`].
     pub lock_delay: Duration,
     /// Effect of its end on the keys it holds.
@@ -23,9 +24,9 @@ pub struct Session {
     /// `ttl` as a duration; zero for none.
     pub ttl_time: Duration,
     /// Ids of the node checks it depends on.
-    pub node_checks: Vec<String>,
+    pub node_checks: Vec<CheckId>,
     /// Ids of the service checks it depends on.
-    pub service_checks: Vec<String>,
+    pub service_checks: Vec<CheckId>,
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -36,7 +37,7 @@ impl Session {
     pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 
     /// Ids of all checks it depends on.
-    pub(crate) fn check_ids(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn check_ids(&self) -> impl Iterator<Item = &CheckId> {
         self.node_checks.iter().chain(&self.service_checks)
     }
 

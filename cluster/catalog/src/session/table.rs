@@ -4,10 +4,10 @@ use std::{ops::Bound, sync::Arc, time::Duration};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
+use usher_model::FoldedName;
 use uuid::Uuid;
 
 use super::Session;
-use crate::folded_name::{FoldedName, folded_name};
 
 /// All sessions, the checks they depend on, the keys they hold, and lock delays. A clone shares everything.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,25 +47,25 @@ impl SessionTable {
         self.all.get(id)
     }
 
-    /// The sessions of a node, ordered by id. The name must be folded.
+    /// The sessions of a node, ordered by id.
     pub(crate) fn of_node(&self, node: &str) -> impl Iterator<Item = &Arc<Session>> {
         let from = (Bound::Included((FoldedName::from(node), Uuid::nil())), Bound::Unbounded);
-        let ids = self.by_node.range(from).take_while(move |(name, _)| **name == *node);
+        let ids = self.by_node.range(from).take_while(move |(name, _)| name == node);
         ids.filter_map(|(_, id)| self.all.get(id))
     }
 
-    /// Ids of the sessions that depend on a check. Both names must be folded.
+    /// Ids of the sessions that depend on a check.
     pub(crate) fn of_check(&self, node: &str, check: &str) -> Vec<Uuid> {
         let from = (Bound::Included((FoldedName::from(node), FoldedName::from(check), Uuid::nil())), Bound::Unbounded);
-        let same = |(name, id, _): &&(FoldedName, FoldedName, Uuid)| **name == *node && **id == *check;
+        let same = |(name, id, _): &&(FoldedName, FoldedName, Uuid)| name == node && id == check;
         self.by_check.range(from).take_while(same).map(|(_, _, id)| *id).collect()
     }
 
     /// Adds a session.
     pub(crate) fn put(&mut self, session: Arc<Session>) {
-        let node = folded_name(&session.node);
+        let node = session.node.folded();
         for check in session.check_ids() {
-            self.by_check.insert((node.clone(), folded_name(check), session.id));
+            self.by_check.insert((node.clone(), FoldedName::new(check), session.id));
         }
         self.by_node.insert((node, session.id));
         self.all.insert(session.id, session);
@@ -74,9 +74,9 @@ impl SessionTable {
     /// Removes a session at `index`. Returns it with the keys it held.
     pub(crate) fn remove(&mut self, id: &Uuid, index: u64) -> Option<(Arc<Session>, Vec<Arc<str>>)> {
         let session = self.all.remove(id)?;
-        let node = folded_name(&session.node);
+        let node = session.node.folded();
         for check in session.check_ids() {
-            self.by_check.remove(&(node.clone(), folded_name(check), *id));
+            self.by_check.remove(&(node.clone(), FoldedName::new(check), *id));
         }
         self.by_node.remove(&(node, *id));
         self.last_end_index = index;

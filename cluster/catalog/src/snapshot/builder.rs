@@ -6,19 +6,18 @@ use std::{
     sync::Arc,
 };
 
-use usher_model::{Check, HealthStatus, Node, Service};
+use usher_model::{Check, FoldedName, HealthStatus, Node, Service};
 
 use super::error::RestoreError;
 use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
-    folded_name::{FoldedName, fold_case, folded_name},
     kv::KvPair,
     node_coordinates::{self, CoordinateEntry},
     prepared_query::PreparedQuery,
     state::CatalogState,
 };
 
-/// A node under construction, with its instances and checks by folded id.
+/// A node under construction, with its instances and checks by id.
 struct NodeBuilder {
     node: Arc<Node>,
     services: BTreeMap<FoldedName, Arc<Service>>,
@@ -47,7 +46,7 @@ pub(super) fn refuse_second(is_recorded: bool, what: &str) -> Result<(), Restore
 
 impl StateBuilder {
     pub(super) fn add_node(&mut self, node: Arc<Node>, index: u64, checks_index: u64) -> Result<(), RestoreError> {
-        let name = folded_name(&node.name);
+        let name = node.name.folded();
         let duplicate = format!("node {:?}", node.name);
         let entry = NodeBuilder {
             node,
@@ -61,32 +60,36 @@ impl StateBuilder {
     }
 
     pub(super) fn add_service(&mut self, node: &str, service: Arc<Service>) -> Result<(), RestoreError> {
-        let Some(entry) = self.nodes.get_mut(&*fold_case(node)) else {
+        let Some(entry) = self.nodes.get_mut(&FoldedName::new(node)) else {
             let what = format!("service {:?}", service.id);
             return Err(RestoreError::UnknownNode { what, node: node.to_owned() });
         };
-        match entry.services.insert(folded_name(&service.id), service) {
+        match entry.services.insert(service.id.folded(), service) {
             None => Ok(()),
             Some(old) => Err(RestoreError::Duplicate(format!("service {:?} on node {node:?}", old.id))),
         }
     }
 
     pub(super) fn add_check(&mut self, mut check: Arc<Check>) -> Result<(), RestoreError> {
-        let Some(entry) = self.nodes.get_mut(&*fold_case(&check.node)) else {
+        let Some(entry) = self.nodes.get_mut(&check.node.folded()) else {
             let what = format!("check {:?}", check.id);
-            return Err(RestoreError::UnknownNode { what, node: check.node.clone() });
+            return Err(RestoreError::UnknownNode { what, node: check.node.to_string() });
         };
-        if !check.service_id.is_empty() && !entry.services.contains_key(&*fold_case(&check.service_id)) {
+        if !check.service_id.is_empty() && !entry.services.contains_key(&check.service_id.folded()) {
             let (check, node, service) = (check.id.clone(), check.node.clone(), check.service_id.clone());
-            return Err(RestoreError::UnknownService { check, node, service });
+            return Err(RestoreError::UnknownService {
+                check: check.to_string(),
+                node: node.to_string(),
+                service: service.to_string(),
+            });
         }
         if !check.service_tags.is_empty() {
-            let shared = entry.tags.entry(folded_name(&check.service_id)).or_insert_with(|| check.service_tags.clone());
+            let shared = entry.tags.entry(check.service_id.folded()).or_insert_with(|| check.service_tags.clone());
             if !Arc::ptr_eq(shared, &check.service_tags) && *shared == check.service_tags {
                 Arc::make_mut(&mut check).service_tags = shared.clone();
             }
         }
-        match entry.checks.insert(folded_name(&check.id), check) {
+        match entry.checks.insert(check.id.folded(), check) {
             None => Ok(()),
             Some(old) => Err(RestoreError::Duplicate(format!("check {:?} on node {:?}", old.id, old.node))),
         }
@@ -116,9 +119,9 @@ impl StateBuilder {
     }
 
     pub(super) fn add_coordinate(&mut self, entry: Arc<CoordinateEntry>) -> Result<(), RestoreError> {
-        let node = folded_name(&entry.node);
+        let node = entry.node.folded();
         if !self.nodes.contains_key(&node) {
-            return Err(RestoreError::UnknownNode { what: "a coordinate".to_owned(), node: entry.node.clone() });
+            return Err(RestoreError::UnknownNode { what: "a coordinate".to_owned(), node: entry.node.to_string() });
         }
         let known = self.state.coordinates.get(&node).map_or(&[][..], |coordinates| coordinates);
         if known.iter().any(|known| known.segment.eq_ignore_ascii_case(&entry.segment)) {
@@ -142,13 +145,13 @@ impl StateBuilder {
             (entry.index, entry.checks_index) = (restored.index, restored.checks_index);
             add_instances(&mut state, &mut services, &name, &entry);
             if !entry.node.id.is_empty() {
-                state.node_ids.insert(folded_name(&entry.node.id), name.clone());
+                state.node_ids.insert(entry.node.id.folded(), name.clone());
             }
             if let Some(ip) = entry.address.ip() {
                 state.node_addresses.insert((ip, name.clone()));
             }
             for check in entry.checks.iter().filter(|check| check.status != HealthStatus::Passing) {
-                state.failing_checks.insert((name.clone(), folded_name(&check.id)), check.clone());
+                state.failing_checks.insert((name.clone(), check.id.folded()), check.clone());
             }
             for check in &entry.checks {
                 state.update_lease(&name, None, Some(check));
@@ -180,9 +183,9 @@ fn add_instances(
 ) {
     for service in &entry.services {
         let instance = Arc::new(ServiceInstance::new(entry, service));
-        let name = folded_name(&service.name);
+        let name = service.name.folded();
         if let Some(ip) = instance.own_ip() {
-            state.instance_addresses.insert((ip, name.clone(), node.clone(), folded_name(&service.id)));
+            state.instance_addresses.insert((ip, name.clone(), node.clone(), service.id.folded()));
         }
         services.entry(name).or_default().instances.put(instance);
     }

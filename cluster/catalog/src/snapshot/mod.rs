@@ -18,7 +18,7 @@ mod staging;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use usher_model::{Check, Node, Service};
+use usher_model::{Check, FoldedName, Node, NodeName, Service};
 use uuid::Uuid;
 
 use self::builder::{StateBuilder, refuse_second};
@@ -54,24 +54,24 @@ pub enum SnapshotRecord {
         checks_index: u64,
     },
     Service {
-        node: String,
+        node: NodeName,
         service: Arc<Service>,
     },
     Check(Arc<Check>),
     ServiceIndexes {
-        name: Arc<str>,
+        name: FoldedName,
         /// Index of the last change to any instance, its node or its health.
         index: u64,
         /// Index of the last change to the instances' own checks.
         checks_index: u64,
     },
     GoneNode {
-        name: Arc<str>,
+        name: FoldedName,
         index: u64,
     },
     /// A service without instances, whose last one was removed.
     GoneService {
-        name: Arc<str>,
+        name: FoldedName,
         index: u64,
     },
     Autopilot(StoredAutopilotConfig),

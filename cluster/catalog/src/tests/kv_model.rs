@@ -331,7 +331,7 @@ fn transactions_of_the_catalog() {
     let mut log = TestLog::default();
     let node = |address: &str, modify_index| {
         let (name, address) = ("m1".to_owned(), address.to_owned());
-        Box::new(usher_model::Node { name, address, modify_index, ..Default::default() })
+        Box::new(usher_model::Node { name: name.into(), address, modify_index, ..Default::default() })
     };
     let service = |id: &str| Box::new(Service { id: id.into(), name: "s".into(), ..Service::default() });
     let check = |id: &str, service: &str| {

@@ -161,7 +161,7 @@ fn a_query_selects_matching_instances() {
     let kept = |change: fn(&mut ServiceQuery)| {
         let mut query = ServiceQuery::default();
         change(&mut query);
-        let names = |instance: &std::sync::Arc<ServiceInstance>| instance.node.name.clone();
+        let names = |instance: &std::sync::Arc<ServiceInstance>| instance.node.name.to_string();
         entry.instances.iter().filter(|instance| query.matches(instance)).map(names).collect::<String>()
     };
     assert_eq!(kept(|_| ()), "abd");

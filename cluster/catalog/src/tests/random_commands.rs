@@ -170,7 +170,7 @@ fn assert_lookups(state: &CatalogState, reference: &ReferenceCatalog) {
         assert_eq!(state.instance_by_address(address).found().map(|found| (&*found.node, &*found.service)), expected);
     }
     for id in ["aa-1", "AB-2", "bb-3", "cc-4"] {
-        let expected = nodes.iter().find(|node| node.id.eq_ignore_ascii_case(id));
+        let expected = nodes.iter().find(|node| node.id == id);
         assert_eq!(state.node_by_id(id).map(|entry| &*entry.node), expected.map(|node| &**node));
     }
     for name in ["a.db", "consul", "db", "web"] {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use usher_model::{Check, HealthStatus, Node, Service};
+use usher_model::{Check, HealthStatus, Node, Service, ServiceName};
 
 use super::super::{
     CoordinateEntry, Topic,
@@ -106,7 +106,7 @@ impl ReferenceCatalog {
         {
             let alive = self.checks.iter().any(|check| {
                 eq_ignore_case(&check.node, &holder.name)
-                    && check.id == "serfHealth"
+                    && check.id.is_spelled("serfHealth")
                     && check.status != HealthStatus::Critical
             });
             if alive && (by_id.is_some() || !holder.id.is_empty()) {
@@ -157,7 +157,7 @@ impl ReferenceCatalog {
         let known = self.nodes.iter().find(|known| eq_ignore_case(&known.name, node)).expect("registered before");
         let mut new = Check {
             node: known.name.clone(),
-            service_name: String::new(),
+            service_name: ServiceName::default(),
             service_tags: Default::default(),
             create_index: index,
             modify_index: index,
@@ -229,7 +229,7 @@ impl ReferenceCatalog {
         }
     }
 
-    /// The folded ids of a node's instances.
+    /// The ids of a node's instances.
     pub(super) fn ids_on(&self, node: &str) -> Vec<String> {
         self.services_on(node).iter().map(|service| lower_case(&service.id)).collect()
     }
@@ -281,7 +281,7 @@ impl ReferenceCatalog {
             }
             for service in self.services_on(&node.name) {
                 let (_, tags) =
-                    listed.entry(lower_case(&service.name)).or_insert((service.name.clone(), BTreeSet::new()));
+                    listed.entry(lower_case(&service.name)).or_insert((service.name.to_string(), BTreeSet::new()));
                 tags.extend(service.tags.iter().cloned());
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use usher_model::SERF_HEALTH;
+use usher_model::{FoldedName, SERF_HEALTH};
 
 use super::*;
 use crate::Topic;
@@ -59,7 +59,7 @@ fn a_diff_names_changed_services_and_nodes() {
     log.register(node("N3", "10.0.0.3").service("c1", "Cache", &[]));
     log.deregister("n2", "d1", "");
     let difference = log.state.diff_since(&before);
-    let names = |names: &[Arc<str>]| names.join(" ");
+    let names = |names: &[FoldedName]| names.iter().map(FoldedName::as_str).collect::<Vec<_>>().join(" ");
     assert_eq!((names(&difference.services), names(&difference.nodes)), ("cache db".into(), "n2 n3".into()));
 }
 
@@ -141,7 +141,7 @@ fn another_case_of_its_name_keeps_what_a_node_has() {
     log.register(node("Node", "10.0.0.1").id(A));
     let entry = log.state.node("NODE").value.expect("node");
     assert_eq!((&*entry.node.name, entry.services.len()), ("Node", 1));
-    assert_eq!(log.state.service("web").value.expect("web").instances.first().unwrap().node.name, "Node");
+    assert_eq!(log.state.service("web").value.expect("web").instances.first().unwrap().node.name.as_str(), "Node");
 }
 
 #[test]
@@ -399,5 +399,5 @@ fn names_are_compared_without_case_and_shown_as_registered() {
     assert_eq!(state.services(&[]).value, [("Web".into(), vec!["X".to_owned(), "x".to_owned()])], "its first instance");
     let entry = state.service("wEB").value.expect("web");
     assert_eq!(entry.instances.iter().map(|instance| &*instance.service.id).collect::<Vec<_>>(), ["Web-1", "WEB-2"]);
-    assert_eq!(entry.instances.first().unwrap().checks[0].service_id, "Web-1", "as the instance writes it");
+    assert_eq!(entry.instances.first().unwrap().checks[0].service_id.as_str(), "Web-1", "as the instance writes it");
 }

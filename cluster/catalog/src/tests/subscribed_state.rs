@@ -73,11 +73,11 @@ fn read(state: &CatalogState, key: &SubscriptionKey) -> String {
 fn topics(key: &SubscriptionKey) -> Vec<Topic> {
     match key {
         SubscriptionKey::Service(name) => {
-            let name: Arc<str> = name.as_str().into();
+            let name = name.folded();
             vec![Topic::Service(name.clone()), Topic::ServiceChecks(name.clone()), Topic::ServicesBelow(name)]
         }
         SubscriptionKey::Node(name) => {
-            let name: Arc<str> = name.as_str().into();
+            let name = name.folded();
             let checks = Topic::NodeChecks(name.clone());
             vec![Topic::Node(name.clone()), Topic::NodeServices(name.clone()), checks, Topic::NodesBelow(name)]
         }
@@ -133,7 +133,7 @@ fn run(commands: Vec<Command>) {
 fn a_change_in_a_large_service_or_node_is_small() {
     let mut log = TestLog::default();
     let register = |log: &mut TestLog, number: u32, port| {
-        let service = Service { id: format!("web{number}"), name: "web".into(), port, ..Service::default() };
+        let service = Service { id: format!("web{number}").into(), name: "web".into(), port, ..Service::default() };
         log.register(Registration {
             node: "a".into(),
             address: "10.0.0.1".into(),
@@ -166,7 +166,7 @@ fn filter_in_turn(commands: Vec<Command>) {
         let SubscriptionSnapshot::Service { instances, .. } = snapshot.filter_by_acl(&may, &mut last) else {
             unreachable!()
         };
-        assert!(instances.iter().eq(all.iter().filter(|it| it.node.name != NODES[0])));
+        assert!(instances.iter().eq(all.iter().filter(|it| !it.node.name.is_spelled(NODES[0]))));
     }
 }
 

@@ -5,6 +5,7 @@ mod tags;
 
 use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
 
+use usher_model::NodeName;
 use usher_syntax::duration;
 
 pub use self::{member_list::MemberList, tags::MemberTags};
@@ -92,6 +93,11 @@ impl MemberInfo {
     /// The node's UUID, from its tags.
     pub fn id(&self) -> &str {
         self.tags.get("id").unwrap_or_default()
+    }
+
+    /// The name of its node in the catalog. Gossip itself tells apart names that differ in case.
+    pub fn node_name(&self) -> NodeName {
+        self.name.as_str().into()
     }
 
     /// Whether it is a server, and not a client agent.

@@ -10,7 +10,7 @@ use usher_catalog::{
     command::{Command, Registration},
     proposal::ClusterError,
 };
-use usher_model::{Check, permission::PermissionDenied};
+use usher_model::{Check, CheckId, permission::PermissionDenied};
 
 use super::{
     CatalogSync,
@@ -26,9 +26,9 @@ const MAX_WAIT_FOR_CHANGE: Duration = Duration::from_millis(250);
 impl CatalogSync {
     /// Sends the current results of these checks to the catalog together. Without a leader it fails at once: waiting
     /// would block registrations of these services, and the results are sent later with their latest state.
-    pub(crate) async fn push_results(&self, keys: &[String]) -> Result<(), ClusterError> {
+    pub(crate) async fn push_results(&self, keys: &[CheckId]) -> Result<(), ClusterError> {
         let records = self.registrations.load();
-        let mut by_token: BTreeMap<Secret, Vec<String>> = BTreeMap::new();
+        let mut by_token: BTreeMap<Secret, Vec<CheckId>> = BTreeMap::new();
         for key in keys {
             let token = records.target_of_check(key).map(|target| self.token_of(&target)).unwrap_or_default();
             by_token.entry(token).or_default().push(key.clone());
@@ -48,7 +48,7 @@ impl CatalogSync {
     async fn push_denied_results(
         &self,
         token: &Secret,
-        keys: &[String],
+        keys: &[CheckId],
         denied: PermissionDenied,
     ) -> Result<(), ClusterError> {
         let own_token = self.own_token();
@@ -90,7 +90,7 @@ impl CatalogSync {
         Ok(())
     }
 
-    async fn push_results_with(&self, token: &str, keys: &[String]) -> Result<(), ClusterError> {
+    async fn push_results_with(&self, token: &str, keys: &[CheckId]) -> Result<(), ClusterError> {
         let records = self.registrations.load();
         let targets: BTreeSet<SyncTarget> = keys.iter().filter_map(|key| records.target_of_check(key)).collect();
         let changing = tokio::time::timeout(MAX_WAIT_FOR_CHANGE, self.change_locks.lock_all(&targets)).await;
@@ -108,7 +108,7 @@ impl CatalogSync {
         let node = self.node.load().registration();
         let mut is_refused = false;
         for part in split_registration(Registration { skip_node_update: true, checks, ..node }) {
-            let ids: Vec<String> = part.checks.iter().map(|check| check.id.clone()).collect();
+            let ids: Vec<CheckId> = part.checks.iter().map(|check| check.id.clone()).collect();
             let command = Command::Register(part);
             if let Err(error) = command.check_size() {
                 tracing::warn!(target: "agent", %error, "The catalog refused check results: checks={ids:?}");

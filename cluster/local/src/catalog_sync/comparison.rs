@@ -14,11 +14,10 @@ use usher_catalog::{
     NodeEntry,
     command::{Command, Deregistration, Registration},
 };
-use usher_model::{CONSUL_SERVICE, Check, SERF_HEALTH, Service};
+use usher_model::{CONSUL_SERVICE, Check, CheckId, SERF_HEALTH, Service, ServiceId};
 
 use super::parts::without_service_tags;
 use crate::{
-    from_definition::fold_id,
     node::OwnNode,
     registrations::{RegistrationTable, SyncTarget},
 };
@@ -49,12 +48,12 @@ pub(crate) struct SyncComparison<'a> {
     pub(crate) entry: Option<&'a NodeEntry>,
     /// Whether this agent is a server, whose `consul` service the leader registers.
     pub(crate) server: bool,
-    /// Whether only a change of output is queued for the check with this folded id. A full sync does not send it
+    /// Whether only a change of output is queued for the check with this id. A full sync does not send it
     /// earlier.
-    pub(crate) is_output_pending: &'a dyn Fn(&str) -> bool,
-    /// Whether the service with this folded id has declared tags that the catalog does not have yet. Otherwise, tags that
+    pub(crate) is_output_pending: &'a dyn Fn(&CheckId) -> bool,
+    /// Whether the service with this id has declared tags that the catalog does not have yet. Otherwise, tags that
     /// others may change are adopted from the catalog.
-    pub(crate) are_tags_pending: &'a dyn Fn(&str) -> bool,
+    pub(crate) are_tags_pending: &'a dyn Fn(&ServiceId) -> bool,
     /// Whether services and checks never update the node, because their tokens may not write it.
     pub(crate) is_node_separate: bool,
 }
@@ -66,8 +65,8 @@ impl SyncComparison<'_> {
         all.extend(self.records.service_keys().map(|key| SyncTarget::Service(key.clone())));
         all.extend(self.records.node_check_keys().map(|key| SyncTarget::Check(key.clone())));
         if let Some(entry) = self.entry.filter(|_| self.owns_node()) {
-            all.extend(entry.services.iter().map(|service| SyncTarget::Service(fold_id(&service.id))));
-            all.extend(entry.checks_of("").map(|check| SyncTarget::Check(fold_id(&check.id))));
+            all.extend(entry.services.iter().map(|service| SyncTarget::Service(service.id.clone())));
+            all.extend(entry.checks_of("").map(|check| SyncTarget::Check(check.id.clone())));
         }
         all.into_iter().filter(|target| self.plan(target, SyncMode::AntiEntropy) != SyncPlan::InSync).collect()
     }
@@ -82,18 +81,18 @@ impl SyncComparison<'_> {
         }
     }
 
-    fn plan_check(&self, key: &str, mode: SyncMode) -> SyncPlan {
+    fn plan_check(&self, key: &CheckId, mode: SyncMode) -> SyncPlan {
         match (self.records.check(key), self.remote_check(key)) {
             (Some(local), Some(remote)) if self.is_check_in_sync(local, remote, mode) => SyncPlan::InSync,
             (Some(local), _) => SyncPlan::Propose(vec![self.register(None, vec![without_service_tags(local)])]),
-            (None, Some(remote)) if !remote.id.eq_ignore_ascii_case(SERF_HEALTH) && self.owns_node() => {
+            (None, Some(remote)) if remote.id != SERF_HEALTH && self.owns_node() => {
                 SyncPlan::Propose(vec![self.deregister("", &remote.id)])
             }
             (None, _) => SyncPlan::InSync,
         }
     }
 
-    fn plan_service(&self, key: &str, mode: SyncMode) -> SyncPlan {
+    fn plan_service(&self, key: &ServiceId, mode: SyncMode) -> SyncPlan {
         let remote = self.entry.and_then(|entry| entry.service(key));
         let Some(local) = self.records.service(key) else {
             return match remote {
@@ -115,7 +114,7 @@ impl SyncComparison<'_> {
 
     fn plan_known_service(
         &self,
-        key: &str,
+        key: &ServiceId,
         local: &Service,
         remote: Option<&Arc<Service>>,
         mode: SyncMode,
@@ -134,15 +133,14 @@ impl SyncComparison<'_> {
             commands.push(self.register((!is_current).then(|| local.clone()), checks));
         }
         let remote_checks = self.entry.into_iter().flat_map(|entry| entry.checks_of(key));
-        let surplus =
-            remote_checks.filter(|check| self.owns_node() && self.records.check(&fold_id(&check.id)).is_none());
+        let surplus = remote_checks.filter(|check| self.owns_node() && self.records.check(&check.id).is_none());
         commands.extend(surplus.map(|check| self.deregister("", &check.id)));
         if commands.is_empty() { SyncPlan::InSync } else { SyncPlan::Propose(commands) }
     }
 
     /// Whether the catalog's node belongs to this agent, or to none yet.
     pub(crate) fn owns_node(&self) -> bool {
-        self.entry.is_none_or(|entry| entry.node.id.is_empty() || entry.node.id.eq_ignore_ascii_case(&self.node.id))
+        self.entry.is_none_or(|entry| entry.node.id.is_empty() || entry.node.id == self.node.id)
     }
 
     fn remote_check(&self, id: &str) -> Option<&Arc<Check>> {
@@ -151,9 +149,8 @@ impl SyncComparison<'_> {
 
     /// Whether the catalog's check is up to date, except for an output that is sent later.
     fn is_check_in_sync(&self, local: &Check, remote: &Check, mode: SyncMode) -> bool {
-        let output_pending = mode == SyncMode::AntiEntropy
-            && local.output != remote.output
-            && (self.is_output_pending)(&fold_id(&local.id));
+        let output_pending =
+            mode == SyncMode::AntiEntropy && local.output != remote.output && (self.is_output_pending)(&local.id);
         checks_match_except_output(local, remote) && (output_pending || local.output == remote.output)
     }
 
@@ -174,8 +171,8 @@ impl SyncComparison<'_> {
     fn deregister(&self, service_id: &str, check_id: &str) -> Command {
         Command::Deregister(Deregistration {
             node: self.node.name.clone(),
-            service_id: service_id.to_owned(),
-            check_id: check_id.to_owned(),
+            service_id: service_id.into(),
+            check_id: check_id.into(),
         })
     }
 }
@@ -187,11 +184,11 @@ pub fn checks_match(local: &Check, remote: &Check) -> bool {
 
 /// The same without the output.
 fn checks_match_except_output(local: &Check, remote: &Check) -> bool {
-    local.id == remote.id
+    local.id.is_spelled(&remote.id)
         && local.name == remote.name
         && local.status == remote.status
         && local.notes == remote.notes
-        && local.service_id.eq_ignore_ascii_case(&remote.service_id)
+        && local.service_id == remote.service_id
         && local.kind == remote.kind
         && local.definition == remote.definition
 }
@@ -217,18 +214,18 @@ mod tests {
     use crate::{RegistrationSource, registrations::RegistrationOperation};
 
     fn own_node() -> OwnNode {
-        OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() }
+        OwnNode { name: "n1".into(), address: "10.0.0.1".to_owned(), ..OwnNode::default() }
     }
 
     fn shown_node() -> Arc<Node> {
-        Arc::new(Node { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..Node::default() })
+        Arc::new(Node { name: "n1".into(), address: "10.0.0.1".to_owned(), ..Node::default() })
     }
 
     fn declared(id: &str, checks: &[&str]) -> ServiceDefinition {
-        let check = |id: &&str| CheckSpec { id: (*id).to_owned(), name: "c".to_owned(), ..CheckSpec::default() };
+        let check = |id: &&str| CheckSpec { id: (*id).into(), name: "c".to_owned(), ..CheckSpec::default() };
         ServiceDefinition {
-            id: id.to_owned(),
-            name: "web".to_owned(),
+            id: id.into(),
+            name: "web".into(),
             checks: checks.iter().map(check).collect(),
             ..ServiceDefinition::default()
         }
@@ -246,7 +243,7 @@ mod tests {
             records.apply(operation).unwrap();
         }
         for id in node_checks {
-            let spec = Box::new(CheckSpec { id: (*id).to_owned(), name: "c".to_owned(), ..CheckSpec::default() });
+            let spec = Box::new(CheckSpec { id: (*id).into(), name: "c".to_owned(), ..CheckSpec::default() });
             records.apply(RegistrationOperation::RegisterCheck { spec, source: RegistrationSource::Api }).unwrap();
         }
         records
@@ -324,7 +321,7 @@ mod tests {
             (|it| it.port = 1, &["register a"]),
             (|it| it.locality = Locality { zone: "z".to_owned(), ..Locality::default() }.non_empty(), &["register a"]),
             (|it| it.tags = vec!["t".to_owned()], &["register a"]),
-            (|it| it.name = "other".to_owned(), &["register a"]),
+            (|it| it.name = "other".into(), &["register a"]),
             (|it| it.checks[0].status = Some(HealthStatus::Passing), &["register +x"]),
             (|it| it.checks[1].notes = "n".to_owned(), &["register +y"]),
             (|it| it.checks.truncate(1), &["deregister y"]),
@@ -338,7 +335,7 @@ mod tests {
     fn unknown_targets_are_removed_except_the_leaders() {
         let mut registered = records(vec![declared("a", &["x"]), declared("consul", &[])], &["n", SERF_HEALTH]);
         assert_eq!(proposals(&records(vec![], &[]), Some(&entry(&registered))), ["deregister a", "deregister n"]);
-        registered.apply(RegistrationOperation::DeregisterService { id: "a".to_owned() }).unwrap();
+        registered.apply(RegistrationOperation::DeregisterService { id: "a".into() }).unwrap();
         let client = SyncComparison {
             node: &own_node(),
             records: &records(vec![], &[]),
@@ -348,16 +345,13 @@ mod tests {
             are_tags_pending: &|_| false,
             is_node_separate: false,
         };
-        assert_eq!(
-            client.differing_targets(),
-            [SyncTarget::Service("consul".to_owned()), SyncTarget::Check("n".to_owned())]
-        );
+        assert_eq!(client.differing_targets(), [SyncTarget::Service("consul".into()), SyncTarget::Check("n".into())]);
     }
 
     #[test]
     fn another_agents_node_is_left_alone() {
         let catalog_entry = entry(&records(vec![declared("a", &["x"]), declared("b", &["x"])], &["n"]));
-        let node = Node { id: "another".to_owned(), ..Node::clone(&catalog_entry.node) };
+        let node = Node { id: "another".into(), ..Node::clone(&catalog_entry.node) };
         let theirs = NodeEntry::new(
             Arc::new(node),
             catalog_entry.services.iter().cloned(),
@@ -400,7 +394,7 @@ mod tests {
             are_tags_pending: &|key| key == "a",
             is_node_separate: false,
         };
-        let SyncPlan::Propose(commands) = comparison.plan(&SyncTarget::Service("a".to_owned()), SyncMode::AntiEntropy)
+        let SyncPlan::Propose(commands) = comparison.plan(&SyncTarget::Service("a".into()), SyncMode::AntiEntropy)
         else {
             panic!("nothing proposed");
         };

@@ -33,7 +33,7 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
     transaction,
 };
-use usher_model::{Service, msgpack::encoded_length};
+use usher_model::{CheckId, Service, ServiceId, msgpack::encoded_length};
 use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use self::{
@@ -48,7 +48,6 @@ use super::{
     LocalError, Proposer,
     check_results::schedule::CheckSchedule,
     declared_tags::DeclaredTags,
-    from_definition::fold_id,
     node::OwnNode,
     registrations::{OperationEffect, RegistrationOperation, SyncTarget},
     writer::RegistrationEditor,
@@ -207,9 +206,9 @@ impl CatalogSync {
         let state = self.catalog.state();
         let records = self.registrations.load();
         let node = self.node.load();
-        let entry = state.node_entry(&fold_id(&node.name)).found().map(AsRef::as_ref);
-        let is_output_pending = |key: &str| self.check_schedule.is_output_pending(key);
-        let are_tags_pending = |key: &str| self.declared_tags.is_pending(key);
+        let entry = state.node_entry(&node.name).found().map(AsRef::as_ref);
+        let is_output_pending = |key: &CheckId| self.check_schedule.is_output_pending(key);
+        let are_tags_pending = |key: &ServiceId| self.declared_tags.is_pending(key);
         look(SyncComparison {
             node: &node,
             records: &records,
@@ -336,13 +335,13 @@ impl CatalogSync {
         let records = self.registrations.load();
         for target in &effect.targets {
             let SyncTarget::Service(key) = target else { continue };
-            let Some(name) = records.service(key).map(|service| fold_id(&service.name)) else { continue };
+            let Some(name) = records.service(key).map(|service| service.name.clone()) else { continue };
             let state = self.catalog.state();
             if state.service_entry(&name).is_absent()
                 && self.unsent_reason().is_none()
                 && let Err(error) = self.proposer.refresh_service(&name, self.writes.highest()).await
             {
-                tracing::debug!(target: "agent", %error, service = name, "cannot fetch a new service from the catalog");
+                tracing::debug!(target: "agent", %error, service = name.as_str(), "cannot fetch a new service from the catalog");
             }
         }
     }
@@ -449,7 +448,7 @@ impl CatalogSync {
             let node = self.node.load().name.clone();
             let service_id = service_id.to_owned();
             let check_id = check_id.to_owned();
-            Some(Command::Deregister(Deregistration { node, service_id, check_id }))
+            Some(Command::Deregister(Deregistration { node, service_id: service_id.into(), check_id: check_id.into() }))
         };
         match target {
             _ if !is_removed || self.with_comparison(|comparison| comparison.entry.is_some()) => None,

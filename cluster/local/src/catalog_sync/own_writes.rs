@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn visible_writes_are_not_awaited() {
-        let (writes, [a, b]) = (OwnWrites::default(), ["a", "b"].map(|id| SyncTarget::Service(id.to_owned())));
+        let (writes, [a, b]) = (OwnWrites::default(), ["a", "b"].map(|id| SyncTarget::Service(id.into())));
         writes.record_write([&a], 7);
         writes.record_write([&a, &b], 5);
         assert_eq!((writes.last_of([&b]), writes.last_of([&a, &b])), (Some(5), Some(7)));
@@ -109,7 +109,7 @@ mod tests {
     fn it_does_not_grow_without_end() {
         let writes = OwnWrites::default();
         for index in 1..=2 * MAX_TARGETS as u64 {
-            writes.record_write([&SyncTarget::Service(index.to_string())], index);
+            writes.record_write([&SyncTarget::Service(index.to_string().into())], index);
             assert!(writes.0.lock().of_each.len() <= MAX_TARGETS);
         }
         assert!(writes.last_of([&SyncTarget::Node]) > Some(MAX_TARGETS as u64));

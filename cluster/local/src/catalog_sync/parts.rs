@@ -60,12 +60,12 @@ mod tests {
     use super::*;
 
     fn check(id: usize, status: HealthStatus, output: usize) -> Check {
-        Check { id: id.to_string(), status, output: "x".repeat(output), ..Check::default() }
+        Check { id: id.to_string().into(), status, output: "x".repeat(output), ..Check::default() }
     }
 
     fn registration(service: Option<usize>, checks: Vec<Check>) -> Registration {
         let service = service.map(|bytes| Service { tags: vec!["x".repeat(bytes)], ..Service::default() });
-        Registration { node: "n".to_owned(), service, checks, ..Registration::default() }
+        Registration { node: "n".into(), service, checks, ..Registration::default() }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use usher_catalog::command::Command;
 
 use super::comparison::SyncMode;
-use crate::{declared_tags::DeclaredTags, from_definition::fold_id, registrations::SyncTarget};
+use crate::{declared_tags::DeclaredTags, registrations::SyncTarget};
 
 /// Changes of one target that were sent to the catalog.
 #[derive(Debug)]
@@ -23,10 +23,10 @@ impl SyncReport {
         for command in commands {
             match command {
                 Command::Deregister(removal) if removal.service_id.is_empty() => {
-                    report.removed.push(SyncTarget::Check(fold_id(&removal.check_id)));
+                    report.removed.push(SyncTarget::Check(removal.check_id.clone()));
                 }
                 Command::Deregister(removal) => {
-                    report.removed.push(SyncTarget::Service(fold_id(&removal.service_id)));
+                    report.removed.push(SyncTarget::Service(removal.service_id.clone()));
                 }
                 Command::Register(registration) => {
                     report.registers = true;
@@ -61,11 +61,11 @@ impl SyncReport {
     }
 }
 
-/// A target as the log names it.
+/// A target as the log names it. It is also the subject of a condition, so all spellings must give one text.
 pub(super) fn describe(target: &SyncTarget) -> String {
     match target {
         SyncTarget::Node => "node info".to_owned(),
-        SyncTarget::Service(id) => format!("service: service={id}"),
-        SyncTarget::Check(id) => format!("check: check={id}"),
+        SyncTarget::Service(id) => format!("service: service={}", id.folded()),
+        SyncTarget::Check(id) => format!("check: check={}", id.folded()),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tokio::sync::{Mutex, MutexGuard};
+use usher_model::FoldedName;
 
 use crate::registrations::SyncTarget;
 
@@ -33,8 +34,9 @@ impl TargetLocks {
 
 fn position_of(target: &SyncTarget) -> usize {
     let key = match target {
-        SyncTarget::Node => "",
-        SyncTarget::Service(key) | SyncTarget::Check(key) => key,
+        SyncTarget::Node => FoldedName::default(),
+        SyncTarget::Service(id) => id.folded(),
+        SyncTarget::Check(id) => id.folded(),
     };
     crc32fast::hash(key.as_bytes()) as usize % LOCKS
 }

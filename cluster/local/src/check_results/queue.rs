@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use usher_model::{HealthStatus, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 
 use crate::registrations::{CheckResult, RegistrationTable};
 
@@ -25,10 +25,10 @@ pub(crate) struct CheckResultQueue {
 struct State {
     /// Number of results accepted so far, which is the number of the last one.
     last: u64,
-    /// Waiting results by folded check id.
-    waiting: BTreeMap<String, CheckResult>,
+    /// Waiting results by check id.
+    waiting: BTreeMap<CheckId, CheckResult>,
     /// Results that the writer has taken and not published yet.
-    taken: BTreeMap<String, CheckResult>,
+    taken: BTreeMap<CheckId, CheckResult>,
 }
 
 /// Number of an accepted result, with which its publication is awaited.
@@ -43,10 +43,10 @@ impl CheckResultQueue {
         Self { records, state: Mutex::default(), arrived: Notify::new() }
     }
 
-    /// Queues a result of the check with this folded id; `None` if it changes nothing.
+    /// Queues a result of the check with this id; `None` if it changes nothing.
     pub(crate) fn submit(
         &self,
-        key: &str,
+        key: &CheckId,
         spec: &Arc<CheckSpec>,
         status: HealthStatus,
         output: String,
@@ -67,14 +67,14 @@ impl CheckResultQueue {
         }
         state.last += 1;
         let ticket = ResultTicket(state.last);
-        state.waiting.insert(key.to_owned(), CheckResult { spec: spec.clone(), status, output });
+        state.waiting.insert(key.clone(), CheckResult { spec: spec.clone(), status, output });
         drop(state);
         self.arrived.notify_one();
         Some(ticket)
     }
 
     /// Newest result of a check, published or not.
-    pub(crate) fn latest(&self, key: &str) -> Option<(HealthStatus, String)> {
+    pub(crate) fn latest(&self, key: &CheckId) -> Option<(HealthStatus, String)> {
         let state = self.state.lock();
         if let Some(newest) = state.waiting.get(key).or_else(|| state.taken.get(key)) {
             return Some((newest.status.clone(), newest.output.clone()));
@@ -88,8 +88,8 @@ impl CheckResultQueue {
         self.arrived.notified().await;
     }
 
-    /// Takes all waiting results. Returns them by folded check id, with the number of the last one.
-    pub(crate) fn take(&self) -> (BTreeMap<String, CheckResult>, u64) {
+    /// Takes all waiting results. Returns them by check id, with the number of the last one.
+    pub(crate) fn take(&self) -> (BTreeMap<CheckId, CheckResult>, u64) {
         let mut state = self.state.lock();
         state.taken = std::mem::take(&mut state.waiting);
         (state.taken.clone(), state.last)
@@ -112,6 +112,8 @@ impl ResultTicket {
 mod tests {
     use std::time::Duration;
 
+    use usher_model::AnyCase;
+
     use super::*;
     use crate::{
         RegistrationSource,
@@ -121,7 +123,7 @@ mod tests {
     fn table() -> (Arc<ArcSwap<RegistrationTable>>, Arc<CheckSpec>) {
         let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
         let spec = CheckSpec {
-            id: "c".to_owned(),
+            id: "c".into(),
             name: "c".to_owned(),
             ttl: Some(Duration::from_secs(1)),
             ..CheckSpec::default()
@@ -129,7 +131,7 @@ mod tests {
         records
             .apply(RegistrationOperation::RegisterCheck { spec: Box::new(spec), source: RegistrationSource::Api })
             .unwrap();
-        let spec = records.specs().get("c").unwrap().clone();
+        let spec = records.specs().get(&AnyCase("c")).unwrap().clone();
         (Arc::new(ArcSwap::from_pointee(records)), spec)
     }
 
@@ -137,36 +139,37 @@ mod tests {
     fn unchanged_results_are_dropped() {
         let (records, spec) = table();
         let queue = CheckResultQueue::new(records.clone());
-        let submit = |status: HealthStatus, output: &str| queue.submit("c", &spec, status, output.to_owned()).is_some();
+        let submit =
+            |status: HealthStatus, output: &str| queue.submit(&"c".into(), &spec, status, output.to_owned()).is_some();
         assert!(!submit(HealthStatus::Critical, ""), "what it began with");
         assert!(submit(HealthStatus::Passing, ""));
         assert!(!submit(HealthStatus::Passing, ""), "while it waits");
         let mut next = RegistrationTable::clone(&records.load());
         let (results, last) = queue.take();
         let changes = next.set_results(results);
-        assert_eq!((changes, last), (vec![ResultChange { key: "c".to_owned(), is_urgent: true }], 1));
+        assert_eq!((changes, last), (vec![ResultChange { key: "c".into(), is_urgent: true }], 1));
         assert!(!submit(HealthStatus::Passing, ""), "while it is being published");
         assert!(submit(HealthStatus::Critical, ""), "although that is what is published still");
         records.store(Arc::new(next));
         queue.published();
         let mut next = RegistrationTable::clone(&records.load());
         assert_eq!(next.set_results(queue.take().0).len(), 1);
-        assert_eq!(next.check("c").unwrap().status, HealthStatus::Critical);
-        assert_eq!(queue.latest("c"), Some((HealthStatus::Critical, String::new())));
+        assert_eq!(next.check(&"c".into()).unwrap().status, HealthStatus::Critical);
+        assert_eq!(queue.latest(&"c".into()), Some((HealthStatus::Critical, String::new())));
     }
 
     #[test]
     fn the_newest_result_of_the_current_definition_counts() {
         let (records, spec) = table();
         let queue = CheckResultQueue::new(records.clone());
-        queue.submit("c", &spec, HealthStatus::Passing, "a".to_owned());
-        queue.submit("c", &spec, HealthStatus::Warning, "b".to_owned());
+        queue.submit(&"c".into(), &spec, HealthStatus::Passing, "a".to_owned());
+        queue.submit(&"c".into(), &spec, HealthStatus::Warning, "b".to_owned());
         let mut next = RegistrationTable::clone(&records.load());
         next.set_results(queue.take().0);
-        let check = next.check("c").unwrap();
+        let check = next.check(&"c".into()).unwrap();
         assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "b"));
         let other = Arc::new(CheckSpec { notes: "other".to_owned(), ..CheckSpec::clone(&spec) });
-        queue.submit("c", &other, HealthStatus::Passing, "c".to_owned());
+        queue.submit(&"c".into(), &other, HealthStatus::Passing, "c".to_owned());
         assert_eq!(next.set_results(queue.take().0), []);
     }
 }

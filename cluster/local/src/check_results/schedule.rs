@@ -12,6 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
+use usher_model::CheckId;
 use usher_platform::deadline_queue::DeadlineQueue;
 
 use crate::registrations::ResultChange;
@@ -54,7 +55,7 @@ impl CheckSchedule {
     }
 
     /// Whether only a change of output is queued for this check.
-    pub(crate) fn is_output_pending(&self, key: &str) -> bool {
+    pub(crate) fn is_output_pending(&self, key: &CheckId) -> bool {
         self.queue.lock().is_output_pending(key)
     }
 
@@ -69,12 +70,12 @@ impl CheckSchedule {
     }
 
     /// Takes the checks that are due, at most `max`.
-    pub(super) fn take(&self, max: usize) -> Vec<String> {
+    pub(super) fn take(&self, max: usize) -> Vec<CheckId> {
         self.queue.lock().take(Instant::now(), max)
     }
 
     /// Schedules results that could not be sent for another attempt after `pause`.
-    pub(super) fn retry(&self, keys: Vec<String>, pause: Duration) {
+    pub(super) fn retry(&self, keys: Vec<CheckId>, pause: Duration) {
         self.queue.lock().retry(keys, Instant::now() + pause);
     }
 }
@@ -82,12 +83,12 @@ impl CheckSchedule {
 /// Results to send, with at most one entry per check.
 struct CheckSyncQueue {
     update_interval: Duration,
-    /// Due times by folded check id.
-    due: DeadlineQueue,
+    /// Due times by check id.
+    due: DeadlineQueue<CheckId>,
     /// Checks in `due` of which only the output changed.
-    output_only: HashSet<String>,
+    output_only: HashSet<CheckId>,
     /// Remaining status changes of each check. A check that has all of them is not here.
-    allowances: HashMap<String, Allowance>,
+    allowances: HashMap<CheckId, Allowance>,
     allowances_looked_at: usize,
 }
 
@@ -115,7 +116,7 @@ impl CheckSyncQueue {
         let due_at = self.due.get(&key);
         if !is_urgent {
             if due_at.is_none() {
-                self.due.set(&key, now + self.deferral(random));
+                self.due.set(key.clone(), now + self.deferral(random));
                 self.output_only.insert(key);
             }
             return;
@@ -123,27 +124,27 @@ impl CheckSyncQueue {
         // A queued check is sent with its latest result, so a further change takes no token.
         if due_at.is_none() || self.output_only.remove(&key) {
             let at = self.allow(&key, now);
-            self.due.set(&key, due_at.map_or(at, |due_at| due_at.min(at)));
+            self.due.set(key.clone(), due_at.map_or(at, |due_at| due_at.min(at)));
         }
     }
 
     /// Schedules results that could not be sent for another attempt at `at`.
-    fn retry(&mut self, keys: Vec<String>, at: Instant) {
+    fn retry(&mut self, keys: Vec<CheckId>, at: Instant) {
         for key in keys {
             self.output_only.remove(&key);
             let at = self.due.get(&key).map_or(at, |due_at| due_at.min(at));
-            self.due.set(&key, at);
+            self.due.set(key.clone(), at);
         }
     }
 
     /// Takes the checks that are due, at most `max`.
-    fn take(&mut self, now: Instant, max: usize) -> Vec<String> {
+    fn take(&mut self, now: Instant, max: usize) -> Vec<CheckId> {
         let mut keys = Vec::new();
         while keys.len() < max
             && let Some((_, key)) = self.due.pop(now)
         {
-            self.output_only.remove(&*key);
-            keys.push(key.to_string());
+            self.output_only.remove(&key);
+            keys.push(key);
         }
         keys
     }
@@ -159,7 +160,7 @@ impl CheckSyncQueue {
     }
 
     /// Whether only a change of output is queued for this check: the catalog may have an older one.
-    fn is_output_pending(&self, key: &str) -> bool {
+    fn is_output_pending(&self, key: &CheckId) -> bool {
         self.output_only.contains(key)
     }
 
@@ -168,12 +169,12 @@ impl CheckSyncQueue {
     }
 
     /// Time at which a status change may be sent. Takes a token from the check's bucket.
-    fn allow(&mut self, key: &str, now: Instant) -> Instant {
+    fn allow(&mut self, key: &CheckId, now: Instant) -> Instant {
         // If the bucket is full at `now`, all tokens are left. Each token taken delays that time by an interval.
         let full_at = self.allowances.get(key).map_or(now, |it| it.full_at.max(now));
         let burst = CHANGE_INTERVAL * (CHANGES_AT_ONCE - 1);
         let at = full_at.checked_sub(burst).map_or(now, |at| at.max(now));
-        self.allowances.insert(key.to_owned(), Allowance { full_at: full_at + CHANGE_INTERVAL });
+        self.allowances.insert(key.clone(), Allowance { full_at: full_at + CHANGE_INTERVAL });
         if self.allowances.len() > self.allowances_looked_at {
             self.allowances.retain(|_, allowance| allowance.full_at > now);
             self.allowances_looked_at = (self.allowances.len() * 2).max(MIN_ALLOWANCES);
@@ -189,11 +190,11 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(300);
 
     fn status(key: &str) -> ResultChange {
-        ResultChange { key: key.to_owned(), is_urgent: true }
+        ResultChange { key: key.into(), is_urgent: true }
     }
 
     fn output(key: &str) -> ResultChange {
-        ResultChange { key: key.to_owned(), is_urgent: false }
+        ResultChange { key: key.into(), is_urgent: false }
     }
 
     #[test]
@@ -202,12 +203,12 @@ mod tests {
         queue.schedule(output("a"), now, 0.0);
         queue.schedule(output("b"), now, 1.0);
         queue.schedule(output("a"), now, 1.0);
-        assert!(queue.is_output_pending("a"));
+        assert!(queue.is_output_pending(&"a".into()));
         assert_eq!(queue.next_due(), Some(now + INTERVAL / 2), "further words change nothing of when");
         queue.schedule(status("c"), now, 0.5);
         assert_eq!(queue.take(now, 9), ["c"]);
         queue.schedule(status("a"), now, 0.5);
-        assert!(!queue.is_output_pending("a"));
+        assert!(!queue.is_output_pending(&"a".into()));
         assert_eq!(queue.take(now, 9), ["a"]);
         assert_eq!(queue.take(now + INTERVAL / 2, 9), Vec::<String>::new());
         assert_eq!(queue.take(now + INTERVAL / 2 * 3, 9), ["b"]);

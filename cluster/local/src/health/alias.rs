@@ -7,31 +7,31 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use usher_catalog::NodeEntry;
 use usher_model::{
-    Check, HealthStatus,
+    Check, CheckId, HealthStatus, ServiceId,
     check::{CheckKind, CheckSpec},
 };
 use usher_probe::CheckOutcome;
 
-use crate::{RegistrationTable, fold_id};
+use crate::RegistrationTable;
 
 /// Whether an alias check follows a target on this agent's own node, named `own`.
 pub(super) fn is_local(spec: &CheckSpec, own: &str) -> bool {
-    spec.alias_node.is_empty() || spec.alias_node.eq_ignore_ascii_case(own)
+    spec.alias_node.is_empty() || spec.alias_node == own
 }
 
-/// Status of an alias check with a target on this node. `key` is its folded id, `own` the node's name, and `node` has
+/// Status of an alias check with a target on this node. `key` is its id, `own` the node's name, and `node` has
 /// the node checks, which count for every service.
 pub(super) fn evaluate_local(
     table: &RegistrationTable,
     node: &[Arc<Check>],
-    key: &str,
+    key: &CheckId,
     spec: &CheckSpec,
     own: &str,
 ) -> CheckOutcome {
     let mut walk = AliasWalk {
         table,
         own,
-        seen: BTreeSet::from([key.to_owned()]),
+        seen: BTreeSet::from([key.clone()]),
         services: BTreeSet::new(),
         worst: WorstStatus::default(),
     };
@@ -65,30 +65,29 @@ fn missing(service: &str, node: &str) -> CheckOutcome {
 struct AliasWalk<'a> {
     table: &'a RegistrationTable,
     own: &'a str,
-    /// Folded ids of the checks and services visited so far.
-    seen: BTreeSet<String>,
-    services: BTreeSet<String>,
+    /// Ids of the checks and services visited so far.
+    seen: BTreeSet<CheckId>,
+    services: BTreeSet<ServiceId>,
     worst: WorstStatus,
 }
 
 impl AliasWalk<'_> {
     /// Visits the target of an alias check. Each service is visited once, so the traversal ends.
     fn visit_alias(&mut self, spec: &CheckSpec) {
-        let id = spec.alias_service.as_str();
-        if id.is_empty() || !self.services.insert(fold_id(id)) {
+        let id = &spec.alias_service;
+        if id.is_empty() || !self.services.insert(id.clone()) {
             return;
         }
-        let key = fold_id(id);
-        if self.table.service(&key).is_none() {
+        if self.table.service(id).is_none() {
             let CheckOutcome { status, output, .. } = missing(id, self.own);
             return self.worst.take(status, output);
         }
-        let checks: Vec<Arc<Check>> = self.table.checks_of(&key).cloned().collect();
+        let checks: Vec<Arc<Check>> = self.table.checks_of(id).cloned().collect();
         checks.iter().for_each(|check| self.visit_check(check));
     }
 
     fn visit_check(&mut self, check: &Check) {
-        let key = fold_id(&check.id);
+        let key = check.id.clone();
         let table = self.table;
         if !self.seen.insert(key.clone()) {
             return;
@@ -145,7 +144,7 @@ impl WorstStatus {
 mod tests {
     use std::time::Duration;
 
-    use usher_model::{Node, Service, ServiceDefinition};
+    use usher_model::{AnyCase, Node, Service, ServiceDefinition};
 
     use super::*;
     use crate::{
@@ -155,7 +154,7 @@ mod tests {
 
     fn ttl(id: &str) -> CheckSpec {
         CheckSpec {
-            id: id.to_owned(),
+            id: id.into(),
             name: id.to_uppercase(),
             ttl: Some(Duration::from_secs(1)),
             status: Some(HealthStatus::Passing),
@@ -164,20 +163,15 @@ mod tests {
     }
 
     fn alias(id: &str, service: &str) -> CheckSpec {
-        CheckSpec {
-            id: id.to_owned(),
-            name: id.to_uppercase(),
-            alias_service: service.to_owned(),
-            ..CheckSpec::default()
-        }
+        CheckSpec { id: id.into(), name: id.to_uppercase(), alias_service: service.into(), ..CheckSpec::default() }
     }
 
     fn table(services: &[(&str, &[CheckSpec])], node: &[CheckSpec]) -> RegistrationTable {
         let mut table = RegistrationTable::new(&crate::OwnNode::named("n1"));
         for (id, checks) in services {
             let definition = ServiceDefinition {
-                id: (*id).to_owned(),
-                name: "s".to_owned(),
+                id: (*id).into(),
+                name: "s".into(),
                 checks: checks.to_vec(),
                 ..ServiceDefinition::default()
             };
@@ -201,14 +195,14 @@ mod tests {
     }
 
     fn set(records: &mut RegistrationTable, key: &str, status: HealthStatus, output: &str) {
-        let spec = records.specs().get(key).unwrap().clone();
-        records.set_results([(key.to_owned(), CheckResult { spec, status, output: output.to_owned() })]);
+        let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
+        records.set_results([(key.into(), CheckResult { spec, status, output: output.to_owned() })]);
     }
 
     fn shown(records: &RegistrationTable, key: &str) -> String {
         let node = records.node_checks();
         let CheckOutcome { status, output, .. } =
-            evaluate_local(records, &node, key, records.specs().get(key).unwrap(), "n1");
+            evaluate_local(records, &node, &key.into(), records.specs().get(&AnyCase(key)).unwrap(), "n1");
         format!("{}: {output}", status.as_str())
     }
 
@@ -256,20 +250,20 @@ mod tests {
             let (id, service_id, kind) = (id.to_owned(), service_id.to_owned(), kind.to_owned());
             Arc::new(Check {
                 name: id.clone(),
-                id,
-                service_id,
+                id: id.into(),
+                service_id: service_id.into(),
                 status,
                 kind,
                 output: "o".to_owned(),
                 ..Check::default()
             })
         };
-        let node = Arc::new(Node { name: "n2".to_owned(), ..Node::default() });
-        let web = Arc::new(Service { id: "web".to_owned(), name: "web".to_owned(), ..Service::default() });
+        let node = Arc::new(Node { name: "n2".into(), ..Node::default() });
+        let web = Arc::new(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         let entry = |checks: Vec<Arc<Check>>| NodeEntry::new(node.clone(), [web.clone()], checks);
         let follow = |service: &str, entry: Option<&NodeEntry>| {
             let CheckOutcome { status, output, .. } =
-                evaluate_remote(entry, &CheckSpec { alias_node: "n2".to_owned(), ..alias("f", service) });
+                evaluate_remote(entry, &CheckSpec { alias_node: "n2".into(), ..alias("f", service) });
             format!("{}: {output}", status.as_str())
         };
         assert_eq!(follow("web", None), "critical: Node n2 could not be found");

@@ -7,11 +7,14 @@ use imbl::ordmap::DiffItem;
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{SubscriptionKey, Topic};
-use usher_model::check::{CheckKind, CheckSpec};
+use usher_model::{
+    CheckId,
+    check::{CheckKind, CheckSpec},
+};
 use usher_platform::tasks::TaskSet;
 
 use super::{HealthShared, alias};
-use crate::{CheckSpecs, LocalRegistry, fold_id};
+use crate::{CheckSpecs, LocalRegistry};
 
 /// Shortest interval between updates of local alias checks, since many checks change at a time.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -36,9 +39,9 @@ struct AliasRunner {
     /// Check definitions that this task knows.
     seen: CheckSpecs,
     /// Alias checks with a target on this node.
-    local_aliases: BTreeMap<String, Arc<CheckSpec>>,
+    local_aliases: BTreeMap<CheckId, Arc<CheckSpec>>,
     /// Alias checks with a target on another node, and the task of each.
-    remote_tasks: BTreeMap<String, AbortHandle>,
+    remote_tasks: BTreeMap<CheckId, AbortHandle>,
 }
 
 impl AliasRunner {
@@ -75,19 +78,19 @@ impl AliasRunner {
         }
     }
 
-    fn add(&mut self, key: &str, spec: &Arc<CheckSpec>) {
+    fn add(&mut self, key: &CheckId, spec: &Arc<CheckSpec>) {
         if spec.kind() != Some(CheckKind::Alias) {
             return;
         }
         if alias::is_local(spec, &self.shared.local.node_name()) {
-            self.local_aliases.insert(key.to_owned(), spec.clone());
+            self.local_aliases.insert(key.clone(), spec.clone());
             return;
         }
-        let task = self.tasks.spawn(watch_remote_node(self.shared.clone(), key.to_owned(), spec.clone()));
-        self.remote_tasks.insert(key.to_owned(), task.abort_handle());
+        let task = self.tasks.spawn(watch_remote_node(self.shared.clone(), key.clone(), spec.clone()));
+        self.remote_tasks.insert(key.clone(), task.abort_handle());
     }
 
-    fn remove(&mut self, key: &str) {
+    fn remove(&mut self, key: &CheckId) {
         self.local_aliases.remove(key);
         if let Some(task) = self.remote_tasks.remove(key) {
             task.abort();
@@ -116,11 +119,11 @@ impl Drop for AliasRunner {
 }
 
 /// Updates an alias check with a target on another node.
-async fn watch_remote_node(shared: Arc<HealthShared>, key: String, spec: Arc<CheckSpec>) {
-    let node = fold_id(&spec.alias_node);
+async fn watch_remote_node(shared: Arc<HealthShared>, key: CheckId, spec: Arc<CheckSpec>) {
+    let node = spec.alias_node.clone();
     let catalog = shared.local.catalog().clone();
     let _pin = subscribe_node(&shared.local, &node).await;
-    let mut watch = catalog.watch(Topic::Node(Arc::from(node.as_str())));
+    let mut watch = catalog.watch(Topic::Node(node.folded()));
     loop {
         let state = catalog.state();
         let outcome = alias::evaluate_remote(state.node_entry(&node).found().map(AsRef::as_ref), &spec);

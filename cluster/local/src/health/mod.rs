@@ -39,7 +39,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_model::{Check, HealthStatus, check::CheckSpec};
+use usher_model::{Check, CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::{supervisor, tasks::TaskSet};
 use usher_probe::CheckOutcome;
 
@@ -49,7 +49,7 @@ use self::{
     result_file::{ResultSaver, SavedResult},
     ttl_deadlines::TtlDeadlines,
 };
-use crate::{LocalRegistry, ResultTicket, fold_id, lease_check_id};
+use crate::{LocalRegistry, ResultTicket, lease_check_id};
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -143,7 +143,7 @@ impl HealthChecks {
     /// shows the status and, if it is new, a restart would not lose it. No leader is needed.
     pub async fn report(&self, id: &str, status: HealthStatus, output: String) -> Result<(), ReportError> {
         let shared = &self.shared;
-        let key = fold_id(id);
+        let key = id.into();
         let spec = shared.local.spec(&key).filter(|spec| spec.ttl.is_some());
         let spec = spec.ok_or_else(|| ReportError::NoTtl(id.to_owned()))?;
         tracing::debug!(target: "agent", "Check status updated: check={} status={}", spec.id, status.as_str());
@@ -170,11 +170,11 @@ impl HealthChecks {
 impl HealthChecks {
     /// Renews the TTLs of checks whose service was registered again, as Consul does, and its lease. `checks` are folded
     /// ids.
-    pub async fn renew_ttls(&self, checks: &[String]) {
+    pub async fn renew_ttls(&self, checks: &[CheckId]) {
         for key in checks {
             let Some(spec) = self.shared.local.spec(key).filter(|spec| spec.ttl.is_some()) else { continue };
             self.shared.timers.lock().deadlines.renew(key, &spec, Instant::now());
-            if *key == fold_id(&lease_check_id(&spec.service_id)) {
+            if *key == lease_check_id(&spec.service_id) {
                 // A check that was removed just now needs no renewal.
                 let _gone = self.report(&spec.id, HealthStatus::Passing, String::new()).await;
             }
@@ -187,7 +187,7 @@ impl HealthShared {
     fn submit(
         &self,
         timers: &mut CheckTimers,
-        key: &str,
+        key: &CheckId,
         spec: &Arc<CheckSpec>,
         outcome: CheckOutcome,
     ) -> Option<ResultTicket> {
@@ -199,8 +199,8 @@ impl HealthShared {
         Some(ticket)
     }
 
-    /// Restores the results that checks had before this agent started. Returns the folded ids of these checks.
-    async fn restore(&self, saved: result_file::SavedResults) -> HashSet<String> {
+    /// Restores the results that checks had before this agent started. Returns the ids of these checks.
+    async fn restore(&self, saved: result_file::SavedResults) -> HashSet<CheckId> {
         // Shortest possible downtime; zero if the clock was set back.
         let downtime = saved.heard.map_or(Duration::ZERO, |heard| {
             usher_platform::clock::now()
@@ -240,7 +240,7 @@ impl HealthShared {
     }
 
     /// Records since when a check is critical.
-    fn track_critical(&self, timers: &mut CheckTimers, key: &str, spec: &CheckSpec, status: &HealthStatus) {
+    fn track_critical(&self, timers: &mut CheckTimers, key: &CheckId, spec: &CheckSpec, status: &HealthStatus) {
         let first = timers.reaper.next_due();
         timers.reaper.on_status(key, spec, status, self.options.deregister_min, Instant::now());
         if timers.reaper.next_due() != first {

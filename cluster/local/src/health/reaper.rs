@@ -1,9 +1,9 @@
 //! Selects services to deregister because a check of theirs has been critical for too long. Pure.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
-use usher_model::{HealthStatus, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Shortest time in critical status before a service is deregistered.
@@ -12,14 +12,14 @@ const MIN_REAP_AFTER: Duration = Duration::from_secs(1);
 /// Critical checks that will have their service deregistered. There are at most as many as checks.
 #[derive(Debug, Default)]
 pub(super) struct Reaper {
-    due: DeadlineQueue,
+    due: DeadlineQueue<CheckId>,
 }
 
 impl Reaper {
     /// Updates the status of a check. The time runs from its change to critical.
     pub(super) fn on_status(
         &mut self,
-        key: &str,
+        key: &CheckId,
         spec: &CheckSpec,
         status: &HealthStatus,
         minimum: Duration,
@@ -29,29 +29,29 @@ impl Reaper {
         if *status != HealthStatus::Critical {
             self.due.remove(key);
         } else if self.due.get(key).is_none() {
-            self.due.set(key, now + after);
+            self.due.set(key.clone(), now + after);
         }
     }
 
     /// Removes a check.
-    pub(super) fn remove(&mut self, key: &str) {
+    pub(super) fn remove(&mut self, key: &CheckId) {
         self.due.remove(key);
     }
 
     /// Takes a check whose service has to be deregistered.
-    pub(super) fn reap(&mut self, now: Instant) -> Option<Arc<str>> {
+    pub(super) fn reap(&mut self, now: Instant) -> Option<CheckId> {
         self.due.pop(now).map(|(_, key)| key)
     }
 
     /// Schedules another attempt at `at`.
-    pub(super) fn again(&mut self, key: &str, at: Instant) {
-        self.due.set(key, at);
+    pub(super) fn again(&mut self, key: &CheckId, at: Instant) {
+        self.due.set(key.clone(), at);
     }
 
     /// Gives a check its full time again.
-    pub(super) fn start_again(&mut self, key: &str, spec: &CheckSpec, now: Instant) {
+    pub(super) fn start_again(&mut self, key: &CheckId, spec: &CheckSpec, now: Instant) {
         if let Some(after) = reap_after(spec, Duration::ZERO) {
-            self.due.set(key, now + after);
+            self.due.set(key.clone(), now + after);
         }
     }
 
@@ -77,11 +77,13 @@ fn reap_after(spec: &CheckSpec, minimum: Duration) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::ServiceId;
+
     use super::*;
 
     fn spec(after: u64) -> CheckSpec {
         let after = Some(Duration::from_secs(after));
-        CheckSpec { service_id: "s".to_owned(), deregister_critical_service_after: after, ..CheckSpec::default() }
+        CheckSpec { service_id: "s".into(), deregister_critical_service_after: after, ..CheckSpec::default() }
     }
 
     #[test]
@@ -89,19 +91,25 @@ mod tests {
         let (start, minimum) = (Instant::now(), Duration::from_secs(1));
         let at = |seconds| start + Duration::from_secs(seconds);
         let (mut reaper, critical) = (Reaper::default(), HealthStatus::Critical);
-        reaper.on_status("a", &spec(10), &critical, minimum, start);
-        reaper.on_status("b", &spec(10), &critical, minimum, start);
-        reaper.on_status("never", &spec(0), &critical, minimum, start);
-        reaper.on_status("node", &CheckSpec { service_id: String::new(), ..spec(10) }, &critical, minimum, start);
-        reaper.on_status("a", &spec(10), &critical, minimum, at(5));
-        reaper.on_status("b", &spec(10), &HealthStatus::Warning, minimum, at(5));
-        reaper.on_status("b", &spec(10), &critical, minimum, at(6));
+        reaper.on_status(&"a".into(), &spec(10), &critical, minimum, start);
+        reaper.on_status(&"b".into(), &spec(10), &critical, minimum, start);
+        reaper.on_status(&"never".into(), &spec(0), &critical, minimum, start);
+        reaper.on_status(
+            &"node".into(),
+            &CheckSpec { service_id: ServiceId::default(), ..spec(10) },
+            &critical,
+            minimum,
+            start,
+        );
+        reaper.on_status(&"a".into(), &spec(10), &critical, minimum, at(5));
+        reaper.on_status(&"b".into(), &spec(10), &HealthStatus::Warning, minimum, at(5));
+        reaper.on_status(&"b".into(), &spec(10), &critical, minimum, at(6));
         assert_eq!(reaper.reap(at(9)), None);
         assert_eq!(reaper.reap(at(10)).as_deref(), Some("a"));
         assert_eq!(reaper.reap(at(15)), None);
         reaper.stalled(Duration::from_secs(2));
         assert_eq!(reaper.next_due(), Some(at(18)));
-        reaper.remove("b");
+        reaper.remove(&"b".into());
         assert_eq!(reaper.reap(at(99)), None);
     }
 
@@ -110,9 +118,9 @@ mod tests {
         let start = Instant::now();
         let mut reaper = Reaper::default();
         let quick = CheckSpec { deregister_critical_service_after: Some(Duration::from_millis(1)), ..spec(0) };
-        reaper.on_status("a", &quick, &HealthStatus::Critical, Duration::ZERO, start);
+        reaper.on_status(&"a".into(), &quick, &HealthStatus::Critical, Duration::ZERO, start);
         assert_eq!(reaper.next_due(), Some(start + MIN_REAP_AFTER));
-        reaper.on_status("b", &quick, &HealthStatus::Critical, Duration::from_secs(60), start);
+        reaper.on_status(&"b".into(), &quick, &HealthStatus::Critical, Duration::from_secs(60), start);
         reaper.reap(start + MIN_REAP_AFTER);
         assert_eq!(reaper.next_due(), Some(start + Duration::from_secs(60)));
     }

@@ -25,7 +25,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use usher_model::HealthStatus;
+use usher_model::{CheckId, FoldedName, HealthStatus};
 use usher_platform::{clock, datadir::StagedFile};
 
 use super::HealthShared;
@@ -54,8 +54,8 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum ResultLine {
-    /// Result of a check, by its folded id; `None` if the check was removed.
-    Result { check: String, result: Option<SavedResult> },
+    /// Result of a check, by its id; `None` if the check was removed.
+    Result { check: FoldedName, result: Option<SavedResult> },
     /// Time until which reports were accepted, in milliseconds since 1970.
     Heard(u64),
 }
@@ -71,8 +71,8 @@ pub(super) struct SavedResult {
 /// Contents of the file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SavedResults {
-    /// Results by folded check id.
-    pub(super) results: HashMap<String, SavedResult>,
+    /// Results by check id.
+    pub(super) results: HashMap<CheckId, SavedResult>,
     /// Time until which reports were accepted, if it is known.
     pub(super) heard: Option<SystemTime>,
 }
@@ -104,8 +104,10 @@ fn decode(bytes: &[u8]) -> SavedResults {
     for line in bytes.split(|byte| *byte == b'\n').filter_map(decode_line) {
         match line {
             ResultLine::Heard(at) => restored.heard = UNIX_EPOCH.checked_add(Duration::from_millis(at)),
-            ResultLine::Result { check, result: Some(saved) } => drop(restored.results.insert(check, saved)),
-            ResultLine::Result { check, result: None } => drop(restored.results.remove(&check)),
+            ResultLine::Result { check, result: Some(saved) } => {
+                drop(restored.results.insert(check.as_str().into(), saved))
+            }
+            ResultLine::Result { check, result: None } => drop(restored.results.remove(&check.as_str().into())),
         }
     }
     restored
@@ -142,8 +144,8 @@ pub(super) struct ResultSaver {
 
 #[derive(Default)]
 struct UnsavedChecks {
-    /// Folded ids of the changed checks.
-    checks: BTreeSet<String>,
+    /// Ids of the changed checks.
+    checks: BTreeSet<CheckId>,
     /// Number of changes so far.
     last: u64,
 }
@@ -154,14 +156,14 @@ impl ResultSaver {
         Self { done: watch::Sender::new(u64::MAX), ..Self::default() }
     }
 
-    /// Marks the result of a check as changed, by its folded id. Returns the number of the change.
-    pub(super) fn mark_changed(&self, key: &str) -> u64 {
+    /// Marks the result of a check as changed, by its id. Returns the number of the change.
+    pub(super) fn mark_changed(&self, key: &CheckId) -> u64 {
         let mut unsaved = self.unsaved.lock();
         unsaved.last += 1;
         let number = unsaved.last;
         let first = unsaved.checks.is_empty();
         if !unsaved.checks.contains(key) {
-            unsaved.checks.insert(key.to_owned());
+            unsaved.checks.insert(key.clone());
         }
         drop(unsaved);
         if first {
@@ -179,7 +181,7 @@ impl ResultSaver {
         }
     }
 
-    fn take(&self) -> (BTreeSet<String>, u64) {
+    fn take(&self) -> (BTreeSet<CheckId>, u64) {
         let mut unsaved = self.unsaved.lock();
         (std::mem::take(&mut unsaved.checks), unsaved.last)
     }
@@ -232,10 +234,10 @@ impl ResultSaver {
 struct ResultFile {
     shared: Arc<HealthShared>,
     path: PathBuf,
-    /// Last status written for each check, by folded id.
-    statuses: HashMap<String, HealthStatus>,
+    /// Last status written for each check, by id.
+    statuses: HashMap<CheckId, HealthStatus>,
     /// Checks of which only the output has changed since.
-    output_changed: BTreeSet<String>,
+    output_changed: BTreeSet<CheckId>,
     file: Option<OpenResultFile>,
     /// When the time was last appended.
     time_written: Instant,
@@ -271,7 +273,7 @@ impl ResultFile {
     }
 
     /// Appends the changed results; with `include_output` also those of which only the output changed.
-    async fn append(&mut self, mut changed: BTreeSet<String>, include_output: bool) -> io::Result<()> {
+    async fn append(&mut self, mut changed: BTreeSet<CheckId>, include_output: bool) -> io::Result<()> {
         let Some(open) = self.file.clone().filter(|open| open.length <= REWRITE_BYTES.max(open.first * 2)) else {
             return self.rewrite().await;
         };
@@ -332,8 +334,8 @@ impl ResultFile {
     }
 }
 
-fn result(check: String, known: Option<(HealthStatus, String)>) -> ResultLine {
-    ResultLine::Result { check, result: known.map(|(status, output)| SavedResult { status, output }) }
+fn result(check: CheckId, known: Option<(HealthStatus, String)>) -> ResultLine {
+    ResultLine::Result { check: check.folded(), result: known.map(|(status, output)| SavedResult { status, output }) }
 }
 
 fn heard_now() -> ResultLine {
@@ -356,7 +358,7 @@ pub(super) mod tests {
     fn line(check: &str, status: Option<&str>) -> ResultLine {
         let saved =
             |status: &str| SavedResult { status: HealthStatus::from(status), output: format!("{check}\n is {status}") };
-        ResultLine::Result { check: check.to_owned(), result: status.map(saved) }
+        ResultLine::Result { check: check.into(), result: status.map(saved) }
     }
 
     fn lines(all: &[ResultLine]) -> Vec<u8> {
@@ -378,7 +380,7 @@ pub(super) mod tests {
         let restored = decode(&bytes);
         assert_eq!(restored.heard, Some(UNIX_EPOCH + Duration::from_secs(2)));
         let saved = SavedResult { status: HealthStatus::Warning, output: "a\n is warning".to_owned() };
-        assert_eq!(restored.results, HashMap::from([("a".to_owned(), saved)]));
+        assert_eq!(restored.results, HashMap::from([("a".into(), saved)]));
     }
 
     #[test]
@@ -395,7 +397,10 @@ pub(super) mod tests {
             let mut damaged = whole.clone();
             *damaged.get_mut(position).unwrap() ^= 0x01;
             let restored = decode(&damaged);
-            assert!(!restored.results.contains_key("a") && restored.results.contains_key("b"), "{position}");
+            assert!(
+                !restored.results.contains_key(&"a".into()) && restored.results.contains_key(&"b".into()),
+                "{position}"
+            );
         }
         assert_eq!(decode(b"\n\n00000000 {}\nnonsense\n"), SavedResults::default());
     }

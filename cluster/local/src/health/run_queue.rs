@@ -13,6 +13,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
+use usher_model::CheckId;
 
 /// Runs that take longer are slow.
 pub(super) const SLOW: Duration = Duration::from_millis(250);
@@ -46,8 +47,8 @@ struct Lane {
     running: usize,
     /// Limit of runs that are started.
     max: usize,
-    /// Folded ids of waiting checks, one entry each.
-    waiting: VecDeque<String>,
+    /// Ids of waiting checks, one entry each.
+    waiting: VecDeque<CheckId>,
 }
 
 impl<Id> RunQueue<Id> {
@@ -60,12 +61,12 @@ impl<Id> RunQueue<Id> {
     }
 
     /// Queues a run of a check.
-    pub(super) fn enqueue(&mut self, key: String, speed: CheckSpeed) {
+    pub(super) fn enqueue(&mut self, key: CheckId, speed: CheckSpeed) {
         self.lane(speed).waiting.push_back(key);
     }
 
     /// Takes the next check for which a slot is free, quick ones first, and occupies the slot.
-    pub(super) fn take(&mut self) -> Option<(String, CheckSpeed)> {
+    pub(super) fn take(&mut self) -> Option<(CheckId, CheckSpeed)> {
         [CheckSpeed::Quick, CheckSpeed::Slow].into_iter().find_map(|speed| Some((self.lane(speed).take()?, speed)))
     }
 
@@ -107,7 +108,7 @@ impl<Id> RunQueue<Id> {
     }
 
     /// Removes a check from the queue.
-    pub(super) fn forget(&mut self, key: &str) {
+    pub(super) fn forget(&mut self, key: &CheckId) {
         for lane in [&mut self.quick, &mut self.slow] {
             lane.waiting.retain(|waiting| waiting != key);
         }
@@ -122,7 +123,7 @@ impl<Id> RunQueue<Id> {
 }
 
 impl Lane {
-    fn take(&mut self) -> Option<String> {
+    fn take(&mut self) -> Option<CheckId> {
         if self.running >= self.max {
             return None;
         }
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     /// Starts all runs that may start. The id of a run is its position in `speeds`.
-    fn start(queue: &mut RunQueue<usize>, speeds: &mut Vec<Option<CheckSpeed>>, now: Instant) -> Vec<String> {
+    fn start(queue: &mut RunQueue<usize>, speeds: &mut Vec<Option<CheckSpeed>>, now: Instant) -> Vec<CheckId> {
         let mut started = Vec::new();
         while let Some((key, speed)) = queue.take() {
             if speed == CheckSpeed::Quick {
@@ -162,13 +163,13 @@ mod tests {
     fn each_speed_has_its_own_slots_and_order() {
         let (mut queue, mut speeds, now) = (RunQueue::new(8), Vec::new(), Instant::now());
         for number in 0..6 {
-            queue.enqueue(format!("s{number}"), CheckSpeed::Slow);
+            queue.enqueue(format!("s{number}").into(), CheckSpeed::Slow);
         }
         for number in 0..3 {
-            queue.enqueue(format!("q{number}"), CheckSpeed::Quick);
+            queue.enqueue(format!("q{number}").into(), CheckSpeed::Quick);
         }
         assert_eq!(start(&mut queue, &mut speeds, now), ["q0", "q1", "s0", "s1", "s2", "s3"]);
-        queue.forget("s4");
+        queue.forget(&"s4".into());
         queue.ended(CheckSpeed::Slow);
         queue.ended(CheckSpeed::Slow);
         queue.ended(CheckSpeed::Quick);
@@ -179,7 +180,7 @@ mod tests {
     fn slow_runs_release_quick_slots_up_to_the_limit() {
         let (mut queue, mut speeds, now) = (RunQueue::new(8), Vec::new(), Instant::now());
         for number in 0..20 {
-            queue.enqueue(format!("q{number}"), CheckSpeed::Quick);
+            queue.enqueue(format!("q{number}").into(), CheckSpeed::Quick);
         }
         let mut time = now;
         let mut started = start(&mut queue, &mut speeds, time).len();
@@ -202,7 +203,7 @@ mod tests {
     #[test]
     fn an_empty_queue_has_nothing_due() {
         let (mut queue, mut speeds, now) = (RunQueue::new(8), Vec::new(), Instant::now());
-        queue.enqueue("q".to_owned(), CheckSpeed::Quick);
+        queue.enqueue("q".into(), CheckSpeed::Quick);
         start(&mut queue, &mut speeds, now);
         assert_eq!(queue.next_due(), None);
         assert_eq!((CheckSpeed::of(SLOW / 2), CheckSpeed::of(SLOW)), (CheckSpeed::Quick, CheckSpeed::Slow));

@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use imbl::ordmap::DiffItem;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_model::{HealthStatus, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 use usher_probe::{CheckOutcome, Probe};
 
@@ -43,7 +43,7 @@ const LONG: Duration = Duration::from_secs(1);
 const REAP_AGAIN: Duration = Duration::from_secs(1);
 
 /// Runs until `stop`. Checks in `restored` have results from before the start.
-pub(crate) async fn run(shared: Arc<HealthShared>, restored: HashSet<String>, stop: CancellationToken) {
+pub(crate) async fn run(shared: Arc<HealthShared>, restored: HashSet<CheckId>, stop: CancellationToken) {
     let specs = shared.local.watch_specs();
     let runner = CheckRunner {
         shared,
@@ -69,8 +69,8 @@ struct CheckRunner {
     /// Check definitions that this task knows.
     seen: CheckSpecs,
     /// Those of them that have a probe.
-    checks: HashMap<String, ActiveCheck>,
-    due: DeadlineQueue,
+    checks: HashMap<CheckId, ActiveCheck>,
+    due: DeadlineQueue<CheckId>,
     /// Start of this task, and first of the common ticks.
     origin: Instant,
     /// Network checks, and checks that start a process.
@@ -82,7 +82,7 @@ struct CheckRunner {
     /// Number of times that this process was paused.
     stalls: u64,
     /// Checks with a result from before the start, until their definitions are applied.
-    restored: HashSet<String>,
+    restored: HashSet<CheckId>,
 }
 
 /// A check with a probe.
@@ -108,7 +108,7 @@ enum ActiveRun {
 }
 
 struct CheckRun {
-    key: String,
+    key: CheckId,
     spec: Arc<CheckSpec>,
     began: Instant,
     /// Lane in which it occupies a slot.
@@ -219,7 +219,7 @@ impl CheckRunner {
     }
 
     /// Starts to run a check. `known` tells whether its status is a result.
-    fn add(&mut self, key: &str, spec: &Arc<CheckSpec>, now: Instant, known: bool) {
+    fn add(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant, known: bool) {
         let (status, _) = self.shared.local.latest(key).unwrap_or_default();
         let mut timers = self.shared.timers.lock();
         self.shared.track_critical(&mut timers, key, spec, &status);
@@ -245,7 +245,7 @@ impl CheckRunner {
             CheckSchedule::new(spec.interval.unwrap_or_default(), self.origin, now, self.checks.len(), rand::random());
         let thresholds =
             if known { StatusThresholds::for_known_status() } else { StatusThresholds::for_unknown_status() };
-        self.due.set(key, schedule.next_run());
+        self.due.set(key.clone(), schedule.next_run());
         let active = ActiveCheck {
             spec: spec.clone(),
             probe,
@@ -257,10 +257,10 @@ impl CheckRunner {
             has_run: known,
             speed: CheckSpeed::Quick,
         };
-        self.checks.insert(key.to_owned(), active);
+        self.checks.insert(key.clone(), active);
     }
 
-    fn remove(&mut self, key: &str, spec: &Arc<CheckSpec>) {
+    fn remove(&mut self, key: &CheckId, spec: &Arc<CheckSpec>) {
         let mut timers = self.shared.timers.lock();
         timers.deadlines.remove(key, spec);
         timers.reaper.remove(key);
@@ -294,15 +294,15 @@ impl CheckRunner {
     fn reap(&mut self) {
         let now = Instant::now();
         while let Some(key) = { self.shared.timers.lock().reaper.reap(now) } {
-            match self.checks.get_mut(&*key) {
+            match self.checks.get_mut(&key) {
                 Some(active) => _ = active.overdue_since.get_or_insert(now),
                 None => self.deregister_service_of(key),
             }
         }
     }
 
-    fn deregister_service_of(&mut self, key: Arc<str>) {
-        let Some(spec) = self.seen.get(&*key).cloned() else { return };
+    fn deregister_service_of(&mut self, key: CheckId) {
+        let Some(spec) = self.seen.get(&key).cloned() else { return };
         let shared = self.shared.clone();
         self.reaping.spawn(async move {
             if shared.local.may_be_failing_open(&spec.service_id).await {
@@ -336,14 +336,14 @@ impl CheckRunner {
         while self.may_run()
             && let Some((at, key)) = self.due.pop(now)
         {
-            let Some(active) = self.checks.get_mut(&*key) else { continue };
+            let Some(active) = self.checks.get_mut(&key) else { continue };
             let mut skipped = active.schedule.advance(now);
-            self.due.set(&key, active.schedule.next_run());
+            self.due.set(key.clone(), active.schedule.next_run());
             if active.run.is_some() {
                 skipped += 1;
             } else {
                 active.run = Some(ActiveRun::Waiting { since: at });
-                queue_of(&mut self.queues, &active.spec).enqueue(key.to_string(), active.speed);
+                queue_of(&mut self.queues, &active.spec).enqueue(key.clone(), active.speed);
             }
             if skipped > 0 {
                 metrics::counter!("usher.health.skipped").increment(skipped);
@@ -368,13 +368,13 @@ impl CheckRunner {
     fn start_waiting(&mut self) {
         for queue in 0..self.queues.len() {
             while let Some((key, speed)) = self.queues.get_mut(queue).and_then(RunQueue::take) {
-                self.start(key, speed, false);
+                self.start(key.into(), speed, false);
             }
         }
     }
 
     /// Starts a run that has a slot.
-    fn start(&mut self, key: String, speed: CheckSpeed, repeated: bool) {
+    fn start(&mut self, key: CheckId, speed: CheckSpeed, repeated: bool) {
         // A removed check has left the queue, so it is found.
         let Some(active) = self.checks.get_mut(&key) else { return };
         if let Some(ActiveRun::Waiting { since }) = active.run
@@ -454,7 +454,7 @@ impl CheckRunner {
     }
 
     /// Handles an inconclusive run: the status stays. If the check has no result yet, its output says why.
-    fn note_inconclusive(&self, key: &str, spec: &Arc<CheckSpec>, known: HealthStatus, outcome: CheckOutcome) {
+    fn note_inconclusive(&self, key: &CheckId, spec: &Arc<CheckSpec>, known: HealthStatus, outcome: CheckOutcome) {
         metrics::counter!("usher.health.inconclusive").increment(1);
         tracing::warn!(
             target: "agent",

@@ -21,7 +21,7 @@ struct Host {
 impl Host {
     async fn start(data_dir: Option<&Path>, consensus: &Arc<FakeConsensus>, options: Options) -> Self {
         let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
-        let node = OwnNode { name: "n1".to_owned(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
+        let node = OwnNode { name: "n1".into(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
         let data_dir = data_dir.map(Path::to_owned);
         let scripts = ScriptPolicy { from_config: true, from_api: true };
         let update_interval = options.update_interval;
@@ -56,7 +56,7 @@ impl Host {
 
     async fn register(&self, id: &str, checks: Vec<CheckSpec>) {
         let definition =
-            ServiceDefinition { id: id.to_owned(), name: "web".to_owned(), checks, ..ServiceDefinition::default() };
+            ServiceDefinition { id: id.into(), name: "web".into(), checks, ..ServiceDefinition::default() };
         let pending = self.local.register_service(definition, RegistrationSource::Api, false).await.unwrap();
         self.health.renew_ttls(pending.checks()).await;
         pending.push_to_catalog().await.unwrap();
@@ -98,12 +98,7 @@ async fn until(condition: impl Fn() -> bool) {
 }
 
 fn ttl(id: &str, seconds: u64) -> CheckSpec {
-    CheckSpec {
-        id: id.to_owned(),
-        name: id.to_owned(),
-        ttl: Some(Duration::from_secs(seconds)),
-        ..CheckSpec::default()
-    }
+    CheckSpec { id: id.into(), name: id.to_owned(), ttl: Some(Duration::from_secs(seconds)), ..CheckSpec::default() }
 }
 
 fn after(seconds: u64) -> tokio::time::Sleep {
@@ -202,7 +197,7 @@ async fn a_run_that_failed_during_a_pause_is_repeated() {
     // Accepts connections and never answers.
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = CheckSpec {
-        id: "h".to_owned(),
+        id: "h".into(),
         name: "h".to_owned(),
         http: format!("http://{}/", listener.local_addr().unwrap()),
         interval: Some(Duration::from_secs(1000)),
@@ -242,9 +237,9 @@ async fn results_of_what_the_catalog_lost_bring_it_back() {
     let host = Host::new().await;
     host.register("a", vec![ttl("c", 100)]).await;
     let deregistration = usher_catalog::command::Deregistration {
-        node: "n1".to_owned(),
-        service_id: "a".to_owned(),
-        check_id: String::new(),
+        node: "n1".into(),
+        service_id: "a".into(),
+        check_id: CheckId::default(),
     };
     let deregistration = usher_catalog::command::Command::Deregister(deregistration);
     local::Proposer::propose(&*host.consensus, deregistration).await.unwrap();
@@ -331,8 +326,7 @@ async fn registering_again_begins_the_time_anew_and_leaves_the_rest() {
 #[tokio::test(start_paused = true)]
 async fn alias_checks_follow_the_reports_of_their_target() {
     let host = Host::new().await;
-    let alias =
-        CheckSpec { id: "f".to_owned(), name: "f".to_owned(), alias_service: "a".to_owned(), ..CheckSpec::default() };
+    let alias = CheckSpec { id: "f".into(), name: "f".to_owned(), alias_service: "a".into(), ..CheckSpec::default() };
     host.register("a", vec![ttl("c", 1000)]).await;
     host.register("b", vec![alias]).await;
     until(|| host.shown("f") == "critical Aliased check \"c\" failing:").await;
@@ -416,7 +410,7 @@ async fn a_report_that_was_acknowledged_is_written() {
     for status in [HealthStatus::Passing, HealthStatus::Critical, HealthStatus::Warning].into_iter().cycle().take(30) {
         host.report("c", status.clone(), "").await;
         let saved = result_file::read(directory.path()).results;
-        assert_eq!(saved.get("c").map(|saved| saved.status.clone()), Some(status));
+        assert_eq!(saved.get(&"c".into()).map(|saved| saved.status.clone()), Some(status));
     }
     host.stop().await;
 }
@@ -428,7 +422,7 @@ async fn a_ttl_without_a_status_change_expires_during_a_restart_too() {
     let host = start().await;
     host.register("a", vec![CheckSpec { status: Some(HealthStatus::Passing), ..ttl("c", 10) }]).await;
     host.report("c", HealthStatus::Passing, "").await;
-    until(|| result_file::read(directory.path()).results.contains_key("c")).await;
+    until(|| result_file::read(directory.path()).results.contains_key(&"c".into())).await;
     host.stop().await;
     result_file::tests::age(directory.path(), 60);
     let host = start().await;
@@ -459,7 +453,7 @@ async fn to_register_a_lease_is_to_renew_it() {
     let host = Host::new().await;
     let register = async || {
         let definition = ServiceDefinition {
-            name: "web".to_owned(),
+            name: "web".into(),
             lease: Some(Duration::from_secs(10)),
             ..ServiceDefinition::default()
         };
@@ -489,7 +483,7 @@ async fn a_tcp_check_runs_and_changes_its_status() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let tcp = CheckSpec {
-        id: "t".to_owned(),
+        id: "t".into(),
         name: "t".to_owned(),
         tcp: address.clone(),
         interval: Some(Duration::from_millis(100)),
@@ -516,7 +510,7 @@ async fn hanging_checks_do_not_hold_up_others() {
     let (silent, connections) =
         (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::<Mutex<Vec<_>>>::default());
     let hanging = |number| CheckSpec {
-        id: format!("h{number}"),
+        id: format!("h{number}").into(),
         name: "h".to_owned(),
         http: format!("http://{}/", silent.local_addr().unwrap()),
         interval: Some(Duration::from_secs(1)),
@@ -532,7 +526,7 @@ async fn hanging_checks_do_not_hold_up_others() {
     });
     let started = tempfile::tempdir().unwrap();
     let stuck = |number| CheckSpec {
-        id: format!("s{number}"),
+        id: format!("s{number}").into(),
         name: "s".to_owned(),
         args: ["/bin/sh", "-c", ": >$0/$$; exec /bin/sleep 600", started.path().to_str().unwrap()]
             .map(str::to_owned)
@@ -545,14 +539,14 @@ async fn hanging_checks_do_not_hold_up_others() {
     until(|| connections.lock().len() >= 256 && std::fs::read_dir(started.path()).unwrap().count() >= 64).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let well = CheckSpec {
-        id: "t".to_owned(),
+        id: "t".into(),
         name: "t".to_owned(),
         tcp: listener.local_addr().unwrap().to_string(),
         interval: Some(Duration::from_millis(100)),
         ..CheckSpec::default()
     };
     let program = CheckSpec {
-        id: "p".to_owned(),
+        id: "p".into(),
         name: "p".to_owned(),
         args: ["/bin/sh", "-c", ":"].map(str::to_owned).into(),
         interval: Some(Duration::from_millis(100)),

@@ -7,14 +7,14 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_model::check::CheckSpec;
+use usher_model::{CheckId, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 
-/// Deadlines by folded check id. There are as many as TTL checks.
+/// Deadlines by check id. There are as many as TTL checks.
 #[derive(Debug, Default)]
 pub(super) struct TtlDeadlines {
-    entries: HashMap<String, TtlDeadline>,
-    due: DeadlineQueue,
+    entries: HashMap<CheckId, TtlDeadline>,
+    due: DeadlineQueue<CheckId>,
     /// Total time for which this process was paused.
     stalled: Duration,
 }
@@ -29,7 +29,7 @@ struct TtlDeadline {
 
 impl TtlDeadlines {
     /// Adds a check, which has its whole TTL from now on. A check with the same definition keeps its deadline.
-    pub(super) fn add(&mut self, key: &str, spec: &Arc<CheckSpec>, now: Instant) {
+    pub(super) fn add(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant) {
         if self.entries.get(key).is_some_and(|entry| Arc::ptr_eq(&entry.spec, spec)) {
             return;
         }
@@ -37,13 +37,13 @@ impl TtlDeadlines {
     }
 
     /// Renews the deadline of a check after a report.
-    pub(super) fn renew(&mut self, key: &str, spec: &Arc<CheckSpec>, now: Instant) {
+    pub(super) fn renew(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant) {
         let stalled = self.stalled;
         match self.entries.get_mut(key).filter(|entry| Arc::ptr_eq(&entry.spec, spec)) {
             Some(entry) => {
                 (entry.at, entry.stalled) = (now + ttl(spec), stalled);
                 if self.due.get(key).is_none() {
-                    self.due.set(key, entry.at);
+                    self.due.set(key.clone(), entry.at);
                 }
             }
             None => self.set(key, spec, now),
@@ -51,7 +51,7 @@ impl TtlDeadlines {
     }
 
     /// Removes a check, unless it has another definition by now.
-    pub(super) fn remove(&mut self, key: &str, spec: &Arc<CheckSpec>) {
+    pub(super) fn remove(&mut self, key: &CheckId, spec: &Arc<CheckSpec>) {
         if self.entries.get(key).is_some_and(|entry| Arc::ptr_eq(&entry.spec, spec)) {
             self.entries.remove(key);
             self.due.remove(key);
@@ -64,14 +64,14 @@ impl TtlDeadlines {
     }
 
     /// Takes a check whose deadline has passed. Each is returned once until it is reported again.
-    pub(super) fn expire(&mut self, now: Instant) -> Option<(String, Arc<CheckSpec>)> {
+    pub(super) fn expire(&mut self, now: Instant) -> Option<(CheckId, Arc<CheckSpec>)> {
         while let Some((_, key)) = self.due.pop(now) {
-            let Some(entry) = self.entries.get(&*key) else { continue };
+            let Some(entry) = self.entries.get(&key) else { continue };
             let at = entry.at + self.stalled.saturating_sub(entry.stalled);
             if at <= now {
-                return Some((key.to_string(), entry.spec.clone()));
+                return Some((key, entry.spec.clone()));
             }
-            self.due.set(&key, at);
+            self.due.set(key.clone(), at);
         }
         None
     }
@@ -86,10 +86,10 @@ impl TtlDeadlines {
         self.entries.is_empty()
     }
 
-    fn set(&mut self, key: &str, spec: &Arc<CheckSpec>, now: Instant) {
+    fn set(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant) {
         let at = now + ttl(spec);
-        self.entries.insert(key.to_owned(), TtlDeadline { spec: spec.clone(), at, stalled: self.stalled });
-        self.due.set(key, at);
+        self.entries.insert(key.clone(), TtlDeadline { spec: spec.clone(), at, stalled: self.stalled });
+        self.due.set(key.clone(), at);
     }
 }
 
@@ -106,7 +106,7 @@ mod tests {
     }
 
     fn expired(deadlines: &mut TtlDeadlines, now: Instant) -> Vec<String> {
-        std::iter::from_fn(|| deadlines.expire(now)).map(|(key, _)| key).collect()
+        std::iter::from_fn(|| deadlines.expire(now)).map(|(key, _)| key.to_string()).collect()
     }
 
     #[test]
@@ -114,16 +114,16 @@ mod tests {
         let (start, ten) = (Instant::now(), spec(10));
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut deadlines = TtlDeadlines::default();
-        deadlines.add("a", &ten, start);
-        deadlines.add("b", &ten, start);
-        deadlines.renew("a", &ten, at(6));
-        deadlines.renew("a", &ten, at(9));
+        deadlines.add(&"a".into(), &ten, start);
+        deadlines.add(&"b".into(), &ten, start);
+        deadlines.renew(&"a".into(), &ten, at(6));
+        deadlines.renew(&"a".into(), &ten, at(9));
         assert_eq!(expired(&mut deadlines, at(9)), [""; 0]);
         assert_eq!(expired(&mut deadlines, at(10)), ["b"]);
         assert_eq!(expired(&mut deadlines, at(18)), [""; 0]);
         assert_eq!(expired(&mut deadlines, at(19)), ["a"]);
         assert_eq!(expired(&mut deadlines, at(99)), [""; 0]);
-        deadlines.renew("b", &ten, at(100));
+        deadlines.renew(&"b".into(), &ten, at(100));
         assert_eq!(deadlines.next_due(), Some(at(110)));
     }
 
@@ -132,18 +132,18 @@ mod tests {
         let (start, ten, two) = (Instant::now(), spec(10), spec(2));
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut deadlines = TtlDeadlines::default();
-        deadlines.add("a", &ten, start);
-        deadlines.add("a", &ten, at(5));
+        deadlines.add(&"a".into(), &ten, start);
+        deadlines.add(&"a".into(), &ten, at(5));
         assert_eq!(deadlines.next_due(), Some(at(10)));
-        deadlines.add("a", &two, at(5));
+        deadlines.add(&"a".into(), &two, at(5));
         assert_eq!(deadlines.next_due(), Some(at(7)));
-        deadlines.remove("a", &ten);
+        deadlines.remove(&"a".into(), &ten);
         assert_eq!(expired(&mut deadlines, at(7)), ["a"]);
-        deadlines.remove("a", &two);
+        deadlines.remove(&"a".into(), &two);
         assert!(deadlines.is_empty());
         // A report may arrive before the runner knows the definition.
-        deadlines.renew("b", &two, at(8));
-        deadlines.add("b", &two, at(9));
+        deadlines.renew(&"b".into(), &two, at(8));
+        deadlines.add(&"b".into(), &two, at(9));
         assert_eq!(deadlines.next_due(), Some(at(10)));
     }
 
@@ -152,9 +152,9 @@ mod tests {
         let (start, ten) = (Instant::now(), spec(10));
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut deadlines = TtlDeadlines::default();
-        deadlines.add("a", &ten, start);
+        deadlines.add(&"a".into(), &ten, start);
         deadlines.stalled(Duration::from_secs(30));
-        deadlines.add("b", &ten, at(31));
+        deadlines.add(&"b".into(), &ten, at(31));
         assert_eq!(expired(&mut deadlines, at(39)), [""; 0]);
         assert_eq!(expired(&mut deadlines, at(40)), ["a"]);
         assert_eq!(expired(&mut deadlines, at(41)), ["b"]);

@@ -1,9 +1,11 @@
 //! Maintenance mode: a critical check that a user sets for a service or for the node. It is saved and synchronised like
 //! a registered check, and survives reloads and registrations of its service. Pure.
 
-use usher_model::{HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, check::CheckSpec};
+use usher_model::{
+    CheckId, HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, ServiceId, check::CheckSpec,
+};
 
-use super::{super::from_definition::fold_id, LocalError, OperationEffect, RegistrationSource, RegistrationTable};
+use super::{LocalError, OperationEffect, RegistrationSource, RegistrationTable};
 
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";
@@ -13,33 +15,32 @@ impl RegistrationTable {
     /// its reason stays, as in Consul.
     pub(super) fn set_maintenance(
         &mut self,
-        service_id: Option<&str>,
+        service_id: Option<&ServiceId>,
         enable: bool,
         reason: &str,
         token: &str,
         effect: &mut OperationEffect,
     ) -> Result<(), LocalError> {
-        let id = match service_id {
-            None => NODE_MAINTENANCE_ID.to_owned(),
+        let id: CheckId = match service_id {
+            None => NODE_MAINTENANCE_ID.into(),
             Some(service_id) => {
-                let service = self.service(&fold_id(service_id));
-                let service = service.ok_or_else(|| LocalError::NoSuchService(service_id.to_owned()))?;
-                format!("{SERVICE_MAINTENANCE_PREFIX}{}", service.id)
+                let service = self.service(service_id);
+                let service = service.ok_or_else(|| LocalError::NoSuchService(service_id.to_string()))?;
+                format!("{SERVICE_MAINTENANCE_PREFIX}{}", service.id).into()
             }
         };
-        let key = fold_id(&id);
         if !enable {
-            self.remove_check(&key, effect);
+            self.remove_check(&id, effect);
             return Ok(());
         }
-        if self.check(&key).is_none() {
+        if self.check(&id).is_none() {
             self.put_check(spec(id, service_id, reason, token), RegistrationSource::Api, None, effect);
         }
         Ok(())
     }
 }
 
-fn spec(id: String, service_id: Option<&str>, reason: &str, token: &str) -> CheckSpec {
+fn spec(id: CheckId, service_id: Option<&ServiceId>, reason: &str, token: &str) -> CheckSpec {
     let (kind, name) = match service_id {
         Some(_) => ("service", "Service Maintenance Mode"),
         None => ("node", "Node Maintenance Mode"),
@@ -56,7 +57,7 @@ fn spec(id: String, service_id: Option<&str>, reason: &str, token: &str) -> Chec
         id,
         name: name.to_owned(),
         notes,
-        service_id: service_id.unwrap_or_default().to_owned(),
+        service_id: service_id.cloned().unwrap_or_default(),
         status: Some(HealthStatus::Critical),
         token: token.to_owned(),
         ..CheckSpec::default()

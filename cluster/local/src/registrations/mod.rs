@@ -1,12 +1,10 @@
 //! Table of this agent's registrations, with the effects of each change on files and catalog. Pure.
 //!
 //! ```text
-//!   RegistrationOperation ─► RegistrationTable::apply ─► OperationEffect { files to write or remove, targets to synchronise
-//!   }
+//!   RegistrationOperation ─► RegistrationTable::apply ─► OperationEffect: files to change, targets to synchronise
 //! ```
 //!
-//! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published. Ids are
-//! compared without regard to ASCII case, as in the catalog, and shown as they were given.
+//! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published.
 
 mod maintenance;
 mod reload;
@@ -17,7 +15,9 @@ use std::{collections::HashSet, sync::Arc};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use usher_model::{Check, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, check::CheckSpec};
+use usher_model::{
+    Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
+};
 
 pub(crate) use self::{
     results::{CheckResult, ResultChange},
@@ -25,20 +25,20 @@ pub(crate) use self::{
 };
 use super::{
     LocalError, LocalState, RegistrationSource,
-    from_definition::{self, fold_id},
+    from_definition::{self},
     node::OwnNode,
     validate::{self, ScriptPolicy},
 };
 
-/// Check definitions by folded id, without results.
-pub type CheckSpecs = OrdMap<String, Arc<CheckSpec>>;
+/// Check definitions by id, without results.
+pub type CheckSpecs = OrdMap<CheckId, Arc<CheckSpec>>;
 
-/// Unit of synchronisation with the catalog. Ids are folded.
+/// Unit of synchronisation with the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SyncTarget {
     Node,
-    Service(String),
-    Check(String),
+    Service(ServiceId),
+    Check(CheckId),
 }
 
 /// Contents of a service's file. Its checks have files of their own.
@@ -58,13 +58,13 @@ pub(crate) struct StoredCheck {
     pub(crate) output: String,
 }
 
-/// Change of a file, by the folded id of its service or check.
+/// Change of a file, by the id of its service or check.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum FileChange {
-    WriteService(String, Box<StoredService>),
-    WriteCheck(String, Box<StoredCheck>),
-    RemoveService(String),
-    RemoveCheck(String),
+    WriteService(ServiceId, Box<StoredService>),
+    WriteCheck(CheckId, Box<StoredCheck>),
+    RemoveService(ServiceId),
+    RemoveCheck(CheckId),
 }
 
 /// Change of the table.
@@ -80,26 +80,26 @@ pub(crate) enum RegistrationOperation {
         source: RegistrationSource,
     },
     DeregisterService {
-        id: String,
+        id: ServiceId,
     },
     DeregisterCheck {
-        id: String,
+        id: CheckId,
     },
     /// Adopts tags that another writer has set in the catalog, for a service that allows it.
     AdoptTags {
-        id: String,
+        id: ServiceId,
         tags: Vec<String>,
     },
     /// Enables or disables maintenance mode for a service or the node.
     SetMaintenance {
-        service_id: Option<String>,
+        service_id: Option<ServiceId>,
         enable: bool,
         reason: String,
         token: String,
     },
     /// Deregisters a service whose check has been critical for too long, if that is still so.
     Reap {
-        check: String,
+        check: CheckId,
         spec: Arc<CheckSpec>,
     },
     /// Restores the state before a registration that the catalog refused.
@@ -122,8 +122,8 @@ pub(crate) struct OperationEffect {
     pub(crate) existed: bool,
     pub(crate) files: Vec<FileChange>,
     pub(crate) targets: Vec<SyncTarget>,
-    /// Newly declared tags of services whose tags others may change, by folded id. `None` if there are none any more.
-    pub(crate) declared_tags: Vec<(String, Option<Vec<String>>)>,
+    /// Newly declared tags of services whose tags others may change, by id. `None` if there are none any more.
+    pub(crate) declared_tags: Vec<(ServiceId, Option<Vec<String>>)>,
 }
 
 #[derive(Clone, Debug)]
@@ -133,8 +133,8 @@ struct LocalService {
     service: Arc<Service>,
     /// Tags of the definition, if others may change them: `service` may have tags of theirs.
     declared_tags: Option<Vec<String>>,
-    /// Folded ids of its checks.
-    checks: Vec<String>,
+    /// Ids of its checks.
+    checks: Vec<CheckId>,
 }
 
 #[derive(Clone, Debug)]
@@ -153,8 +153,8 @@ struct LocalCheck {
 pub struct RegistrationTable {
     /// The node at the start. Its name and place never change.
     node: Arc<OwnNode>,
-    services: OrdMap<String, LocalService>,
-    checks: OrdMap<String, LocalCheck>,
+    services: OrdMap<ServiceId, LocalService>,
+    checks: OrdMap<CheckId, LocalCheck>,
     /// Definitions of `checks`. Kept separately, so that the runner can skip result-only updates with a pointer
     /// comparison.
     specs: CheckSpecs,
@@ -220,7 +220,7 @@ impl RegistrationTable {
         let result = Check { status: stored.status.clone(), output: stored.output.clone(), ..Check::default() };
         let put = self.put_check(stored.spec.clone(), RegistrationSource::Api, Some(&result), effect);
         if put && !may_run {
-            self.specs.remove(&fold_id(&stored.spec.id));
+            self.specs.remove(&stored.spec.id);
         }
         put
     }
@@ -236,18 +236,14 @@ impl RegistrationTable {
         match operation {
             RegistrationOperation::RegisterService { definition, source, replace_existing_checks } => {
                 self.register_service(&definition, source, replace_existing_checks, None, &mut effect);
-                self.adopt_waiting_checks(&fold_id(from_definition::service_id(&definition)), &mut effect);
+                self.adopt_waiting_checks(&definition.effective_id(), &mut effect);
             }
             RegistrationOperation::RegisterCheck { spec, source } => self.register_check(*spec, source, &mut effect)?,
-            RegistrationOperation::DeregisterService { id } => {
-                effect.existed = self.remove_service(&fold_id(&id), &mut effect)
-            }
-            RegistrationOperation::DeregisterCheck { id } => {
-                effect.existed = self.remove_check(&fold_id(&id), &mut effect)
-            }
-            RegistrationOperation::AdoptTags { id, tags } => effect.existed = self.adopt_tags(&fold_id(&id), tags),
+            RegistrationOperation::DeregisterService { id } => effect.existed = self.remove_service(&id, &mut effect),
+            RegistrationOperation::DeregisterCheck { id } => effect.existed = self.remove_check(&id, &mut effect),
+            RegistrationOperation::AdoptTags { id, tags } => effect.existed = self.adopt_tags(&id, tags),
             RegistrationOperation::SetMaintenance { service_id, enable, reason, token } => {
-                self.set_maintenance(service_id.as_deref(), enable, &reason, &token, &mut effect)?;
+                self.set_maintenance(service_id.as_ref(), enable, &reason, &token, &mut effect)?;
             }
             RegistrationOperation::Reap { check, spec } => effect.existed = self.reap(&check, &spec, &mut effect),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
@@ -265,29 +261,29 @@ impl RegistrationTable {
         &self.specs
     }
 
-    /// Service by its folded id.
-    pub(crate) fn service(&self, key: &str) -> Option<&Arc<Service>> {
+    /// Service by its id.
+    pub(crate) fn service(&self, key: &ServiceId) -> Option<&Arc<Service>> {
         self.services.get(key).map(|entry| &entry.service)
     }
 
-    /// Checks of the service with this folded id.
-    pub(crate) fn checks_of(&self, key: &str) -> impl Iterator<Item = &Arc<Check>> {
+    /// Checks of the service with this id.
+    pub(crate) fn checks_of(&self, key: &ServiceId) -> impl Iterator<Item = &Arc<Check>> {
         let keys = self.services.get(key).map(|entry| entry.checks.as_slice()).unwrap_or_default();
         keys.iter().filter_map(|key| self.check(key))
     }
 
-    /// Check by its folded id.
-    pub(crate) fn check(&self, key: &str) -> Option<&Arc<Check>> {
+    /// Check by its id.
+    pub(crate) fn check(&self, key: &CheckId) -> Option<&Arc<Check>> {
         self.checks.get(key).map(|entry| &entry.check)
     }
 
-    /// Folded ids of all services.
-    pub(crate) fn service_keys(&self) -> impl Iterator<Item = &String> {
+    /// Ids of all services.
+    pub(crate) fn service_keys(&self) -> impl Iterator<Item = &ServiceId> {
         self.services.keys()
     }
 
-    /// Folded ids of the node checks.
-    pub(crate) fn node_check_keys(&self) -> impl Iterator<Item = &String> {
+    /// Ids of the node checks.
+    pub(crate) fn node_check_keys(&self) -> impl Iterator<Item = &CheckId> {
         self.checks.iter().filter(|(_, entry)| entry.check.service_id.is_empty()).map(|(key, _)| key)
     }
 
@@ -330,7 +326,7 @@ impl RegistrationTable {
     }
 
     /// Target with which a check is synchronised: its service, or the check alone.
-    pub(crate) fn target_of_check(&self, key: &str) -> Option<SyncTarget> {
+    pub(crate) fn target_of_check(&self, key: &CheckId) -> Option<SyncTarget> {
         self.check(key).map(|check| target_of(check))
     }
 
@@ -345,9 +341,11 @@ impl RegistrationTable {
         let key = self.put_service(definition, source, effect);
         let specs = from_definition::checks(definition);
         if replace {
-            let declared: HashSet<String> = specs.iter().map(|spec| fold_id(&spec.id)).collect();
+            let declared: HashSet<CheckId> = specs.iter().map(|spec| spec.id.clone()).collect();
             let old = self.services.get(&key).map(|entry| entry.checks.clone()).unwrap_or_default();
-            for check in old.iter().filter(|check| !declared.contains(*check) && !usher_model::is_maintenance(check)) {
+            for check in
+                old.iter().filter(|check| !declared.contains(*check) && !usher_model::is_maintenance(&check.folded()))
+            {
                 self.remove_check(check, effect);
             }
         }
@@ -359,7 +357,7 @@ impl RegistrationTable {
 
     /// Whether a check is new and has no initial status in its definition.
     fn is_undecided(&self, spec: &CheckSpec) -> bool {
-        spec.status.is_none() && !self.checks.contains_key(&fold_id(&spec.id))
+        spec.status.is_none() && !self.checks.contains_key(&spec.id)
     }
 
     fn register_check(
@@ -368,23 +366,25 @@ impl RegistrationTable {
         source: RegistrationSource,
         effect: &mut OperationEffect,
     ) -> Result<(), LocalError> {
-        if spec.id.is_empty() {
-            spec.id.clone_from(&spec.name);
-        }
+        spec.id = spec.effective_id();
         let service_id = spec.service_id.clone();
-        if self.put_check(spec, source, None, effect) { Ok(()) } else { Err(LocalError::UnknownService(service_id)) }
+        if self.put_check(spec, source, None, effect) {
+            Ok(())
+        } else {
+            Err(LocalError::UnknownService(service_id.to_string()))
+        }
     }
 
-    /// Adds or replaces a service without its checks. Returns its folded id.
+    /// Adds or replaces a service without its checks. Returns its id.
     fn put_service(
         &mut self,
         definition: &ServiceDefinition,
         source: RegistrationSource,
         effect: &mut OperationEffect,
-    ) -> String {
+    ) -> ServiceId {
         let mut service = from_definition::service(definition);
         self.node.locate(&mut service);
-        let key = fold_id(&service.id);
+        let key = service.id.clone();
         let old = self.services.get(&key).cloned();
         let declared_tags = service.enable_tag_override.then(|| service.tags.clone());
         match old.as_ref().filter(|old| old.declared_tags.is_some() && old.declared_tags == declared_tags) {
@@ -409,9 +409,9 @@ impl RegistrationTable {
         }
         let snapshot = Arc::make_mut(&mut self.state);
         if let Some(old) = &old {
-            snapshot.services.remove(&old.service.id);
+            snapshot.services.remove(old.service.id.as_str());
         }
-        snapshot.services.insert(service.id.clone(), service.clone());
+        snapshot.services.insert(service.id.to_string(), service.clone());
         let checks = old.map(|old| old.checks).unwrap_or_default();
         let token = definition.token.clone();
         self.services.insert(key.clone(), LocalService { source, token, service, declared_tags, checks });
@@ -427,8 +427,8 @@ impl RegistrationTable {
         result: Option<&Check>,
         effect: &mut OperationEffect,
     ) -> bool {
-        let key = fold_id(&spec.id);
-        let service_key = fold_id(&spec.service_id);
+        let key = spec.id.clone();
+        let service_key = spec.service_id.clone();
         let service = self.services.get(&service_key).map(|entry| entry.service.clone());
         if service.is_none() && !spec.service_id.is_empty() {
             return false;
@@ -441,7 +441,7 @@ impl RegistrationTable {
         let kind = match spec.kind() {
             _ if source == RegistrationSource::Config && service.is_none() => "",
             Some(kind) => kind.name(),
-            None if usher_model::is_maintenance(&key) => maintenance::KIND,
+            None if usher_model::is_maintenance(&key.folded()) => maintenance::KIND,
             None => "",
         };
         let spec = Arc::new(spec);
@@ -465,7 +465,7 @@ impl RegistrationTable {
         if let Some(entry) = self.services.get_mut(&service_key).filter(|_| service.is_some()) {
             entry.checks.push(key.clone());
         }
-        Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check.clone());
+        Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check.clone());
         if !self.specs.get(&key).is_some_and(|known| Arc::ptr_eq(known, &spec)) {
             self.specs.insert(key.clone(), spec.clone());
         }
@@ -475,7 +475,7 @@ impl RegistrationTable {
 
     fn note_check_file(
         &self,
-        key: &str,
+        key: &CheckId,
         spec: &CheckSpec,
         source: RegistrationSource,
         check: &Check,
@@ -484,19 +484,19 @@ impl RegistrationTable {
     ) {
         if source == RegistrationSource::Api {
             let stored = StoredCheck { spec: spec.clone(), status: check.status.clone(), output: check.output.clone() };
-            effect.files.push(FileChange::WriteCheck(key.to_owned(), Box::new(stored)));
+            effect.files.push(FileChange::WriteCheck(key.clone(), Box::new(stored)));
         } else if old.is_some_and(|old| old.source == RegistrationSource::Api) {
-            effect.files.push(FileChange::RemoveCheck(key.to_owned()));
+            effect.files.push(FileChange::RemoveCheck(key.clone()));
         }
     }
 
-    fn remove_service(&mut self, key: &str, effect: &mut OperationEffect) -> bool {
+    fn remove_service(&mut self, key: &ServiceId, effect: &mut OperationEffect) -> bool {
         let Some(entry) = self.services.get(key).cloned() else {
             return false;
         };
-        effect.targets.push(SyncTarget::Service(key.to_owned()));
+        effect.targets.push(SyncTarget::Service(key.clone()));
         if entry.source == RegistrationSource::Api {
-            effect.files.push(FileChange::RemoveService(key.to_owned()));
+            effect.files.push(FileChange::RemoveService(key.clone()));
         }
         for check in &entry.checks {
             // A check that a file declares for a service of the API returns with the service.
@@ -508,20 +508,20 @@ impl RegistrationTable {
             self.remove_check(check, effect);
         }
         if entry.declared_tags.is_some() {
-            effect.declared_tags.push((key.to_owned(), None));
+            effect.declared_tags.push((key.clone(), None));
         }
         self.services.remove(key);
-        Arc::make_mut(&mut self.state).services.remove(&entry.service.id);
+        Arc::make_mut(&mut self.state).services.remove(entry.service.id.as_str());
         true
     }
 
-    fn remove_check(&mut self, key: &str, effect: &mut OperationEffect) -> bool {
+    fn remove_check(&mut self, key: &CheckId, effect: &mut OperationEffect) -> bool {
         let Some(entry) = self.checks.get(key).cloned() else {
             return false;
         };
         effect.targets.push(target_of(&entry.check));
         if entry.source == RegistrationSource::Api {
-            effect.files.push(FileChange::RemoveCheck(key.to_owned()));
+            effect.files.push(FileChange::RemoveCheck(key.clone()));
         }
         self.unlink_check(key, &entry);
         self.checks.remove(key);
@@ -530,35 +530,35 @@ impl RegistrationTable {
     }
 
     /// Removes a check from its service and from the snapshot.
-    fn unlink_check(&mut self, key: &str, entry: &LocalCheck) {
-        if let Some(service) = self.services.get_mut(&fold_id(&entry.check.service_id)) {
+    fn unlink_check(&mut self, key: &CheckId, entry: &LocalCheck) {
+        if let Some(service) = self.services.get_mut(&entry.check.service_id) {
             service.checks.retain(|check| check != key);
         }
-        Arc::make_mut(&mut self.state).checks.remove(&entry.check.id);
+        Arc::make_mut(&mut self.state).checks.remove(entry.check.id.as_str());
     }
 
     /// Adds the checks that waited for this service.
-    fn adopt_waiting_checks(&mut self, service_key: &str, effect: &mut OperationEffect) {
+    fn adopt_waiting_checks(&mut self, service_key: &ServiceId, effect: &mut OperationEffect) {
         let adopted: Vec<CheckSpec> =
-            self.waiting_checks.extract_if(.., |spec| fold_id(&spec.service_id) == service_key).collect();
+            self.waiting_checks.extract_if(.., |spec| spec.service_id == *service_key).collect();
         for spec in adopted {
             self.put_check(spec, RegistrationSource::Config, None, effect);
         }
     }
 
-    fn adopt_tags(&mut self, key: &str, tags: Vec<String>) -> bool {
+    fn adopt_tags(&mut self, key: &ServiceId, tags: Vec<String>) -> bool {
         let Some(entry) = self.services.get_mut(key) else {
             return false;
         };
         let service = Arc::new(Service { tags, ..(*entry.service).clone() });
         entry.service = service.clone();
-        Arc::make_mut(&mut self.state).services.insert(service.id.clone(), service);
+        Arc::make_mut(&mut self.state).services.insert(service.id.to_string(), service);
         self.refresh_checks_of(key);
         true
     }
 
     /// Copies id, name and tags of a service to its checks.
-    fn refresh_checks_of(&mut self, key: &str) {
+    fn refresh_checks_of(&mut self, key: &ServiceId) {
         let Some(entry) = self.services.get(key).cloned() else {
             return;
         };
@@ -571,16 +571,16 @@ impl RegistrationTable {
             check.service_tags = tags.clone();
             check_entry.check = Arc::new(check);
             let check = check_entry.check.clone();
-            Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check);
+            Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
         }
     }
 }
 
 fn target_of(check: &Check) -> SyncTarget {
     if check.service_id.is_empty() {
-        SyncTarget::Check(fold_id(&check.id))
+        SyncTarget::Check(check.id.clone())
     } else {
-        SyncTarget::Service(fold_id(&check.service_id))
+        SyncTarget::Service(check.service_id.clone())
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use usher_model::{Check, HealthStatus, ServiceDefinition, check::CheckSpec};
 
 use super::{
-    super::from_definition::{self, fold_id},
+    super::from_definition::{self},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
 };
 
@@ -21,16 +21,15 @@ impl RegistrationTable {
         keep_api: bool,
         effect: &mut OperationEffect,
     ) {
-        let services_now: HashSet<String> =
-            services.iter().map(|it| fold_id(from_definition::service_id(it))).collect();
-        let checks_now: HashSet<String> = services
+        let services_now: HashSet<_> = services.iter().map(|it| it.effective_id()).collect();
+        let checks_now: HashSet<_> = services
             .iter()
             .flat_map(from_definition::checks)
             .chain(checks.iter().cloned())
-            .map(|spec| fold_id(if spec.id.is_empty() { &spec.name } else { &spec.id }))
+            .map(|spec| spec.effective_id())
             .collect();
         let is_replaced = |source: RegistrationSource| source == RegistrationSource::Config || !keep_api;
-        let removed: Vec<String> = self
+        let removed: Vec<_> = self
             .services
             .iter()
             .filter(|(key, entry)| is_replaced(entry.source) && !services_now.contains(*key))
@@ -39,7 +38,7 @@ impl RegistrationTable {
         for key in removed {
             self.remove_service(&key, effect);
         }
-        let removed: Vec<String> = self
+        let removed: Vec<_> = self
             .checks
             .iter()
             .filter(|(key, entry)| {
@@ -52,17 +51,15 @@ impl RegistrationTable {
         }
         self.waiting_checks.clear();
         let unchanged = Check { status: HealthStatus::Passing, output: NO_RESULT_YET.to_owned(), ..Check::default() };
-        let running: HashSet<String> = self.services.keys().filter(|_| self.is_configured).cloned().collect();
+        let running: HashSet<_> = self.services.keys().filter(|_| self.is_configured).cloned().collect();
         for definition in services {
-            let is_running = running.contains(&fold_id(from_definition::service_id(definition)));
+            let is_running = running.contains(&definition.effective_id());
             let first_result = is_running.then_some(&unchanged);
             self.register_service(definition, RegistrationSource::Config, false, first_result, effect);
         }
         for mut spec in checks {
-            if spec.id.is_empty() {
-                spec.id.clone_from(&spec.name);
-            }
-            let service_key = fold_id(&spec.service_id);
+            spec.id = spec.effective_id();
+            let service_key = spec.service_id.clone();
             if !spec.service_id.is_empty() && !self.services.contains_key(&service_key) {
                 self.waiting_checks.push(spec);
                 continue;
@@ -84,7 +81,7 @@ impl RegistrationTable {
     /// are removed.
     fn adopt_orphaned_checks(&mut self, effect: &mut OperationEffect) {
         for orphan in std::mem::take(&mut self.orphaned_checks) {
-            let key = fold_id(&orphan.stored.spec.id);
+            let key = orphan.stored.spec.id.clone();
             // The check's file does not change, only its target.
             let mut put = OperationEffect::default();
             // A definition in a configuration file takes precedence over a saved one with the same id.

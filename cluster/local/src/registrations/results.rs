@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use usher_model::{Check, HealthStatus, check::CheckSpec};
+use usher_model::{AnyCase, Check, CheckId, HealthStatus, check::CheckSpec};
 
 use super::{OperationEffect, RegistrationTable};
 
@@ -19,8 +19,8 @@ pub(crate) struct CheckResult {
 /// A check whose result changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ResultChange {
-    /// Folded id of the check.
-    pub(crate) key: String,
+    /// Id of the check.
+    pub(crate) key: CheckId,
     /// Whether to sync immediately: for a status change, the first result of a check, and the first new output of a
     /// failing check. Other output changes are deferred.
     pub(crate) is_urgent: bool,
@@ -30,11 +30,11 @@ impl RegistrationTable {
     /// Applies results. Returns the checks that changed.
     pub(crate) fn set_results(
         &mut self,
-        results: impl IntoIterator<Item = (String, CheckResult)>,
+        results: impl IntoIterator<Item = (CheckId, CheckResult)>,
     ) -> Vec<ResultChange> {
         let mut changes = Vec::new();
         for (key, CheckResult { spec, status, output }) in results {
-            let Some(entry) = self.checks.get(&key) else { continue };
+            let Some(entry) = self.checks.get(&AnyCase(&key)) else { continue };
             if !same(&entry.spec, &spec) || (entry.check.status == status && entry.check.output == output) {
                 continue;
             }
@@ -43,20 +43,20 @@ impl RegistrationTable {
             let is_urgent = !has_new_output || is_second_reason;
             let check = Arc::new(Check { status, output, ..(*entry.check).clone() });
             let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
-            Arc::make_mut(&mut self.state).checks.insert(check.id.clone(), check);
+            Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
             self.checks.insert(key.clone(), entry);
-            changes.push(ResultChange { key, is_urgent });
+            changes.push(ResultChange { key: key.into(), is_urgent });
         }
         changes
     }
 
     /// Deregisters the service of a critical check; `false` if the check is not critical any more.
-    pub(super) fn reap(&mut self, key: &str, spec: &Arc<CheckSpec>, effect: &mut OperationEffect) -> bool {
+    pub(super) fn reap(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, effect: &mut OperationEffect) -> bool {
         let Some(entry) = self.checks.get(key).filter(|entry| same(&entry.spec, spec)) else { return false };
         if entry.check.status != HealthStatus::Critical || entry.check.service_id.is_empty() {
             return false;
         }
-        let service = super::from_definition::fold_id(&entry.check.service_id);
+        let service = entry.check.service_id.clone();
         self.remove_service(&service, effect)
     }
 }

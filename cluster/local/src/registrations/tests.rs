@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use usher_model::AnyCase;
+
 use super::*;
 
 fn service(id: &str, name: &str, checks: &[&str]) -> ServiceDefinition {
     ServiceDefinition {
-        id: id.to_owned(),
-        name: name.to_owned(),
+        id: id.into(),
+        name: name.into(),
         checks: checks.iter().map(|id| check(id, "")).collect(),
         ..ServiceDefinition::default()
     }
@@ -15,9 +17,9 @@ fn service(id: &str, name: &str, checks: &[&str]) -> ServiceDefinition {
 
 fn check(id: &str, service_id: &str) -> CheckSpec {
     CheckSpec {
-        id: id.to_owned(),
+        id: id.into(),
         name: "c".to_owned(),
-        service_id: service_id.to_owned(),
+        service_id: service_id.into(),
         ttl: Some(Duration::from_secs(1)),
         ..CheckSpec::default()
     }
@@ -48,7 +50,7 @@ fn reload(services: Vec<ServiceDefinition>, checks: Vec<CheckSpec>, keep_api: bo
 }
 
 fn deregister(id: &str) -> RegistrationOperation {
-    RegistrationOperation::DeregisterService { id: id.to_owned() }
+    RegistrationOperation::DeregisterService { id: id.into() }
 }
 
 fn after(operations: Vec<RegistrationOperation>) -> RegistrationTable {
@@ -64,7 +66,7 @@ fn shown(records: &RegistrationTable) -> Vec<String> {
     let state = records.state();
     let checks_of = |id: &str| {
         let own = state.checks.values().filter(|check| check.service_id == id);
-        own.map(|check| check.id.clone()).collect::<Vec<_>>().join(",")
+        own.map(|check| check.id.as_str()).collect::<Vec<_>>().join(",")
     };
     let mut all: Vec<String> = state.services.keys().map(|id| format!("{id}:{}", checks_of(id))).collect();
     if !checks_of("").is_empty() {
@@ -116,21 +118,21 @@ fn only_what_the_api_registered_is_kept_and_only_when_it_differs() {
     assert_eq!(files_of(config(service("a", "web", &["y"]))), ["-service a", "-check y"]);
     assert_eq!(files_of(deregister("a")), none);
     assert_eq!(files_of(alone(check("n", ""))), ["+check n"]);
-    assert_eq!(files_of(RegistrationOperation::DeregisterCheck { id: "N".to_owned() }), ["-check n"]);
+    assert_eq!(files_of(RegistrationOperation::DeregisterCheck { id: "N".into() }), ["-check N"]);
 }
 
 #[test]
 fn every_change_names_what_the_catalog_must_follow() {
     let mut records = RegistrationTable::new(&crate::OwnNode::named("n1"));
     let mut targets_of = |operation| records.apply(operation).unwrap().targets;
-    assert_eq!(targets_of(api(service("A", "web", &["x"]), false)), [SyncTarget::Service("a".to_owned())]);
-    assert_eq!(targets_of(alone(check("N", ""))), [SyncTarget::Check("n".to_owned())]);
-    assert_eq!(targets_of(alone(check("y", "a"))), [SyncTarget::Service("a".to_owned())]);
+    assert_eq!(targets_of(api(service("A", "web", &["x"]), false)), [SyncTarget::Service("a".into())]);
+    assert_eq!(targets_of(alone(check("N", ""))), [SyncTarget::Check("n".into())]);
+    assert_eq!(targets_of(alone(check("y", "a"))), [SyncTarget::Service("a".into())]);
     assert_eq!(
-        targets_of(RegistrationOperation::DeregisterCheck { id: "y".to_owned() }),
-        [SyncTarget::Service("a".to_owned())]
+        targets_of(RegistrationOperation::DeregisterCheck { id: "y".into() }),
+        [SyncTarget::Service("a".into())]
     );
-    assert_eq!(targets_of(deregister("a")), [SyncTarget::Service("a".to_owned())]);
+    assert_eq!(targets_of(deregister("a")), [SyncTarget::Service("a".into())]);
     assert_eq!(targets_of(deregister("a")), []);
 }
 
@@ -176,7 +178,7 @@ fn a_reload_replaces_what_files_declared() {
 #[test]
 fn results_outlast_a_registration_and_a_reload() {
     let passing = |id: &str| CheckSpec { status: Some(HealthStatus::Passing), ..check(id, "") };
-    let status = |records: &RegistrationTable| records.check("x").unwrap().status.clone();
+    let status = |records: &RegistrationTable| records.check(&"x".into()).unwrap().status.clone();
     let first = ServiceDefinition { checks: vec![passing("x")], ..service("a", "web", &[]) };
     let mut records = after(vec![config(first), config(service("a", "web", &["x"]))]);
     assert_eq!(status(&records), HealthStatus::Passing);
@@ -187,7 +189,7 @@ fn results_outlast_a_registration_and_a_reload() {
 #[test]
 fn a_reload_leaves_what_is_running_as_it_is_until_new_checks_have_results() {
     let mut records = after(vec![api(service("api", "web", &[]), false)]);
-    let status = |records: &RegistrationTable, id: &str| records.check(id).unwrap().status.clone();
+    let status = |records: &RegistrationTable, id: &str| records.check(&id.into()).unwrap().status.clone();
     records.apply(reload(vec![service("a", "web", &["first"])], vec![check("of-api", "api")], true)).unwrap();
     let at_start = ["first", "of-api"].map(|id| status(&records, id));
     assert_eq!(at_start, [HealthStatus::Critical, HealthStatus::Critical]);
@@ -213,12 +215,12 @@ fn checks_show_their_service_as_it_is_now() {
     let mut records = after(vec![api(service("a", "web", &["x"]), false), api(tagged, false)]);
     let seen = |records: &RegistrationTable| {
         let check = records.state().checks.get("x").unwrap().clone();
-        (check.service_name.clone(), check.service_tags.join(","))
+        (check.service_name.to_string(), check.service_tags.join(","))
     };
     assert_eq!(seen(&records), ("other".to_owned(), "t".to_owned()));
-    records.apply(RegistrationOperation::AdoptTags { id: "a".to_owned(), tags: vec!["u".to_owned()] }).unwrap();
+    records.apply(RegistrationOperation::AdoptTags { id: "a".into(), tags: vec!["u".to_owned()] }).unwrap();
     assert_eq!(seen(&records), ("other".to_owned(), "u".to_owned()));
-    assert_eq!(records.service("a").unwrap().tags, ["u"]);
+    assert_eq!(records.service(&"a".into()).unwrap().tags, ["u"]);
 }
 
 #[test]
@@ -240,13 +242,13 @@ fn saved_registrations_are_restored_and_orphans_dropped_at_the_reload() {
         RegistrationTable::restore(&crate::OwnNode::named("n1"), services, checks, ScriptPolicy::default());
     assert_eq!(shown(&records), ["a:x", ":n"]);
     let effect = records.apply(reload(vec![service("filed", "web", &["own", "both"])], vec![], true)).unwrap();
-    assert_eq!(files(&effect), ["-check o", "-check both"]);
+    assert_eq!(files(&effect), ["-check O", "-check both"]);
     assert_eq!(shown(&records), ["a:x", "filed:_service_maintenance:filed,both,extra,own", ":n"]);
-    let check = records.check("extra").unwrap();
+    let check = records.check(&"extra".into()).unwrap();
     assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "hm"));
     let effect = records.apply(reload(vec![service("filed", "web", &["own", "both"])], vec![], true)).unwrap();
     assert_eq!(files(&effect), [""; 0]);
-    let check = records.check("x").unwrap();
+    let check = records.check(&"x".into()).unwrap();
     assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "hm"));
 }
 
@@ -259,16 +261,16 @@ fn programs_that_may_no_longer_be_run_are_not() {
         let scripts = ScriptPolicy { from_config: true, from_api };
         RegistrationTable::restore(&crate::OwnNode::named("n1"), services, vec![stored], scripts)
     };
-    assert!(restored(true).specs().contains_key("x"));
+    assert!(restored(true).specs().contains_key(&AnyCase("x")));
     let records = restored(false);
-    assert!(!records.specs().contains_key("x"), "nobody runs it");
-    let check = records.check("x").unwrap();
+    assert!(!records.specs().contains_key(&AnyCase("x")), "nobody runs it");
+    let check = records.check(&"x".into()).unwrap();
     assert_eq!(check.status, HealthStatus::Critical);
     assert!(check.output.starts_with("Scripts are disabled on this agent from remote calls"), "{}", check.output);
 }
 
 fn maintain(service_id: Option<&str>, enable: bool, reason: &str) -> RegistrationOperation {
-    let (service_id, reason) = (service_id.map(str::to_owned), reason.to_owned());
+    let (service_id, reason) = (service_id.map(ServiceId::from), reason.to_owned());
     RegistrationOperation::SetMaintenance { service_id, enable, reason, token: String::new() }
 }
 
@@ -289,8 +291,8 @@ fn maintenance_is_a_check_that_lasts_until_it_is_ended() {
     assert_eq!(shown(&records), ["Web:_service_maintenance:Web,z"]);
     assert_eq!(seen(&records), expected);
     let effect = records.apply(maintain(Some("web"), false, "")).unwrap();
-    assert_eq!(files(&effect), ["-check _service_maintenance:web"]);
-    assert_eq!(effect.targets, [SyncTarget::Service("web".to_owned())]);
+    assert_eq!(files(&effect), ["-check _service_maintenance:Web"]);
+    assert_eq!(effect.targets, [SyncTarget::Service("web".into())]);
     assert_eq!(files(&records.apply(maintain(Some("web"), false, "")).unwrap()), [""; 0]);
     assert_eq!(shown(&records), ["Web:z"]);
 }
@@ -317,9 +319,9 @@ fn maintenance_goes_with_its_service_and_is_restored() {
     assert_eq!(refused.to_string(), "No service registered with ID \"a\"");
 }
 
-fn result(records: &RegistrationTable, key: &str, status: HealthStatus, output: &str) -> (String, CheckResult) {
-    let spec = records.specs().get(key).unwrap().clone();
-    (key.to_owned(), CheckResult { spec, status, output: output.to_owned() })
+fn result(records: &RegistrationTable, key: &str, status: HealthStatus, output: &str) -> (CheckId, CheckResult) {
+    let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
+    (key.into(), CheckResult { spec, status, output: output.to_owned() })
 }
 
 #[test]
@@ -341,10 +343,10 @@ fn results_change_no_definition_and_changes_of_others_disturb_none() {
     records.apply(api(service("a", "web", &["x", "y"]), false)).unwrap();
     assert!(records.specs().ptr_eq(&before), "the same again is the same");
     records.apply(api(service("a", "other", &["x", "z"]), true)).unwrap();
-    let (old, new) = (before.get("x").unwrap(), records.specs().get("x").unwrap());
+    let (old, new) = (before.get(&AnyCase("x")).unwrap(), records.specs().get(&AnyCase("x")).unwrap());
     assert!(Arc::ptr_eq(old, new), "whatever else changes");
     assert_eq!(records.specs().keys().collect::<Vec<_>>(), ["x", "z"]);
-    assert_eq!(records.check("x").unwrap().status, HealthStatus::Passing);
+    assert_eq!(records.check(&"x".into()).unwrap().status, HealthStatus::Passing);
 }
 
 #[test]
@@ -362,8 +364,8 @@ fn a_result_of_another_definition_counts_no_more() {
 fn only_what_is_critical_still_takes_its_service_with_it() {
     let mut records = after(vec![api(service("a", "web", &["x"]), false), alone(check("n", ""))]);
     let reap = |records: &mut RegistrationTable, key: &str| {
-        let spec = records.specs().get(key).unwrap().clone();
-        records.apply(RegistrationOperation::Reap { check: key.to_owned(), spec }).unwrap().existed
+        let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
+        records.apply(RegistrationOperation::Reap { check: key.into(), spec }).unwrap().existed
     };
     let passing = result(&records, "x", HealthStatus::Passing, "");
     records.set_results([passing]);
@@ -382,7 +384,7 @@ fn a_registration_that_changes_only_the_token_is_stored_and_synced_with_it() {
     let of_check = |token: &str| alone(CheckSpec { token: token.to_owned(), ..check("a", "") });
     type WithToken = fn(&str) -> RegistrationOperation;
     let cases: [(WithToken, _); 2] =
-        [(of_service, SyncTarget::Service("a".to_owned())), (of_check, SyncTarget::Check("a".to_owned()))];
+        [(of_service, SyncTarget::Service("a".into())), (of_check, SyncTarget::Check("a".into()))];
     for (register, target) in cases {
         let mut records = after(vec![register("first")]);
         assert_eq!(records.apply(register("first")).unwrap().files.len(), 0);

@@ -2,32 +2,32 @@
 
 use std::collections::HashSet;
 
-use usher_model::{Service, ServiceDefinition};
+use usher_model::{CheckId, Service, ServiceDefinition, ServiceId};
 
 use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, RegistrationTable};
 
 /// State that a registration of the API replaces.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UndoRecord {
-    /// Folded id of the service, and its previous state.
-    service: Option<(String, Option<LocalService>)>,
-    /// Folded ids of the checks, and their previous states.
-    checks: Vec<(String, Option<LocalCheck>)>,
+    /// Id of the service, and its previous state.
+    service: Option<(ServiceId, Option<LocalService>)>,
+    /// Ids of the checks, and their previous states.
+    checks: Vec<(CheckId, Option<LocalCheck>)>,
 }
 
 impl RegistrationTable {
-    /// State that the registration of this service with these checks replaces. All ids are folded.
-    pub(crate) fn undo_record_of_service(&self, key: &str, checks: &[String]) -> UndoRecord {
+    /// State that the registration of this service with these checks replaces.
+    pub(crate) fn undo_record_of_service(&self, key: &ServiceId, checks: &[CheckId]) -> UndoRecord {
         let previous = self.services.get(key).cloned();
-        let declared: HashSet<&String> = checks.iter().collect();
+        let declared: HashSet<&CheckId> = checks.iter().collect();
         let old = previous.iter().flat_map(|previous| &previous.checks).filter(|check| !declared.contains(check));
         let checks = checks.iter().chain(old).map(|check| (check.clone(), self.checks.get(check).cloned())).collect();
-        UndoRecord { service: Some((key.to_owned(), previous)), checks }
+        UndoRecord { service: Some((key.clone(), previous)), checks }
     }
 
     /// The same for a single check.
-    pub(crate) fn undo_record_of_check(&self, key: &str) -> UndoRecord {
-        UndoRecord { service: None, checks: vec![(key.to_owned(), self.checks.get(key).cloned())] }
+    pub(crate) fn undo_record_of_check(&self, key: &CheckId) -> UndoRecord {
+        UndoRecord { service: None, checks: vec![(key.clone(), self.checks.get(key).cloned())] }
     }
 
     /// Restores the previous state. Definitions that configuration files have added since stay.
@@ -74,10 +74,10 @@ fn declaration(service: &Service, declared_tags: Option<Vec<String>>, token: Str
 mod tests {
     use std::time::Duration;
 
-    use usher_model::{HealthStatus, Locality, check::CheckSpec};
+    use usher_model::{AnyCase, HealthStatus, Locality, check::CheckSpec};
 
     use super::{
-        super::{super::from_definition::fold_id, CheckResult, RegistrationOperation},
+        super::{CheckResult, RegistrationOperation},
         *,
     };
 
@@ -88,12 +88,12 @@ mod tests {
         replace_existing_checks: bool,
     ) -> UndoRecord {
         let spec = |id: &&str| CheckSpec {
-            id: (*id).to_owned(),
+            id: (*id).into(),
             ttl: Some(Duration::from_secs(u64::try_from(port).unwrap())),
             ..CheckSpec::default()
         };
         let definition = ServiceDefinition {
-            name: "Web".to_owned(),
+            name: "Web".into(),
             address: "10.0.0.1".to_owned(),
             tags: vec![port.to_string()],
             enable_tag_override: true,
@@ -103,8 +103,8 @@ mod tests {
             checks: checks.iter().map(spec).collect(),
             ..ServiceDefinition::default()
         };
-        let keys: Vec<String> = checks.iter().map(|id| fold_id(id)).collect();
-        let before = records.undo_record_of_service("web", &keys);
+        let keys: Vec<CheckId> = checks.iter().map(|&id| id.into()).collect();
+        let before = records.undo_record_of_service(&"web".into(), &keys);
         let definition = Box::new(definition);
         records
             .apply(RegistrationOperation::RegisterService {
@@ -124,9 +124,7 @@ mod tests {
     fn undo_restores_the_previous_state() {
         let mut records = RegistrationTable::new(&crate::OwnNode::named("n"));
         register(&mut records, 1, &["a", "B"], false);
-        records
-            .apply(RegistrationOperation::AdoptTags { id: "web".to_owned(), tags: vec!["theirs".to_owned()] })
-            .unwrap();
+        records.apply(RegistrationOperation::AdoptTags { id: "web".into(), tags: vec!["theirs".to_owned()] }).unwrap();
         for (checks, replace) in [(["a", "c"], false), (["a", "c"], true), (["b", "a"], true)] {
             let shown = all(&records);
             let before = register(&mut records, 2, &checks, replace);
@@ -135,7 +133,7 @@ mod tests {
             assert_eq!(all(&records), shown, "{checks:?} {replace}");
             assert!(!effect.files.is_empty() && effect.targets.len() == 1);
         }
-        assert_eq!(records.specs().get("a").unwrap().ttl, Some(Duration::from_secs(1)));
+        assert_eq!(records.specs().get(&AnyCase("a")).unwrap().ttl, Some(Duration::from_secs(1)));
     }
 
     #[test]
@@ -151,10 +149,10 @@ mod tests {
         let mut records = RegistrationTable::new(&crate::OwnNode::named("n"));
         register(&mut records, 1, &["a"], false);
         let before = register(&mut records, 2, &["a"], false);
-        let spec = records.specs().get("a").unwrap().clone();
+        let spec = records.specs().get(&AnyCase("a")).unwrap().clone();
         let result = CheckResult { spec, status: HealthStatus::Passing, output: "up".to_owned() };
-        records.set_results([("a".to_owned(), result)]);
+        records.set_results([("a".into(), result)]);
         records.apply(RegistrationOperation::Undo(Box::new(before))).unwrap();
-        assert_eq!(records.check("a").unwrap().output, "up");
+        assert_eq!(records.check(&"a".into()).unwrap().output, "up");
     }
 }

@@ -78,7 +78,7 @@ impl Consensus {
     /// Refuses a server that the configuration lists under another Raft id, at the address of the one whose log it has.
     fn refusal_of_other_voter(&self, listed: &RaftNode) -> Option<String> {
         let own = self.addresses.own();
-        let is_own = |node_id: &str| node_id.eq_ignore_ascii_case(&own.node_id);
+        let is_own = |node_id: &str| own.node_id == node_id;
         if listed.address != own.address || is_own(&listed.node_id) {
             return None;
         }

@@ -22,23 +22,24 @@ pub(super) mod refusal;
 pub(super) mod renaming;
 
 use serde::{Deserialize, Serialize};
+use usher_model::FoldedName;
 
 use super::types::{RaftNode, Recipient};
 
-/// Node name and node id, in lower case. A server keeps them when it moves to another address.
+/// Node name and node id. A server keeps them when it moves to another address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Holder {
-    name: String,
-    node_id: String,
+    name: FoldedName,
+    node_id: FoldedName,
 }
 
 impl Holder {
     pub(super) fn of(server: &RaftNode) -> Self {
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::CopiesCount.is_reintroduced() {
-            return Self { name: String::new(), node_id: server.node_id.to_ascii_lowercase() };
+            return Self { name: FoldedName::default(), node_id: server.node_id.folded() };
         }
-        Self { name: server.name.to_ascii_lowercase(), node_id: server.node_id.to_ascii_lowercase() }
+        Self { name: FoldedName::new(&server.name), node_id: server.node_id.folded() }
     }
 
     /// The holder in an entry of the configuration. `peers.json` may list a Raft id without one.

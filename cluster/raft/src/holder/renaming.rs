@@ -140,13 +140,15 @@ impl VoterCensus<'_> {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::NodeId;
+
     use super::*;
 
     /// The first letter of its name stands for its Raft id. The configuration lists the names of one letter.
     fn server(name: &str) -> (u64, RaftNode) {
         (
             name.as_bytes()[0].into(),
-            RaftNode { name: name.to_owned(), node_id: String::new(), address: name.to_owned() },
+            RaftNode { name: name.to_owned(), node_id: NodeId::default(), address: name.to_owned() },
         )
     }
 

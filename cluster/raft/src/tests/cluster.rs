@@ -63,7 +63,7 @@ impl Host {
         Options {
             directory: directory.map(|directory| directory.path().to_owned()),
             address: ([127, 0, 0, 1], 0).into(),
-            node_id: format!("00000000-0000-0000-0000-{number:012}"),
+            node_id: format!("00000000-0000-0000-0000-{number:012}").into(),
             node_name: format!("n{number}"),
             bootstrap: false,
             // The default: many tests at once leave a server without a CPU for a while.

@@ -30,7 +30,7 @@ impl Options {
         Self {
             directory: directory.map(Path::to_owned),
             address: ([127, 0, 0, 1], 8300).into(),
-            node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
+            node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".into(),
             node_name: "n1".to_owned(),
             bootstrap: true,
             tuning: crate::RaftTuning { multiplier: 1, ..Default::default() },
@@ -72,7 +72,7 @@ impl Server {
 /// Registers the node with that number.
 pub(super) fn registration(number: u64) -> Command {
     Command::Register(Registration {
-        node: format!("node-{number:08}"),
+        node: format!("node-{number:08}").into(),
         address: "10.0.0.1".to_owned(),
         datacenter: "dc1".to_owned(),
         ..Registration::default()

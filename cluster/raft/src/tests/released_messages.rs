@@ -35,8 +35,11 @@ fn check_records<T: Serialize + DeserializeOwned>(recorded: &mut RecordedMessage
 }
 
 fn check_append(recorded: &mut RecordedMessages) {
-    let server =
-        |id| RaftNode { node_id: format!("id {id}"), name: format!("s{id}"), address: format!("10.0.0.{id}:8300") };
+    let server = |id| RaftNode {
+        node_id: format!("id {id}").into(),
+        name: format!("s{id}"),
+        address: format!("10.0.0.{id}:8300"),
+    };
     let servers = BTreeMap::from([1, 2].map(|id| (id, server(id))));
     let joint = Membership::new(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], servers).unwrap();
     let command = Proposal::new(Command::UpdateCoordinates(Vec::new()));

@@ -59,7 +59,8 @@ pub(super) async fn run(host: Host) -> turmoil::Result {
     board(|board| board.agents.insert(host, agent.clone()));
     if !agent.local().has_service(&own_service(&name(host))) {
         let token = if registers_with_first_token(host) { first_token(0) } else { String::new() };
-        let service = ServiceDefinition { name: own_service(&name(host)), token, port: 80, ..Default::default() };
+        let service =
+            ServiceDefinition { name: own_service(&name(host)).into(), token, port: 80, ..Default::default() };
         let agent = agent.clone();
         tokio::task::spawn_local(async move {
             while agent.register_service(service.clone(), false).await.is_err() {

@@ -148,7 +148,7 @@ impl Machine {
                 snapshot_threshold: plan.snapshot_threshold,
                 trailing_logs: plan.snapshot_threshold / 4,
             },
-            services: [ServiceDefinition { name: SERVICE.to_owned(), port: 80, ..ServiceDefinition::default() }].into(),
+            services: [ServiceDefinition { name: SERVICE.into(), port: 80, ..ServiceDefinition::default() }].into(),
             version: "0.1.0".to_owned(),
             ..Options::default()
         }

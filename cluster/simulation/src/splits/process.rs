@@ -137,8 +137,14 @@ impl Clients {
 
     async fn acquire(&self, id: Uuid) -> Option<u64> {
         let (node, address, datacenter) = (LOCK.to_owned(), "10.9.9.9".to_owned(), "dc1".to_owned());
-        let session = Session { id, node: node.clone(), ..Session::default() };
-        self.write(Command::Register(Registration { node, address, datacenter, ..Registration::default() })).await?;
+        let session = Session { id, node: node.as_str().into(), ..Session::default() };
+        self.write(Command::Register(Registration {
+            node: node.into(),
+            address,
+            datacenter,
+            ..Registration::default()
+        }))
+        .await?;
         self.write(Command::Session(SessionChange::Create(session))).await?;
         let take =
             KvOperation { verb: KvVerb::Lock, key: LOCK.to_owned(), session: Some(id), ..KvOperation::default() };

@@ -10,6 +10,7 @@ use usher_gossip::{
     ProbeResult,
     membership::{Member, MemberList, MemberStatus},
 };
+use usher_model::NodeName;
 
 use crate::{
     agent::Inner,
@@ -26,7 +27,7 @@ pub(super) async fn run(
     agent: &Inner,
     mut members: watch::Receiver<Arc<MemberList>>,
     mut is_stale: watch::Receiver<bool>,
-    dead: watch::Sender<BTreeSet<String>>,
+    dead: watch::Sender<BTreeSet<NodeName>>,
 ) {
     loop {
         if *is_stale.borrow_and_update() {
@@ -45,24 +46,24 @@ pub(super) async fn run(
     }
 }
 
-async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeSet<String>>) {
-    let name = |member: &Member| member.name.to_ascii_lowercase();
+async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeSet<NodeName>>) {
     let others = members.iter().filter(|member| !member.is_server() && member.name != agent.node.options.node_name);
     let with_status = |status| others.clone().filter(move |member| member.status == status);
-    let mut known: BTreeSet<String> = with_status(MemberStatus::Left).map(name).collect();
-    known.extend(with_status(MemberStatus::Failed).map(name).filter(|name| dead.borrow().contains(name)));
+    let mut known: BTreeSet<NodeName> = with_status(MemberStatus::Left).map(|it| it.node_name()).collect();
+    known
+        .extend(with_status(MemberStatus::Failed).map(|it| it.node_name()).filter(|name| dead.borrow().contains(name)));
     let publish =
-        |known: &BTreeSet<String>| dead.send_if_modified(|dead| std::mem::replace(dead, known.clone()) != *known);
+        |known: &BTreeSet<NodeName>| dead.send_if_modified(|dead| std::mem::replace(dead, known.clone()) != *known);
     publish(&known);
     let mut doubted: Vec<Member> = with_status(MemberStatus::Failed)
-        .filter(|it| !it.is_restarting() && !known.contains(&name(it)))
+        .filter(|it| !it.is_restarting() && !known.contains(&it.node_name()))
         .cloned()
         .collect();
     if !doubted.is_empty() {
         let state = agent.node.catalog.state();
         let healthy: BTreeSet<_> =
             state.instance_hosts().filter(|(_, has_failed)| !has_failed).map(|(name, _)| name).collect();
-        doubted.retain(|member| healthy.contains(name(member).as_str()));
+        doubted.retain(|member| healthy.contains(&member.node_name()));
     }
     if doubted.is_empty() {
         return;
@@ -79,6 +80,6 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<BTreeS
     let is_dead = |member: &&Member| {
         roll_call.doubted.get(&member.name).is_some_and(|probe| is_gone(member, Some(*probe), doubts_itself(*probe)))
     };
-    known.extend(doubted.iter().filter(is_dead).map(name));
+    known.extend(doubted.iter().filter(is_dead).map(|it| it.node_name()));
     publish(&known);
 }

@@ -23,6 +23,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 use usher_local::LocalState;
+use usher_model::NodeName;
 use usher_platform::ticks::sleep_to_tick;
 use usher_raft::Leadership;
 
@@ -73,7 +74,7 @@ struct StalePeriod {
     /// The last look at which the copy was not current.
     last_seen: Instant,
     /// Nodes of the copy that may have been healthy at first, in lower case.
-    healthy_nodes: BTreeSet<String>,
+    healthy_nodes: BTreeSet<NodeName>,
 }
 
 struct FreshnessTracker<'a> {
@@ -153,7 +154,7 @@ impl FreshnessTracker<'_> {
         contact: LeaderContact,
         members: &MemberList,
         local: &Arc<LocalState>,
-        dead_nodes: BTreeSet<String>,
+        dead_nodes: BTreeSet<NodeName>,
     ) -> Option<CatalogStaleness> {
         self.follow_outage(contact, Instant::now());
         let mut knowledge = HostKnowledge { is_held_back: tags::is_held_back(members), ..HostKnowledge::default() };
@@ -161,8 +162,7 @@ impl FreshnessTracker<'_> {
             return None;
         }
         if let Some(outage) = &self.outage {
-            let alive =
-                members.iter().filter(|it| it.status == MemberStatus::Alive).map(|it| it.name.to_ascii_lowercase());
+            let alive = members.iter().filter(|it| it.status == MemberStatus::Alive).map(|it| it.node_name());
             knowledge.living_nodes = alive.filter(|name| outage.healthy_nodes.contains(name)).collect();
             knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
             (knowledge.dead_nodes, knowledge.is_cut_off) = (dead_nodes, contact.is_cut_off);
@@ -170,8 +170,7 @@ impl FreshnessTracker<'_> {
             knowledge.is_old_file = contact.is_old_file;
             // A current copy has these changes from the leader.
             if contact.age.is_some() {
-                let listed =
-                    |member: &Member| Some((member.name.to_ascii_lowercase(), tags::unreported_changes(member)?));
+                let listed = |member: &Member| Some((member.node_name(), tags::unreported_changes(member)?));
                 knowledge.unreported = members.iter().filter_map(listed).collect();
             }
         }
@@ -190,11 +189,11 @@ impl FreshnessTracker<'_> {
         if has_lasted && contact.age.is_some() {
             let own = self.own_node(local);
             let state = self.agent.node.catalog.state();
-            let name = own.node.name.to_ascii_lowercase();
-            let copied = state.node_entry(&name).found().map(AsRef::as_ref);
+            let name = &own.node.name;
+            let copied = state.node_entry(name).found().map(AsRef::as_ref);
             let index = match self.agent.role {
                 AgentRole::Server(_) => state.applied_index(),
-                AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(&name)).unwrap_or(0),
+                AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(name)).unwrap_or(0),
             };
             changes = unreported::find_changes(&own, copied, &self.agent.local.services_written_after(index));
         }
@@ -221,7 +220,7 @@ impl FreshnessTracker<'_> {
         if outage.healthy_nodes.is_empty() {
             let state = self.agent.node.catalog.state();
             let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file);
-            outage.healthy_nodes = healthy.map(|(name, _)| name.into_owned()).collect();
+            outage.healthy_nodes = healthy.map(|(name, _)| name.clone()).collect();
         }
     }
 

@@ -43,7 +43,7 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
 }
 
 fn has_endpoint_of(service: &Service, other: &Service) -> bool {
-    service.name.eq_ignore_ascii_case(&other.name) && service.address == other.address && service.port == other.port
+    service.name == other.name && service.address == other.address && service.port == other.port
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
     fn node(services: &[(&str, i64, &str)]) -> NodeEntry {
         let service = |(id, port, tag): &(&str, i64, &str)| {
             let tags = vec![(*tag).to_owned()];
-            Arc::new(Service { id: (*id).to_owned(), name: "db".to_owned(), port: *port, tags, ..Service::default() })
+            Arc::new(Service { id: (*id).into(), name: "db".into(), port: *port, tags, ..Service::default() })
         };
         NodeEntry::new(Arc::default(), services.iter().map(service), [])
     }

@@ -23,9 +23,8 @@ pub(super) enum Missing {
 
 /// What the agent `own` misses in its datacenter. `peers` is its Raft configuration, which a client agent lacks.
 pub(super) fn in_lan(members: &MemberList, own: &str, has_leader: bool, peers: &[RaftPeer]) -> BTreeSet<Missing> {
-    let absent =
-        peers.iter().filter(|peer| !live_servers(members).any(|it| it.id().eq_ignore_ascii_case(&peer.node_id)));
-    let mut missing: BTreeSet<Missing> = absent.map(|peer| Missing::Peer(peer.node_id.clone())).collect();
+    let absent = peers.iter().filter(|peer| !live_servers(members).any(|it| peer.node_id == it.id()));
+    let mut missing: BTreeSet<Missing> = absent.map(|peer| Missing::Peer(peer.node_id.to_string())).collect();
     missing.extend(live_servers(members).all(|it| it.name == own).then_some(Missing::Servers));
     missing.extend((!has_leader).then_some(Missing::Leader));
     missing
@@ -79,7 +78,7 @@ mod tests {
 
     fn peer(name: &str) -> RaftPeer {
         let (node_id, node_name) = (name.to_owned(), name.to_owned());
-        RaftPeer { raft_id: 0, node_id, node_name, address: String::new(), leader: false, voter: true }
+        RaftPeer { raft_id: 0, node_id: node_id.into(), node_name, address: String::new(), leader: false, voter: true }
     }
 
     #[test]

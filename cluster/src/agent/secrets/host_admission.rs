@@ -88,7 +88,7 @@ impl HostAdmission for ServerAdmission {
             self.server.linearize().await?;
             let _one_at_a_time = self.admitting.lock().await;
             let members = node.members.borrow().clone();
-            let member = members.iter().find(|it| it.name.eq_ignore_ascii_case(&request.node)).map(|it| it.status);
+            let member = members.iter().find(|it| it.node_name() == request.node).map(|it| it.status);
             let state = node.catalog.state();
             let now = clock::unix_millis();
             let record = |proof, error| self.api.record_join(HostJoin { node: &request.node, caller, proof, error });

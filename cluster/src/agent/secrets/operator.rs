@@ -209,7 +209,7 @@ impl Agent {
             let state = self.catalog().state();
             let members = self.members_lan();
             let known = state.tokens_about_host(node);
-            match members.iter().find(|member| member.name.eq_ignore_ascii_case(node)) {
+            match members.iter().find(|member| member.node_name() == node) {
                 Some(member) if member.is_server() => {
                     return Err(RotationError::Blocked(format!(
                         "{node} is a server, and knows all secrets. Disconnect it from the network, then run `usher \

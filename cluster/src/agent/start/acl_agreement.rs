@@ -75,8 +75,8 @@ impl AclAgreement {
 fn decide(own: u64, own_node: &str, peers: &[RaftPeer], members: &[Member]) -> ServingDecision {
     let member_of = |peer: &RaftPeer| {
         let servers = members.iter().filter_map(ServerMember::of).filter(|server| server.status != MemberStatus::Left);
-        let mut others = servers.filter(|server| !server.node_id.eq_ignore_ascii_case(own_node));
-        others.find(|server| server.node_id.eq_ignore_ascii_case(&peer.node_id))
+        let mut others = servers.filter(|server| server.node_id != own_node);
+        others.find(|server| server.node_id == peer.node_id)
     };
     if let Some(closed) = peers.iter().filter_map(member_of).find(|server| server.has_acl) {
         return ServingDecision::Refuse(closed.name);
@@ -99,7 +99,7 @@ mod tests {
     fn the_servers_of_the_configuration_decide() {
         let peer = |id: u64| RaftPeer {
             raft_id: id,
-            node_id: format!("id{id}"),
+            node_id: format!("id{id}").into(),
             node_name: format!("s{id}"),
             address: String::new(),
             leader: false,

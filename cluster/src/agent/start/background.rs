@@ -107,7 +107,7 @@ impl Inner {
             identity::own_node(&self.node.options, &self.node.node_id);
         LeaderContext {
             node: self.node.clone(),
-            local_server: LocalServer { name, datacenter, tagged_addresses, meta },
+            local_server: LocalServer { name: name.to_string(), datacenter, tagged_addresses, meta },
             consensus: consensus.clone(),
             proposer: Arc::new(self.role.forwarder()),
             local: self.local.clone(),

@@ -109,6 +109,7 @@ fn is_member(status: &RaftStatus, raft_id: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::NodeId;
     use usher_raft::RaftPeer;
 
     use super::*;
@@ -117,7 +118,7 @@ mod tests {
     fn an_added_server_is_ready_when_it_has_caught_up() {
         let peer = |id| RaftPeer {
             raft_id: id,
-            node_id: String::new(),
+            node_id: NodeId::default(),
             node_name: String::new(),
             address: String::new(),
             leader: false,

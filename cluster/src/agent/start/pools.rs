@@ -94,15 +94,14 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
     let catalog = catalog.clone();
     NameRegistry::new(move |name| {
         let state = catalog.load();
-        let entry = state.node_entry(&name.to_ascii_lowercase()).found()?;
-        entry.check(SERF_HEALTH).map(|_| entry.node.id.clone())
+        let entry = state.node_entry(name).found()?;
+        entry.check(SERF_HEALTH).map(|_| entry.node.id.to_string())
     })
 }
 
 fn lan_admission(options: &Options, consensus: Option<Consensus>) -> PoolAdmission {
-    let is_own_server = move |node_id: &str| {
-        consensus.iter().flat_map(|it| it.status().peers).any(|peer| peer.node_id.eq_ignore_ascii_case(node_id))
-    };
+    let is_own_server =
+        move |node_id: &str| consensus.iter().flat_map(|it| it.status().peers).any(|peer| peer.node_id == node_id);
     PoolAdmission { join_entries: options.lan.retry_join.entries(), is_own_server: Some(Arc::new(is_own_server)) }
 }
 
@@ -119,7 +118,7 @@ fn start_lan(
         pool: usher_gossip::GossipPool::Lan,
         cluster: options.datacenter.clone(),
         name: options.node_name.clone(),
-        node_id: node.node_id.clone(),
+        node_id: node.node_id.to_string(),
         advertise: SocketAddr::new(options.advertise, options.serf_lan_port),
         tags,
         admission: lan_admission(options, consensus),
@@ -146,7 +145,7 @@ fn start_wan(
         pool: usher_gossip::GossipPool::Wan,
         cluster: String::new(),
         name: name.clone(),
-        node_id: node.node_id.clone(),
+        node_id: node.node_id.to_string(),
         advertise: SocketAddr::new(options.advertise_wan, options.serf_wan_port.unwrap_or_default()),
         tags: identity::wan_tags(options, &node.node_id),
         admission: PoolAdmission { join_entries: options.wan.retry_join.entries(), is_own_server: None },

@@ -10,7 +10,7 @@ use usher_catalog::{
     session::{Session, SessionBehavior},
 };
 use usher_model::{
-    Check, HealthStatus, Node, Service,
+    Check, CheckId, HealthStatus, Node, Service,
     check::{CheckDefinition, CheckSetting, CheckSpec, SettingType},
     coordinate::Coordinate,
 };
@@ -22,8 +22,8 @@ use super::{fields::RecordFields, json};
 /// A node, whose last change was at `index`.
 pub(super) fn node(fields: &RecordFields<'_>, index: u64) -> SnapshotRecord {
     let node = Node {
-        id: fields.text("ID"),
-        name: fields.text("Node"),
+        id: fields.text("ID").into(),
+        name: fields.text("Node").into(),
         address: fields.text("Address"),
         datacenter: fields.text("Datacenter"),
         tagged_addresses: fields.pairs("TaggedAddresses"),
@@ -43,14 +43,14 @@ pub(super) fn service(fields: &RecordFields<'_>) -> Service {
 /// A check on `node`.
 pub(super) fn check(node: &str, fields: &RecordFields<'_>) -> Check {
     Check {
-        node: node.to_owned(),
-        id: fields.text("CheckID"),
+        node: node.into(),
+        id: fields.text("CheckID").into(),
         name: fields.text("Name"),
         status: HealthStatus::from(&*fields.text("Status")),
         notes: fields.text("Notes"),
         output: fields.text("Output"),
-        service_id: fields.text("ServiceID"),
-        service_name: fields.text("ServiceName"),
+        service_id: fields.text("ServiceID").into(),
+        service_name: fields.text("ServiceName").into(),
         service_tags: fields.texts("ServiceTags").into(),
         kind: fields.text("Type"),
         definition: definition(&fields.object("Definition")),
@@ -94,7 +94,7 @@ pub(super) fn coordinates(batch: &Value) -> Vec<SnapshotRecord> {
         let adjustment = object.decimal("Adjustment");
         let height = object.decimal("Height");
         let coordinate = Coordinate { vec, error, adjustment, height };
-        CoordinateEntry { node: fields.text("Node"), segment: fields.text("Segment"), coordinate }
+        CoordinateEntry { node: fields.text("Node").into(), segment: fields.text("Segment"), coordinate }
     });
     entries.filter(|it| it.coordinate.is_valid()).map(|entry| SnapshotRecord::Coordinate(Arc::new(entry))).collect()
 }
@@ -115,11 +115,11 @@ pub(super) fn pair(fields: &RecordFields<'_>) -> Result<KvPair, String> {
 pub(super) fn session(fields: &RecordFields<'_>) -> Result<Session, String> {
     let ttl = fields.text("TTL");
     // Older versions have a single list of node and service checks.
-    let node_checks = ["NodeChecks", "Checks"].iter().flat_map(|name| fields.texts(name)).collect();
+    let node_checks = ["NodeChecks", "Checks"].iter().flat_map(|name| fields.texts(name)).map(CheckId::from).collect();
     Ok(Session {
         id: id(fields, "ID")?,
         name: fields.text("Name"),
-        node: fields.text("Node"),
+        node: fields.text("Node").into(),
         lock_delay: duration(fields, "LockDelay").min(Session::MAX_LOCK_DELAY),
         behavior: if fields.bytes("Behavior") == b"delete" {
             SessionBehavior::Delete
@@ -129,7 +129,7 @@ pub(super) fn session(fields: &RecordFields<'_>) -> Result<Session, String> {
         ttl_time: parse_ttl(&ttl)?,
         ttl,
         node_checks,
-        service_checks: fields.objects("ServiceChecks").map(|check| check.text("ID")).collect(),
+        service_checks: fields.objects("ServiceChecks").map(|check| check.text("ID").into()).collect(),
         create_index: fields.number("CreateIndex"),
         modify_index: fields.number("ModifyIndex"),
     })

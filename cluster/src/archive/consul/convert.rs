@@ -2,7 +2,7 @@
 //! end.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io::{self, Read},
 };
 
@@ -12,6 +12,7 @@ use usher_catalog::{
     acl::{AclRecord, AuthMethod, BindingRule, Secret},
     autopilot::{AutopilotConfig, StoredAutopilotConfig},
 };
+use usher_model::{FoldedName, ServiceId};
 
 use super::{
     ConsulStateReader, SkippedRecords, acl, catalog,
@@ -43,9 +44,9 @@ struct StateConverter {
     /// The node whose services and checks follow.
     node: Option<String>,
     /// Its services that were skipped, by lower-case id.
-    skipped_services: BTreeSet<String>,
+    skipped_services: BTreeSet<ServiceId>,
     /// Lower-case names of services that have instances.
-    services: BTreeMap<String, ()>,
+    services: BTreeSet<FoldedName>,
     /// Whether there are ACL records, and the index of the ACL bootstrap.
     has_acl: bool,
     bootstrapped: u64,
@@ -131,19 +132,17 @@ impl StateConverter {
                 self.skipped.note(format!("service of another {tenancy}"));
             } else if kind.is_empty() {
                 let service = catalog::service(&object);
-                self.services.entry(service.name.to_ascii_lowercase()).or_default();
-                records.push(SnapshotRecord::Service { node: name.clone(), service: service.into() });
+                self.services.insert(service.name.folded());
+                records.push(SnapshotRecord::Service { node: name.as_str().into(), service: service.into() });
             } else {
-                self.skipped_services.insert(object.text("ID").to_ascii_lowercase());
+                self.skipped_services.insert(object.text("ID").into());
                 self.skipped.note(format!("service of kind {kind:?}"));
             }
         }
         if !fields.get("Check").is_nil() {
             let object = fields.object("Check");
             let check = catalog::check(&name, &object);
-            if foreign_tenancy(&object).is_none()
-                && !self.skipped_services.contains(&check.service_id.to_ascii_lowercase())
-            {
+            if foreign_tenancy(&object).is_none() && !self.skipped_services.contains(&check.service_id) {
                 records.push(SnapshotRecord::Check(check.into()));
             }
         }
@@ -173,8 +172,7 @@ impl StateConverter {
     /// The records that have to come last.
     fn finish(mut self) -> (Vec<SnapshotRecord>, SkippedRecords) {
         let index = self.index;
-        let service_indexes =
-            |(name, ()): (String, ())| SnapshotRecord::ServiceIndexes { name: name.into(), index, checks_index: index };
+        let service_indexes = |name| SnapshotRecord::ServiceIndexes { name, index, checks_index: index };
         let mut records: Vec<SnapshotRecord> = self.services.into_iter().map(service_indexes).collect();
         for binding in self.bindings {
             if self.methods.contains(&binding.method) {

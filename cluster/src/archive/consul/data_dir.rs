@@ -125,10 +125,10 @@ fn read(from: &Path, now: SystemTime) -> io::Result<(InitialRegistrations, Skipp
     for value in records(&from.join("checks"))? {
         let stored = RecordFields::of(&value);
         let spec = check(&stored.object("Check"), &stored.object("ChkType"), stored.text("Token"));
-        if skipped_ids.contains(&spec.service_id) {
+        if skipped_ids.contains(spec.service_id.as_str()) {
             continue;
         }
-        let state = states.get(&spec.id).copied();
+        let state = states.get(spec.id.as_str()).copied();
         let until = |state: &RecordFields<'_>| UNIX_EPOCH.checked_add(Duration::from_secs(state.number("Expires")));
         let known = state.filter(|state| until(state).is_some_and(|until| until > now));
         let result = match known {
@@ -179,10 +179,10 @@ fn service(fields: &RecordFields<'_>, token: String) -> ServiceDefinition {
 
 fn check(check: &RecordFields<'_>, kind: &RecordFields<'_>, token: String) -> CheckSpec {
     CheckSpec {
-        id: check.text("CheckID"),
+        id: check.text("CheckID").into(),
         name: check.text("Name"),
         notes: check.text("Notes"),
-        service_id: check.text("ServiceID"),
+        service_id: check.text("ServiceID").into(),
         // A check without a type was set by an operator: maintenance mode.
         status: kind.is_empty().then(|| HealthStatus::from(&*check.text("Status"))),
         token,

@@ -190,7 +190,7 @@ impl Served {
         let options = usher_raft::Options {
             directory: None,
             address,
-            node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".to_owned(),
+            node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".into(),
             node_name: "n1".to_owned(),
             bootstrap: false,
             tuning: usher_raft::RaftTuning { multiplier: 1, ..Default::default() },
@@ -324,7 +324,7 @@ async fn callers_without_chunks_get_the_whole_response() {
 async fn an_update_of_any_size_arrives() {
     let served = Served::start().await;
     let connections = ServerConnections::default();
-    let subscription_key = SubscriptionKey::Service("x".repeat(3_000_000));
+    let subscription_key = SubscriptionKey::Service("x".repeat(3_000_000).into());
     let mut subscription = connections.subscribe(served.address, &subscription_key).unwrap();
     assert!(subscription.next().await.unwrap().key == subscription_key);
     served.echo.state.send_replace(7);
@@ -384,7 +384,7 @@ async fn a_call_nobody_waits_for_is_cancelled() {
 async fn a_subscriber_gets_the_newest_state_and_no_pile_of_old_ones() {
     let served = Served::start().await;
     let connections = ServerConnections::default();
-    let subscription_key = SubscriptionKey::Service("web".to_owned());
+    let subscription_key = SubscriptionKey::Service("web".into());
     let mut subscription = connections.subscribe(served.address, &subscription_key).unwrap();
     let first = subscription.next().await.unwrap();
     assert_eq!((first.applied_index, &first.key), (0, &subscription_key));
@@ -415,7 +415,7 @@ async fn a_subscriber_gets_the_newest_state_and_no_pile_of_old_ones() {
     until_newest(&mut subscription, 1050).await;
 
     // A second subscription beside the first, and the end of both.
-    let mut other = connections.subscribe(served.address, &SubscriptionKey::Node("n".to_owned())).unwrap();
+    let mut other = connections.subscribe(served.address, &SubscriptionKey::Node("n".into())).unwrap();
     until_newest(&mut other, 1050).await;
     drop(subscription);
     until("it has ended at the server", || served.echo.state.receiver_count() == 1).await;
@@ -432,8 +432,7 @@ async fn a_subscription_at_a_server_that_is_not_there_says_so() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
-    let mut subscription =
-        ServerConnections::default().subscribe(address, &SubscriptionKey::Node("n".to_owned())).unwrap();
+    let mut subscription = ServerConnections::default().subscribe(address, &SubscriptionKey::Node("n".into())).unwrap();
     assert!(matches!(subscription.next().await, Err(ClusterError::Unreachable(_))));
 }
 

@@ -60,9 +60,9 @@ struct Server {
 
 impl Server {
     fn register(&self, node: &str, service: &str) -> u64 {
-        let service = Service { name: service.to_owned(), ..Service::default() };
+        let service = Service { name: service.into(), ..Service::default() };
         let registration = Registration {
-            node: node.to_owned(),
+            node: node.into(),
             address: "10.0.0.1".to_owned(),
             service: Some(service),
             ..Registration::default()

@@ -186,7 +186,7 @@ fn add_server<'a>(
         ttl: context.config.node_ttl(),
         data: RecordData::Ns(owner),
     });
-    let entry = match context.catalog.node_entry(&node.name.to_ascii_lowercase()) {
+    let entry = match context.catalog.node_entry(&node.name) {
         Lookup::Found(entry) => entry,
         Lookup::Absent => return,
         Lookup::NotLoaded(key) => return out.need_subscription(context, key),

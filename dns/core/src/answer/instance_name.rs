@@ -115,7 +115,7 @@ impl<'q> ServiceRequest<'q, '_> {
             }
         };
         let mut found = FoundService { context: *context, name, criteria, selected: None };
-        if let Err(failure) = found.context.note_age_of(|| SubscriptionKey::Service(name.to_owned())) {
+        if let Err(failure) = found.context.note_age_of(|| SubscriptionKey::service(name)) {
             out.failure = Some(failure);
             return None;
         }
@@ -160,7 +160,7 @@ impl<'a> FoundService<'a, '_> {
     pub(super) fn proves_absence(&self, out: &mut Answer<'a>) -> bool {
         let may_lack_instances = self.context.catalog.may_lack_instances(self.name);
         if may_lack_instances {
-            out.need_subscription(&self.context, SubscriptionKey::Service(self.name.to_owned()));
+            out.need_subscription(&self.context, SubscriptionKey::service(self.name));
         }
         !may_lack_instances
     }

@@ -54,10 +54,9 @@ pub(crate) fn registered_instances(
 /// `health` is whether the instance is healthy for this name, or `None` if the name does not select it.
 fn reason(health: Option<bool>, instance: &ServiceInstance, ignored_checks: &[String]) -> UnlistedReason {
     let critical = || {
-        instance
-            .checks
-            .iter()
-            .filter(|check| check.status == HealthStatus::Critical && !ignored_checks.contains(&check.id))
+        instance.checks.iter().filter(|check| {
+            check.status == HealthStatus::Critical && !ignored_checks.iter().any(|id| check.id.is_spelled(id))
+        })
     };
     match health {
         None => UnlistedReason::Left,

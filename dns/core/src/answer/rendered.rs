@@ -216,7 +216,7 @@ impl InstanceRendering {
                 service.meta.len(),
                 service.tagged_addresses.len(),
             ]);
-            black_box([&node.name, &node.address, &service.address].map(|text| text.bytes().next()));
+            black_box([node.name.as_str(), &node.address, &service.address].map(|text| text.bytes().next()));
         }
     }
 

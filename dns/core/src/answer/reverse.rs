@@ -160,7 +160,7 @@ fn target<'a>(address: IpAddr, context: &AnswerContext<'a>, bytes: &mut Vec<u8>)
     let start = bytes.len();
     encode_name(&format!("{service}.service"), bytes).ok()?;
     let fits = bytes.len() - start + dc_domain.len() < crate::wire::MAX_NAME;
-    let ttl = context.config.service_ttl(&service.to_ascii_lowercase());
+    let ttl = context.config.service_ttl(&service.folded());
     fits.then(|| (RecordName::Parts(buffered(start, bytes.len()), dc_domain), ttl))
 }
 

@@ -122,8 +122,8 @@ impl InstanceExplainer<'_> {
     /// The reason why the name does not stand for an instance.
     fn describe_mismatch(&self, instance: &ServiceInstance) -> String {
         let ServiceInstance { node, service, .. } = instance;
-        let permissions = [(Resource::Service, &service.name), (Resource::Node, &node.name)];
-        let denied = |(resource, name): (_, &String)| self.read_scope.explain_denial(&Permission::read(resource, name));
+        let permissions = [(Resource::Service, service.name.as_str()), (Resource::Node, node.name.as_str())];
+        let denied = |(resource, name): (_, &str)| self.read_scope.explain_denial(&Permission::read(resource, name));
         if let Some(denial) = permissions.into_iter().find_map(denied) {
             return denial;
         }
@@ -232,8 +232,8 @@ fn explain_instance(instance: &ServiceInstance, verdict: Result<String, String>)
     let answerable = verdict.is_ok();
     let metadata_errors = describe_errors(&instance.service.meta).into_iter();
     InstanceExplanation {
-        node: instance.node.name.clone(),
-        id: instance.service.id.clone(),
+        node: instance.node.name.to_string(),
+        id: instance.service.id.to_string(),
         address: service_address(instance).to_owned(),
         port: instance.service.port,
         status: instance.status.as_str().to_owned(),

@@ -327,12 +327,12 @@ impl UpdatePlanner<'_> {
                 let instance =
                     self.instance(service, data).ok_or_else(|| unsupported_record(record, "A, AAAA and SRV"))?;
                 self.check_owner(&instance.id)?;
-                self.instances.insert(instance.id.clone(), Some(instance));
+                self.instances.insert(instance.id.to_string(), Some(instance));
             }
             RecordChange::Remove(data) => {
                 if let Some(instance) = self.instance(service, data) {
                     self.check_owner(&instance.id)?;
-                    self.instances.insert(instance.id, None);
+                    self.instances.insert(instance.id.to_string(), None);
                 }
             }
             RecordChange::Clear(rtype) => {
@@ -350,14 +350,19 @@ impl UpdatePlanner<'_> {
         let name = service.to_owned();
         if let Some(address) = data.ip_addr() {
             let id = format!("{service}/{address}");
-            return Some(Service { id, name, address: address.to_string(), ..Service::default() });
+            return Some(Service {
+                id: id.into(),
+                name: name.into(),
+                address: address.to_string(),
+                ..Service::default()
+            });
         }
         let RData::SRV(srv) = data else { return None };
         let address = self.address(&srv.target);
         let weight = i64::from(srv.weight);
         Some(Service {
-            id: format!("{service}/{address}:{}", srv.port),
-            name,
+            id: format!("{service}/{address}:{}", srv.port).into(),
+            name: name.into(),
             address,
             port: srv.port.into(),
             weights: Weights { passing: weight, warning: weight.min(1) },
@@ -385,7 +390,7 @@ impl UpdatePlanner<'_> {
                 Some(IpAddr::V6(_)) => RecordType::AAAA,
                 _ => RecordType::A,
             };
-            it.name == service && rtype.is_none_or(|rtype| rtype == own_type)
+            it.name.is_spelled(service) && rtype.is_none_or(|rtype| rtype == own_type)
         };
         // Instances of a host with the node's former name are none of ours.
         let is_dynamic = |entry: &NodeEntry, id: &str| {
@@ -396,13 +401,14 @@ impl UpdatePlanner<'_> {
             .flat_map(|entry| entry.services.iter().filter(move |it| is_dynamic(entry, &it.id)))
             .map(AsRef::as_ref);
         let added = self.instances.values().flatten();
-        registered.chain(added).filter(|it| matches(it)).map(|it| it.id.clone()).collect()
+        registered.chain(added).filter(|it| matches(it)).map(|it| it.id.to_string()).collect()
     }
 
     fn check_owner(&self, id: &str) -> Result<(), UpdateRefusal> {
         let entry = self.state.node_entry(VirtualNode::DNS.node_of(id, self.state)).found();
         let Some(entry) = entry.filter(|entry| entry.service(id).is_some()) else { return Ok(()) };
-        let is_owner = entry.checks.iter().any(|check| check.service_id == id && check.notes == self.client.owner);
+        let is_owner =
+            entry.checks.iter().any(|check| check.service_id.is_spelled(id) && check.notes == self.client.owner);
         if is_owner {
             return Ok(());
         }
@@ -417,7 +423,11 @@ impl UpdatePlanner<'_> {
             |check: Check| Check { name: TITLE.into(), notes: owner.into(), status: HealthStatus::Passing, ..check };
         let deregister = |node: &str, service_id: &str, check_id: &str| {
             let [node, service_id, check_id] = [node, service_id, check_id].map(str::to_owned);
-            TxnOp::Deregister(Deregistration { node, service_id, check_id })
+            TxnOp::Deregister(Deregistration {
+                node: node.into(),
+                service_id: service_id.into(),
+                check_id: check_id.into(),
+            })
         };
         let mut operations = Vec::new();
         for (node, NodeUpdate { addresses, dhcid }) in &self.nodes {
@@ -429,7 +439,7 @@ impl UpdatePlanner<'_> {
             let tagged = tags.filter_map(|(tag, address)| Some((tag.to_owned(), address.as_ref()?.to_string())));
             let check = Check { id: KIND.into(), kind: KIND.into(), output: dhcid.clone(), ..Check::default() };
             operations.push(register(Registration {
-                node: node.clone(),
+                node: node.as_str().into(),
                 address: address.to_string(),
                 datacenter: datacenter.clone(),
                 tagged_addresses: tagged.collect(),
@@ -443,8 +453,12 @@ impl UpdatePlanner<'_> {
                 operations.push(deregister(node, &id, ""));
                 continue;
             };
-            let permanent =
-                Check { id: format!("{KIND}:{id}"), service_id: id.clone(), kind: KIND.into(), ..Check::default() };
+            let permanent = Check {
+                id: format!("{KIND}:{id}").into(),
+                service_id: id.as_str().into(),
+                kind: KIND.into(),
+                ..Check::default()
+            };
             let (check, other) = match lease {
                 // A changed output renews the lease.
                 Some(seconds) => {
@@ -469,7 +483,8 @@ impl UpdatePlanner<'_> {
                 operations.push(deregister(TEXTS_NODE, "", id));
                 continue;
             }
-            let check = Check { id: id.clone(), kind: KIND.into(), output: encode_texts(texts), ..Check::default() };
+            let check =
+                Check { id: id.as_str().into(), kind: KIND.into(), output: encode_texts(texts), ..Check::default() };
             operations.push(register(Registration {
                 node: TEXTS_NODE.into(),
                 address: VirtualNode::ADDRESS.into(),

@@ -16,7 +16,7 @@ use usher_catalog::{
     command::{Command, Deregistration, Registration},
     signing_keys::{SigningChange, SigningKey},
 };
-use usher_model::{Check, HealthStatus, Service};
+use usher_model::{Check, CheckId, HealthStatus, Service};
 
 use super::{
     TransferMessages, ZoneBuilder, ZoneSource, ZoneVersion,
@@ -165,9 +165,13 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
     let (action, one, other) = change;
     let (node, id) = (format!("n{}", one % 5), format!("s{}", other % 7));
     match action % 6 {
-        0 => fixture.apply(Command::Deregister(Deregistration { node, service_id: id, check_id: String::new() })),
+        0 => fixture.apply(Command::Deregister(Deregistration {
+            node: node.into(),
+            service_id: id.into(),
+            check_id: CheckId::default(),
+        })),
         1 if one % 5 > 1 => {
-            fixture.apply(Command::Deregister(Deregistration { node, ..Deregistration::default() }));
+            fixture.apply(Command::Deregister(Deregistration { node: node.into(), ..Deregistration::default() }));
         }
         2 if fixture.state.node_entry(&node).is_found() => {
             let status =
@@ -175,7 +179,7 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
             let check = Check { id: "up".into(), name: "up".into(), status, ..Check::default() };
             let address = format!("10.0.0.{}", one % 5);
             let registration = Registration {
-                node,
+                node: node.into(),
                 address,
                 datacenter: "dc1".into(),
                 checks: vec![check],

@@ -8,6 +8,7 @@ use std::{
 
 use imbl::OrdMap;
 use usher_catalog::CatalogState;
+use usher_model::FoldedName;
 
 use super::{
     signed_names::SignedNames,
@@ -63,16 +64,16 @@ pub struct ZoneSource<'v> {
 
 /// The services that may answer for names of the changed ones, or no longer: `master.db.service` is that of `master.db`
 /// unless `db` has the tag `master`.
-fn related_services(changed: &[Arc<str>], state: &CatalogState) -> Vec<Arc<str>> {
+fn related_services(changed: &[FoldedName], state: &CatalogState) -> Vec<FoldedName> {
     if changed.is_empty() {
         return Vec::new();
     }
     let last_label = |name: &str| name.rsplit('.').next().map(str::to_owned);
     let last_labels: BTreeSet<String> = changed.iter().filter_map(|name| last_label(name)).collect();
-    let mut related: Vec<Arc<str>> = state.folded_service_names().filter(|name| name.contains('.')).collect();
+    let mut related: Vec<FoldedName> = state.folded_service_names().filter(|name| name.contains('.')).collect();
     related.retain(|name| last_label(name).is_some_and(|label| last_labels.contains(&label)));
     let shorter = changed.iter().flat_map(|name| name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..)));
-    related.extend(shorter.map(Arc::from));
+    related.extend(shorter.map(FoldedName::new));
     related
 }
 

@@ -32,6 +32,7 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 use usher_catalog::ServiceEntry;
+use usher_model::FoldedName;
 
 use super::{records::SortedRecords, signed_names::NameKey};
 use crate::{
@@ -63,10 +64,8 @@ const ADDR: &[u8] = b"\x04addr";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ZonePart {
     Apex,
-    /// A service, by its folded name.
-    Service(Arc<str>),
-    /// A node, by its folded name.
-    Node(Arc<str>),
+    Service(FoldedName),
+    Node(FoldedName),
     /// The target of SRV records, by its labels.
     Target(Arc<[u8]>),
     Address(IpAddr),

@@ -122,8 +122,8 @@ impl ServiceTarget<'_> {
         }
         let zone = self.endpoint.and_then(|endpoint| endpoint.zone.clone());
         let service = Service {
-            id: format!("{id_prefix}{}:{port}", self.address),
-            name: settings.name.clone(),
+            id: format!("{id_prefix}{}:{port}", self.address).into(),
+            name: settings.name.as_str().into(),
             address: self.address.to_owned(),
             port,
             ports,

@@ -135,7 +135,7 @@ fn flags_select_and_name_services() {
         let annotation = sync.map(|value| ("consul.hashicorp.com/service-sync".to_owned(), value.to_owned()));
         shop.metadata.annotations = annotation.into_iter().collect();
         let all = instances(selection, vec![ClusterObject::Service(shop)]).unwrap();
-        all.into_iter().map(|instance| instance.service.name).collect::<String>()
+        all.into_iter().map(|instance| instance.service.name.to_string()).collect::<String>()
     };
     let helm = ServiceSelection { all: true, adds_namespace: true, ..ServiceSelection::default() };
     assert_eq!(names(&ServiceSelection::default(), None), "");

@@ -122,7 +122,7 @@ pub async fn run(
         // Messages go to standard error, because standard output belongs to the child process.
         Ok(program) => {
             out.problem(format!("Registered service: {}", leased.service.name));
-            if port_source == PortSource::Assigned || (!has_given_id && leased.id() != leased.service.name) {
+            if port_source == PortSource::Assigned || (!has_given_id && !leased.service.name.is_spelled(leased.id())) {
                 out.problem(format!("It has the ID {} and the port {}.", leased.id(), leased.service.port));
             }
             program
@@ -159,7 +159,7 @@ impl LeasedService<'_> {
         if self.service.id.is_empty() {
             let request = self.client.agent_request("/v1/agent/service/register").with_flag("keep-other");
             match self.client.put_for_warnings(request, Some(&service_to_json(&self.service))).await {
-                Err(ClientError::Status { code: ID_TAKEN, .. }) => self.service.id = own_id(&self.service),
+                Err(ClientError::Status { code: ID_TAKEN, .. }) => self.service.id = own_id(&self.service).into(),
                 result => return result,
             }
         }

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     fn named(name: &str) -> Service {
-        Service { id: name.to_owned(), name: name.to_owned(), ..Service::default() }
+        Service { id: name.into(), name: name.into(), ..Service::default() }
     }
 
     // Recorded from Consul 1.8.7.
@@ -119,7 +119,7 @@ mod tests {
                 Service { tagged_addresses: [("lan".to_owned(), at("10.1.1.1", 7))].into(), ..named("c") },
                 "1ab4900f6c0c1ac9",
             ),
-            (Service { id: "d-1".to_owned(), port: -1, ..named("d") }, "17f5a7d0e264e61f"),
+            (Service { id: "d-1".into(), port: -1, ..named("d") }, "17f5a7d0e264e61f"),
             (named("n14"), "a483d09e67f5724"),
         ] {
             assert_eq!(service_hash(&service), expected, "{}", service.name);

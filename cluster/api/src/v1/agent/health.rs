@@ -92,7 +92,7 @@ pub(crate) async fn by_name(cx: AgentContext) -> Result<Reply, ApiError> {
     let found: Vec<_> = state
         .services
         .values()
-        .filter(|service| service.name.eq_ignore_ascii_case(&cx.path_param))
+        .filter(|service| service.name == cx.path_param)
         .map(|service| aggregate_health(&checks, service))
         .collect();
     let Some(worst) = found.iter().map(|(health, _)| *health).max() else {
@@ -167,8 +167,8 @@ mod tests {
         let service = Arc::new(Service { id: "w1".into(), name: "web".into(), ..Service::default() });
         let checks = checks.iter().map(|(id, service_id, status)| {
             let check = Check {
-                id: (*id).to_owned(),
-                service_id: (*service_id).to_owned(),
+                id: (*id).into(),
+                service_id: (*service_id).into(),
                 status: status.clone(),
                 ..Check::default()
             };

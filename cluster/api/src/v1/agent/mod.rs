@@ -122,12 +122,12 @@ fn stopping_error() -> ApiError {
 /// Finds a check by ID, ignoring case as registration does.
 fn find_check<'a>(state: &'a LocalState, id: &str) -> Option<&'a Arc<Check>> {
     // The exact ID is the fast path.
-    state.checks.get(id).or_else(|| state.checks.values().find(|check| check.id.eq_ignore_ascii_case(id)))
+    state.checks.get(id).or_else(|| state.checks.values().find(|check| check.id == id))
 }
 
 /// Finds a service by ID, ignoring case.
 fn find_service<'a>(state: &'a LocalState, id: &str) -> Option<&'a Arc<Service>> {
-    state.services.get(id).or_else(|| state.services.values().find(|service| service.id.eq_ignore_ascii_case(id)))
+    state.services.get(id).or_else(|| state.services.values().find(|service| service.id == id))
 }
 
 /// Finds a service by ID, or returns 404.

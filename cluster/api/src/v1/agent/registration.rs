@@ -29,7 +29,7 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
         .flag("replace-existing-checks")
         .ok_or_else(|| ApiError::plain_bad_request("Invalid value for \"replace-existing-checks\""))?;
     cx.authorize(&Permission::write(Resource::Service, &definition.name))?;
-    let id = if definition.id.is_empty() { &definition.name } else { &definition.id };
+    let id = &definition.effective_id();
     if let Some(known) = find_service(&cx.api.agent.local().state(), id).filter(|known| known.name != definition.name) {
         cx.authorize(&Permission::write(Resource::Service, &known.name)).map_err(|failure| {
             let text = format!("{}, which has the ID that is requested for {:?}", failure.message, definition.name);

@@ -25,7 +25,7 @@ pub(crate) async fn read_self(cx: AgentContext) -> Result<Reply, ApiError> {
     let members = agent.members_lan();
     // Only servers report the number of datacenters, which they know without an RPC.
     let datacenters = if options.server { agent.datacenters().await.len() } else { 0 };
-    let own = members.iter().find(|member| member.name.eq_ignore_ascii_case(&options.node_name));
+    let own = members.iter().find(|member| member.node_name() == options.node_name);
     Reply::json(&AgentSelf {
         config: AgentConfig {
             datacenter: options.datacenter.clone(),
@@ -196,7 +196,7 @@ mod tests {
     fn consensus_in_texts() {
         let peer = |id: u64, voter| RaftPeer {
             raft_id: id,
-            node_id: format!("n{id}"),
+            node_id: format!("n{id}").into(),
             node_name: String::new(),
             address: format!("10.0.0.{id}:8300"),
             leader: id == 1,

@@ -40,9 +40,9 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     for entry in
         state.service_entries().filter(|entry| failing_open(&state, entry).is_some() && is_readable(entry.name()))
     {
-        let name = entry.name().to_ascii_lowercase();
         let position = |rule: &FailOpenRule| views.binary_search_by(|view| view.service.cmp(&rule.pattern)).ok();
-        if let Some(view) = state.fail_open_rule(&name, now).and_then(position).and_then(|at| views.get_mut(at)) {
+        if let Some(view) = state.fail_open_rule(entry.name(), now).and_then(position).and_then(|at| views.get_mut(at))
+        {
             view.open.push(entry.name().to_owned());
         }
     }

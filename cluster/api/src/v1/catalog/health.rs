@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use usher_catalog::{CatalogState, Topic};
-use usher_model::{Check, HealthStatus};
+use usher_model::{Check, FoldedName, HealthStatus};
 use usher_syntax::filter::Filter;
 
 use super::{has_meta, instances, selectors, views};
@@ -15,18 +15,18 @@ use crate::handler::{
 
 /// `GET /v1/health/node/:node`: the checks of a node and of its services.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
-    let name: Arc<str> = cx.require_path_param("Missing node name")?.into();
+    let name: FoldedName = cx.require_path_param("Missing node name")?.into();
     let filter = cx.compile_read_filter(selectors::CHECK)?;
-    let topic = Topic::NodeChecks(Arc::clone(&name));
+    let topic = Topic::NodeChecks(name.clone());
     let (checks, meta) = query::read(&cx, topic, |state| state.node_checks(&name)).await?;
     Ok(checks_reply(&cx, checks, &filter)?.with_meta(meta.without_cache()))
 }
 
 /// `GET /v1/health/checks/:service`: the checks of a service's instances, without those of their nodes.
 pub(crate) async fn checks(cx: RequestContext) -> Result<Reply, ApiError> {
-    let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
+    let name: FoldedName = cx.require_path_param("Missing service name")?.into();
     let filter = cx.compile_read_filter(selectors::CHECK)?;
-    let topic = Topic::ServiceChecks(Arc::clone(&name));
+    let topic = Topic::ServiceChecks(name.clone());
     let index_of = move |state: &CatalogState| state.service_checks_index(&name);
     let reply = list_read::read(cx, "health/checks", topic, index_of, move |cx, state| {
         checks_reply(cx, retain_on_nodes(cx, state, state.service_checks(&cx.path_param).value), &filter)
@@ -67,18 +67,18 @@ fn checks_reply(cx: &RequestContext, mut checks: Vec<Arc<Check>>, filter: &Filte
 
 /// Replies with an empty list for endpoints of the service mesh and of cluster peering, with the index of the service.
 pub(crate) async fn empty_mesh_list(cx: RequestContext) -> Result<Reply, ApiError> {
-    let name: Arc<str> = cx.path_param.as_str().into();
-    let (_, meta) = query::read(&cx, Topic::Service(Arc::clone(&name)), |state| state.service(&name)).await?;
+    let name: FoldedName = cx.path_param.as_str().into();
+    let (_, meta) = query::read(&cx, Topic::Service(name.clone()), |state| state.service(&name)).await?;
     Ok(Reply::json(&[(); 0])?.with_meta(meta))
 }
 
 /// `GET /v1/health/service/:service`: instances with their nodes and checks. `?passing` selects instances whose checks
 /// all pass.
 pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
-    let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
+    let name: FoldedName = cx.require_path_param("Missing service name")?.into();
     let passing = cx.params.flag("passing").ok_or_else(|| ApiError::plain_bad_request("Invalid value for ?passing"))?;
     let filter = cx.compile_read_filter(selectors::HEALTH)?;
-    let topic = Topic::Service(Arc::clone(&name));
+    let topic = Topic::Service(name.clone());
     let index_of = move |state: &CatalogState| state.service(&name).index;
     let reply = list_read::read(cx, "health/service", topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;

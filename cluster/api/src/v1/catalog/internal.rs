@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use usher_catalog::{Indexed, NodeEntry, ServiceEntry, ServiceInstance, Topic};
-use usher_model::HealthStatus;
+use usher_model::{FoldedName, HealthStatus};
 
 use super::views::{CheckView, NodeServiceView, map_or_null, node_meta};
 use crate::handler::{
@@ -19,7 +19,7 @@ const SOURCE: &str = "external-source";
 /// `GET /v1/internal/ui/services`: each service with its number of checks per status.
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
     let (entries, meta) = query::read(&cx, Topic::Catalog, |state| {
-        let entry = |name: &str| state.service_entry(&name.to_ascii_lowercase()).found().cloned();
+        let entry = |name: &str| state.service_entry(name).found().cloned();
         let listed = state.services(&[]).value;
         let value = listed.iter().filter_map(|(name, _)| entry(name)).collect::<Vec<_>>();
         Indexed { index: state.node_dump().index, value }
@@ -41,7 +41,7 @@ pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/internal/ui/node/:node`: one node with its services and checks.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
-    let name: std::sync::Arc<str> = cx.require_path_param("Missing node name")?.into();
+    let name: FoldedName = cx.require_path_param("Missing node name")?.into();
     let (entry, meta) = query::read(&cx, Topic::Node(name.clone()), |state| state.node(&name)).await?;
     match entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))) {
         Some(entry) => Ok(Reply::json(&NodeInfo::new(&cx, &entry))?.with_meta(meta.without_cache())),

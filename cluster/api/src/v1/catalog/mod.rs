@@ -17,7 +17,7 @@ pub(crate) mod write;
 use std::sync::Arc;
 
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
-use usher_model::Node;
+use usher_model::{FoldedName, Node};
 use usher_syntax::filter::Filter;
 
 use crate::handler::{
@@ -71,9 +71,9 @@ pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/catalog/service/:service`.
 pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
-    let name: Arc<str> = cx.require_path_param("Missing service name")?.into();
+    let name: FoldedName = cx.require_path_param("Missing service name")?.into();
     let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
-    let topic = Topic::Service(Arc::clone(&name));
+    let topic = Topic::Service(name.clone());
     let index_of = move |state: &CatalogState| state.service(&name).index;
     let reply = list_read::read(cx, "catalog/service", topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;
@@ -132,9 +132,8 @@ pub(crate) async fn node_services(cx: RequestContext) -> Result<Reply, ApiError>
 async fn node_entry(
     cx: &RequestContext,
 ) -> Result<(Option<Arc<NodeEntry>>, crate::handler::reply::QueryMeta), ApiError> {
-    let name: Arc<str> = cx.require_path_param("Missing node name")?.into();
-    let (entry, meta) =
-        query::read(cx, Topic::NodeServices(Arc::clone(&name)), |state| state.node_services(&name)).await?;
+    let name: FoldedName = cx.require_path_param("Missing node name")?.into();
+    let (entry, meta) = query::read(cx, Topic::NodeServices(name.clone()), |state| state.node_services(&name)).await?;
     Ok((entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))), meta.without_cache()))
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 use usher_catalog::command::{Command, Deregistration, Registration};
 use usher_cluster::agent::Datacenter;
 use usher_model::{
-    Check, HealthStatus, NamedPort, Service, ServiceDefinition, Weights,
+    Check, HealthStatus, NamedPort, NodeName, Service, ServiceDefinition, Weights,
     check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSpec},
     discoverability::{node_warnings, service_warnings},
     service::SERVICE_FIELDS,
@@ -77,7 +77,7 @@ pub(crate) fn parse_registration(bytes: &[u8]) -> Result<Registration, ApiError>
     }
     for check in &mut registration.checks {
         if check.id.is_empty() {
-            check.id.clone_from(&check.name);
+            check.id = check.name.as_str().into();
         }
         if check.id.is_empty() {
             return Err(ApiError::internal("Must provide a check ID or name"));
@@ -98,9 +98,7 @@ pub(crate) fn validate_service(service: &mut Service) -> Result<(), ApiError> {
     if service.name.is_empty() {
         return Err(ApiError::internal("Must provide service name"));
     }
-    if service.id.is_empty() {
-        service.id.clone_from(&service.name);
-    }
+    service.id = service.effective_id();
     if matches!(service.address.as_str(), "0.0.0.0" | "::" | "[::]") {
         return Err(ApiError::internal("Invalid service address"));
     }
@@ -125,9 +123,9 @@ pub(crate) fn parse_deregistration(bytes: &[u8]) -> Result<(Deregistration, Stri
 fn decode_deregistration(bytes: &[u8]) -> Result<(Deregistration, String), BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "DeregisterRequest")?;
     let deregistration = Deregistration {
-        node: fields.string("Node")?,
-        service_id: fields.string("ServiceID")?,
-        check_id: fields.string("CheckID")?,
+        node: fields.string("Node")?.into(),
+        service_id: fields.string("ServiceID")?.into(),
+        check_id: fields.string("CheckID")?.into(),
     };
     let datacenter = fields.string("Datacenter")?;
     fields.ignore(&["Address", "WriteRequest"]);
@@ -138,18 +136,18 @@ fn decode_deregistration(bytes: &[u8]) -> Result<(Deregistration, String), BodyE
 /// Returns the registration as sent. If one of its checks names another node, returns that name, too.
 fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "RegisterRequest")?;
-    let node = fields.string("Node")?;
+    let node = NodeName::from(fields.string("Node")?);
     let mut other_node = None;
     let mut checks = Vec::new();
     for value in fields.take("Check").into_iter().chain(fields.list("Checks")?) {
         let (check, check_node) = decode_check(value)?;
-        if !check_node.is_empty() && !check_node.eq_ignore_ascii_case(&node) {
+        if !check_node.is_empty() && node != check_node {
             other_node.get_or_insert(check_node);
         }
         checks.push(check);
     }
     let registration = Registration {
-        node_id: fields.string("ID")?,
+        node_id: fields.string("ID")?.into(),
         node,
         address: fields.string("Address")?,
         datacenter: fields.string("Datacenter")?,
@@ -194,23 +192,23 @@ pub(crate) fn decode_check(value: Value) -> Result<(Check, String), BodyError> {
         *nanos = if *nanos == 0 { outer } else { *nanos };
     }
     let check = Check {
-        id: fields.string("CheckID")?,
+        id: fields.string("CheckID")?.into(),
         name: fields.string("Name")?,
         status: if status.is_empty() { HealthStatus::default() } else { HealthStatus::from(status.as_str()) },
         notes: fields.string("Notes")?,
         output: fields.string("Output")?,
-        service_id: fields.string("ServiceID")?,
-        service_name: fields.string("ServiceName")?,
+        service_id: fields.string("ServiceID")?.into(),
+        service_name: fields.string("ServiceName")?.into(),
         service_tags: fields.strings("ServiceTags")?.into(),
         kind: fields.string("Type")?,
         definition,
         modify_index: fields.unsigned("ModifyIndex")?,
         ..Check::default()
     };
-    let node = fields.string("Node")?;
+    let node = NodeName::from(fields.string("Node")?);
     fields.ignore(&["CreateIndex", "ExposedPort"]);
     fields.finish()?;
-    Ok((check, node))
+    Ok((check, node.to_string()))
 }
 
 fn decode_definition(mut fields: BodyFields) -> Result<CheckDefinition, BodyError> {

@@ -41,7 +41,7 @@ pub(crate) async fn raft_configuration(cx: RequestContext) -> Result<Reply, ApiE
         known.map_or(0, |server| server.last_index)
     };
     let servers = status.peers.iter().map(|peer| RaftServer {
-        id: peer.node_id.clone(),
+        id: peer.node_id.to_string(),
         node: peer.node_name.clone(),
         address: peer.address.clone(),
         leader: peer.leader && has_leader,

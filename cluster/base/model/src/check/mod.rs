@@ -29,6 +29,7 @@ pub use self::{
     setting::{AppliesTo, CheckSetting, SettingType},
     status::HealthStatus,
 };
+use crate::{CheckId, NodeName, ServiceId};
 
 check_settings! {
     // Kinds, each with its name in the catalog and the settings of which one is enough to select it. Of several kinds
@@ -58,13 +59,13 @@ check_settings! {
     // Settings, each with its type, its name in the HTTP API and in Consul's data, and the checks that have it.
     settings {
         /// ID of the check, unique on this agent.
-        id: String = "CheckID", Every, default: "`service:ID`, or the name";
+        id: CheckId = "CheckID", Every, default: "`service:ID`, or the name";
         /// Human-readable name of the check.
         name: String = "Name", Every;
         /// Human-readable notes on the check.
         notes: String = "Notes", Every;
         /// ID of the service that the check belongs to.
-        service_id: String = "ServiceID", Every, default: "the node";
+        service_id: ServiceId = "ServiceID", Every, default: "the node";
         /// Status before the first result.
         status: Option<HealthStatus> = "Status", Every, default: "`critical`";
         /// Token with which the check is registered in the catalog.
@@ -122,9 +123,9 @@ check_settings! {
         shell: String = "Shell", Of(&[Docker]);
 
         /// Node whose checks determine the status.
-        alias_node: String = "AliasNode", Of(&[Alias]);
+        alias_node: NodeName = "AliasNode", Of(&[Alias]);
         /// Service whose checks determine the status.
-        alias_service: String = "AliasService", Of(&[Alias]);
+        alias_service: ServiceId = "AliasService", Of(&[Alias]);
 
         /// Name expected in the certificate.
         tls_server_name: String = "TLSServerName", Of(&[Http, Tcp, H2Ping, Grpc]), default: "the host";
@@ -187,6 +188,11 @@ impl CheckSpec {
     /// The settings that are set, with their JSON values.
     pub fn settings(&self) -> impl Iterator<Item = (&'static CheckSetting, Value)> {
         CHECK_SETTINGS.iter().filter(|setting| setting.is_set(self)).map(|setting| (setting, setting.get(self)))
+    }
+
+    /// The id that the check is registered with: its name, if none is given.
+    pub fn effective_id(&self) -> CheckId {
+        if self.id.is_empty() { self.name.as_str().into() } else { self.id.clone() }
     }
 
     /// The service that `os_service` has named.

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use usher_syntax::schema::key::ValueType;
 
 use super::{CheckKind, CheckSpec, HealthStatus};
+use crate::{CheckId, NodeName, ServiceId};
 
 /// A setting of a check.
 #[derive(Debug)]
@@ -165,6 +166,9 @@ setting_fields! {
     // A negative number becomes zero instead of `None`, so that the registration can refuse it.
     Option<u32>: Number, |number| json!(number), |value| Some(value.as_i64().filter(|it| *it != 0).map(to_u32));
     String: Text, |text| text.as_str().into(), |value| value.as_str().map(str::to_owned);
+    CheckId: Text, |name| json!(name), |value| value.as_str().map(Self::from);
+    NodeName: Text, |name| json!(name), |value| value.as_str().map(Self::from);
+    ServiceId: Text, |name| json!(name), |value| value.as_str().map(Self::from);
     Option<HealthStatus>: Status, |status| json!(status),
         |value| Some(value.as_str().filter(|text| !text.is_empty()).map(HealthStatus::from));
     Vec<String>: List, |list| json!(list), |value| Vec::deserialize(value).ok();
@@ -217,9 +221,20 @@ macro_rules! check_settings {
         }
 
         /// A check as declared.
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
         #[serde(default)]
         pub struct CheckSpec { $($(#[doc = $help])+ $(#[serde($serde)])? pub $name: $type,)+ }
+
+        /// Compares names with their case.
+        impl PartialEq for CheckSpec {
+            fn eq(&self, other: &Self) -> bool {
+                self.id.is_spelled(&other.id)
+                    && self.service_id.is_spelled(&other.service_id)
+                    && self.alias_node.is_spelled(&other.alias_node)
+                    && self.alias_service.is_spelled(&other.alias_service)
+                    $(&& self.$name == other.$name)+
+            }
+        }
 
         /// All settings of a check.
         pub const CHECK_SETTINGS: &[CheckSetting] = &[$(CheckSetting {

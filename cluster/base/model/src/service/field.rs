@@ -9,6 +9,7 @@ use usher_syntax::{
 };
 
 use super::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights};
+use crate::{ServiceId, ServiceName};
 
 pub struct ServiceField {
     /// Its key in files. Flags have the name with dashes.
@@ -96,6 +97,8 @@ field_values! {
     bool: ValueType::Bool, |flag| json!(flag), Value::as_bool;
     i64: ValueType::Int, |number| json!(number), Value::as_i64;
     String: ValueType::String, |text| json!(text), |value| Some(text(value));
+    ServiceId: ValueType::String, |name| json!(name), |value| value.as_str().map(Self::from);
+    ServiceName: ValueType::String, |name| json!(name), |value| value.as_str().map(Self::from);
     Vec<String>: ValueType::StringList, |list| json!(list), |value| Some(value.as_array()?.iter().map(text).collect());
     BTreeMap<String, String>: ValueType::StringMap, |map| json!(map), |value| map(value, text);
     BTreeMap<String, ServiceAddress>: ValueType::ObjectMap(ADDRESS),
@@ -245,7 +248,7 @@ macro_rules! service_fields {
         $name:ident: $type:ty = $api_name:literal, $presence:ident $(, $attribute:ident: $given:expr)*;
     )+) => {
         /// One instance of a service on a node. Consul accepts any integer as a port, and DNS answers its low 16 bits.
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
         #[serde(default)]
         pub struct Service {
             $($(#[doc = $help])+ $(#[serde($($serde)+)])? pub $name: $type,)+
@@ -255,7 +258,7 @@ macro_rules! service_fields {
         }
 
         /// A service as declared. Files, flags and requests all become one of these, which is validated once, and stored.
-        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, Serialize, Deserialize)]
         #[serde(default)]
         pub struct ServiceDefinition {
             $($(#[doc = $help])+ $(#[serde($($serde)+)])? pub $name: <$type as FieldValue>::Declared,)+
@@ -283,7 +286,27 @@ macro_rules! service_fields {
         impl Service {
             /// Whether both are equal but for their indexes.
             pub fn has_fields_of(&self, other: &Self) -> bool {
-                $(self.$name == other.$name)&&+
+                self.id.is_spelled(&other.id) && self.name.is_spelled(&other.name) $(&& self.$name == other.$name)+
+            }
+        }
+
+        /// Compares names with their case.
+        impl PartialEq for Service {
+            fn eq(&self, other: &Self) -> bool {
+                self.has_fields_of(other)
+                    && (self.create_index, self.modify_index) == (other.create_index, other.modify_index)
+            }
+        }
+
+        /// Compares names with their case.
+        impl PartialEq for ServiceDefinition {
+            fn eq(&self, other: &Self) -> bool {
+                let Self { $($name,)+ checks, token, lease, lease_deregister_after } = self;
+                self.id.is_spelled(&other.id)
+                    && self.name.is_spelled(&other.name)
+                    $(&& *$name == other.$name)+
+                    && (checks, token) == (&other.checks, &other.token)
+                    && (lease, lease_deregister_after) == (&other.lease, &other.lease_deregister_after)
             }
         }
 

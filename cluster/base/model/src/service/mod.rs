@@ -22,15 +22,15 @@ pub use self::{
     field::{FieldPresence, ServiceField},
     parts::{Locality, NamedPort, ServiceAddress, Weights},
 };
-use crate::check::CheckSpec;
+use crate::{ServiceId, ServiceName, check::CheckSpec};
 
 // Each field with its type, its name in the HTTP API and in Consul's data, and whether replies always have it. The names
 // are also those in stored data. A new field is `IfSet`, and is not stored while it is unset.
 service_fields! {
     /// ID of the instance, unique on this agent.
-    id: String = "ID", Always, default_text: "the name";
+    id: ServiceId = "ID", Always, default_text: "the name";
     /// Name of the service. Required.
-    name: String = "Service", Always;
+    name: ServiceName = "Service", Always;
     /// Tags by which instances are selected.
     tags: Vec<String> = "Tags", Always;
     /// IP address or host name of the instance.
@@ -94,6 +94,11 @@ impl ServiceDefinition {
         definition
     }
 
+    /// The id that the instance is registered with: its name, if none is given.
+    pub fn effective_id(&self) -> ServiceId {
+        if self.id.is_empty() { self.name.as_str().into() } else { self.id.clone() }
+    }
+
     /// The fields that are set, with their values as the API has them.
     pub fn fields(&self) -> impl Iterator<Item = (&'static ServiceField, Value)> {
         SERVICE_FIELDS.iter().filter_map(|field| Some((field, (field.declared)(self)?)))
@@ -112,6 +117,11 @@ impl Service {
     pub fn optional_fields(&self) -> impl Iterator<Item = (&'static ServiceField, Value)> {
         let optional = SERVICE_FIELDS.iter().filter(|field| field.presence == FieldPresence::IfSet);
         optional.filter_map(|field| Some((field, (field.registered)(self)?)))
+    }
+
+    /// The id that the instance is registered with: its name, if none is given.
+    pub fn effective_id(&self) -> ServiceId {
+        if self.id.is_empty() { self.name.as_str().into() } else { self.id.clone() }
     }
 
     /// The port of that name, if it has one.

@@ -6,13 +6,19 @@ use super::*;
 use crate::{command::OperationResult, kv::KvPair, virtual_node::VirtualNode};
 
 fn check(id: &str, service_id: &str) -> Check {
-    Check { node: "n".to_owned(), id: id.to_owned(), service_id: service_id.to_owned(), ..Check::default() }
+    Check { node: "n".into(), id: id.into(), service_id: service_id.into(), ..Check::default() }
 }
 
 fn register(service: Option<&str>, check: Check) -> Command {
-    let service = service.map(|name| Service { name: name.to_owned(), ..Service::default() });
+    let service = service.map(|name| Service { name: name.into(), ..Service::default() });
     let node = "n".to_owned();
-    Command::Register(Registration { node, skip_node_update: true, service, checks: vec![check], ..Default::default() })
+    Command::Register(Registration {
+        node: node.into(),
+        skip_node_update: true,
+        service,
+        checks: vec![check],
+        ..Default::default()
+    })
 }
 
 #[test]
@@ -22,9 +28,8 @@ fn a_check_belongs_to_its_service_but_its_node_may_report_results() {
         state.apply(10, register(None, known), &mut ChangeSet::default()).unwrap();
     }
     let result = Check { status: HealthStatus::Warning, ..check("of-s", "s") };
-    let remove = |id: &str| {
-        Command::Deregister(Deregistration { node: "n".to_owned(), check_id: id.to_owned(), ..Default::default() })
-    };
+    let remove =
+        |id: &str| Command::Deregister(Deregistration { node: "n".into(), check_id: id.into(), ..Default::default() });
     for (command, needed) in [
         (register(None, result.clone()), vec!["service s write"]),
         (register(None, result.clone()), vec!["node n write"]),
@@ -53,7 +58,7 @@ fn a_check_belongs_to_its_service_but_its_node_may_report_results() {
 fn the_owner_of_a_txt_record_may_create_its_node_but_not_change_it() {
     let mut state = state();
     let registration = Registration {
-        node: VirtualNode::DNS_TXT.name().to_owned(),
+        node: VirtualNode::DNS_TXT.name().into(),
         address: VirtualNode::ADDRESS.to_owned(),
         datacenter: "dc1".to_owned(),
         checks: vec![check("_acme-challenge.s.service", "")],
@@ -92,10 +97,10 @@ fn each_result_needs_the_permission_of_its_owner() {
     let mut state = state();
     let results = [
         ("key k read", OperationResult::Key(KvPair { key: "k".into(), ..KvPair::default() }.into())),
-        ("node n read", OperationResult::Node(Node { name: "n".to_owned(), ..Node::default() }.into())),
+        ("node n read", OperationResult::Node(Node { name: "n".into(), ..Node::default() }.into())),
         ("node n read", OperationResult::Check(check("of-n", "").into())),
-        ("service s read", OperationResult::Service(Service { name: "s".to_owned(), ..Service::default() }.into())),
-        ("service s read", OperationResult::Check(Check { service_name: "s".to_owned(), ..check("of-s", "s") }.into())),
+        ("service s read", OperationResult::Service(Service { name: "s".into(), ..Service::default() }.into())),
+        ("service s read", OperationResult::Check(Check { service_name: "s".into(), ..check("of-s", "s") }.into())),
     ];
     for (rule, _) in &results {
         let authorizer = authorizer_with(&mut state, &[rule]);

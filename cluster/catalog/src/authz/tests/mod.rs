@@ -141,12 +141,12 @@ fn an_explanation_names_the_rule_and_its_sources() {
 /// A catalog with access control, a node, a service, a session and a prepared query.
 fn state() -> CatalogState {
     let mut state = CatalogState::default();
-    let named = |name: &str| Service { name: name.to_owned(), ..Service::default() };
+    let named = |name: &str| Service { name: name.into(), ..Service::default() };
     let known = PreparedQuery { id: Uuid::from_u128(2), name: "old".to_owned(), ..PreparedQuery::default() };
-    let session = Session { id: Uuid::from_u128(1), node: "n".to_owned(), ..Session::default() };
+    let session = Session { id: Uuid::from_u128(1), node: "n".into(), ..Session::default() };
     let node = Registration {
-        node_id: "id-1".to_owned(),
-        node: "n".to_owned(),
+        node_id: "id-1".into(),
+        node: "n".into(),
         address: "a".to_owned(),
         service: Some(named("s")),
         ..Default::default()
@@ -213,14 +213,14 @@ fn resolver_with(change: impl FnOnce(&mut AclSettings), tokens: AgentTokens) -> 
 fn commands_need_permission_for_all_they_touch() {
     let mut state = state();
     let key = |verb| KvOperation { verb, key: "k".to_owned(), ..KvOperation::default() };
-    let service = |name: &str| Some(Service { name: name.to_owned(), id: "s".to_owned(), ..Service::default() });
-    let registration = Registration { node: "n".to_owned(), address: "a".to_owned(), ..Registration::default() };
-    let removal = Deregistration { node: "n".to_owned(), ..Deregistration::default() };
+    let service = |name: &str| Some(Service { name: name.into(), id: "s".into(), ..Service::default() });
+    let registration = Registration { node: "n".into(), address: "a".to_owned(), ..Registration::default() };
+    let removal = Deregistration { node: "n".into(), ..Deregistration::default() };
     let query = PreparedQuery { id: Uuid::from_u128(2), name: "new".to_owned(), ..PreparedQuery::default() };
-    let node = Node { name: "n".to_owned(), ..Node::default() };
+    let node = Node { name: "n".into(), ..Node::default() };
     let both = vec![TxnOp::Key(key(KvVerb::Set)), TxnOp::Node(CatalogVerb::Set, Box::new(node))];
-    let with_id_of_n = Node { name: "m".to_owned(), id: "ID-1".to_owned(), ..Node::default() };
-    let agent_check = Check { id: "SerfHealth".to_owned(), service_id: "s".to_owned(), ..Check::default() };
+    let with_id_of_n = Node { name: "m".into(), id: "ID-1".into(), ..Node::default() };
+    let agent_check = Check { id: "SerfHealth".into(), service_id: "s".into(), ..Check::default() };
     for (command, needed) in [
         (Command::Key(key(KvVerb::Set)), vec!["key k write"]),
         (Command::Key(key(KvVerb::DeleteTree)), vec!["key_prefix k write"]),
@@ -231,11 +231,8 @@ fn commands_need_permission_for_all_they_touch() {
             vec!["service s write", "service t write"],
         ),
         (Command::Deregister(removal.clone()), vec!["node n write"]),
-        (
-            Command::Deregister(Deregistration { service_id: "s".to_owned(), ..removal.clone() }),
-            vec!["service s write"],
-        ),
-        (Command::Deregister(Deregistration { service_id: "s".to_owned(), ..removal }), vec!["node n write"]),
+        (Command::Deregister(Deregistration { service_id: "s".into(), ..removal.clone() }), vec!["service s write"]),
+        (Command::Deregister(Deregistration { service_id: "s".into(), ..removal }), vec!["node n write"]),
         (Command::Session(SessionChange::Destroy(Uuid::from_u128(1))), vec!["session n write"]),
         (Command::Query(QueryChange::Delete(query.id)), vec!["query old write"]),
         (Command::Query(QueryChange::Update(Box::new(query))), vec!["query old write", "query new write"]),
@@ -246,25 +243,17 @@ fn commands_need_permission_for_all_they_touch() {
             vec!["node m write", "node n write"],
         ),
         (
-            Command::Register(Registration {
-                node: "m".to_owned(),
-                node_id: "ID-1".to_owned(),
-                ..registration.clone()
-            }),
+            Command::Register(Registration { node: "m".into(), node_id: "ID-1".into(), ..registration.clone() }),
             vec!["node m write", "node n write"],
         ),
         // The beginning of its id does not.
         (
-            Command::Register(Registration { node: "m".to_owned(), node_id: "id-".to_owned(), ..registration.clone() }),
+            Command::Register(Registration { node: "m".into(), node_id: "id-".into(), ..registration.clone() }),
             vec!["node m write"],
         ),
         // The node's own id in other letters changes the node.
         (
-            Command::Register(Registration {
-                node_id: "ID-1".to_owned(),
-                service: service("s"),
-                ..registration.clone()
-            }),
+            Command::Register(Registration { node_id: "ID-1".into(), service: service("s"), ..registration.clone() }),
             vec!["service s write", "node n write"],
         ),
         // The leader removes a node with this check and no agent.
@@ -279,7 +268,7 @@ fn commands_need_permission_for_all_they_touch() {
         (
             Command::Transaction(vec![TxnOp::Check(
                 CatalogVerb::Set,
-                Box::new(Check { node: "n".to_owned(), ..agent_check }),
+                Box::new(Check { node: "n".into(), ..agent_check }),
             )]),
             vec!["node n write"],
         ),
@@ -287,7 +276,7 @@ fn commands_need_permission_for_all_they_touch() {
     ] {
         assert_needs(&mut state, &command, &needed);
     }
-    let unknown = Deregistration { node: "n".to_owned(), service_id: "x".to_owned(), ..Deregistration::default() };
+    let unknown = Deregistration { node: "n".into(), service_id: "x".into(), ..Deregistration::default() };
     let error = authorizer_with(&mut state, &["service x write"])
         .authorize_command(&Command::Deregister(unknown), &state)
         .unwrap_err();
@@ -393,8 +382,8 @@ fn the_right_to_a_txt_record_follows_its_name() {
     let authorizers = rules.map(|rule| authorizer_with(&mut state, &[rule]));
     let add = |id: &str| {
         let (node, address) = ("_dns-txt".to_owned(), "100::".to_owned());
-        let checks = vec![Check { id: id.to_owned(), ..Check::default() }];
-        Command::Register(Registration { node, address, checks, ..Registration::default() })
+        let checks = vec![Check { id: id.into(), ..Check::default() }];
+        Command::Register(Registration { node: node.into(), address, checks, ..Registration::default() })
     };
     for (id, holders) in [
         ("_acme-challenge.shop.service", &[0][..]),

@@ -38,7 +38,7 @@ impl LogContent {
 }
 
 fn append(index: u64, bytes: usize) -> WalBatch {
-    let command = Command::Register(Registration { node: "n".repeat(bytes), ..Registration::default() });
+    let command = Command::Register(Registration { node: "n".repeat(bytes).into(), ..Registration::default() });
     let entry = LogEntry { log_id: log_id(1, index), payload: openraft::EntryPayload::Normal(Proposal::new(command)) };
     WalBatch { changes: vec![LogChange::Append(index, codec::encode_entry(&entry).unwrap())], ..WalBatch::default() }
 }
