@@ -9,7 +9,7 @@ use crate::{
 
 #[tokio::test]
 async fn a_domain_has_recursors_of_its_own() {
-    let (general, corp) = (ScriptedUpstream::new(good).await, ScriptedUpstream::new(good).await);
+    let (general, corp) = (ScriptedUpstream::new(good), ScriptedUpstream::new(good));
     let domains = [
         ("corp.example", vec![corp.address]),
         ("10.in-addr.arpa", vec![corp.address]),
@@ -45,13 +45,12 @@ async fn a_domain_has_recursors_of_its_own() {
 
 #[tokio::test]
 async fn the_next_recursor_may_have_the_name() {
-    let first = ScriptedUpstream::new(|received| Some(reply(&received.packet, 3, &[]))).await;
+    let first = ScriptedUpstream::new(|received| Some(reply(&received.packet, 3, &[])));
     let second = ScriptedUpstream::new(|received| match received.name().as_str() {
         "www.example.com" => Some(reply(&received.packet, 0, &[a(80, 300)])),
         "broken.example.com" => Some(reply(&received.packet, 2, &[])),
         _ => Some(reply(&received.packet, 3, &[])),
-    })
-    .await;
+    });
     let recursors = policy(&[first.address, second.address]);
     for (recursor_retry_nxdomain, www) in [(false, "NON-EXISTENT DOMAIN"), (true, "NO ERROR")] {
         let agent = RecursingAgent::start(DnsPolicy { recursor_retry_nxdomain, ..recursors.clone() }).await;

@@ -141,7 +141,7 @@ async fn until(description: &str, condition: impl Fn() -> bool) {
 #[tokio::test]
 async fn recursors_are_tried_in_order() {
     let (silent, failing, good) =
-        (ScriptedUpstream::new(silent).await, ScriptedUpstream::new(failing).await, ScriptedUpstream::new(good).await);
+        (ScriptedUpstream::new(silent), ScriptedUpstream::new(failing), ScriptedUpstream::new(good));
     let agent =
         RecursingAgent::start(policy_with_short_timeout(&[silent.address, failing.address, good.address])).await;
     assert_eq!(agent.ask("www.example.com A").await, www(300));
@@ -156,7 +156,7 @@ async fn recursors_are_tried_in_order() {
 
 #[tokio::test]
 async fn silent_recursors_are_tried_last() {
-    let (silent, good) = (ScriptedUpstream::new(silent).await, ScriptedUpstream::new(good).await);
+    let (silent, good) = (ScriptedUpstream::new(silent), ScriptedUpstream::new(good));
     let agent = RecursingAgent::start(policy_with_short_timeout(&[silent.address, good.address])).await;
     for number in 0..20 {
         assert_eq!(agent.ask(&format!("n{number}.example.com A")).await.lines().count(), 2);
@@ -168,7 +168,7 @@ async fn silent_recursors_are_tried_last() {
 
 #[tokio::test]
 async fn recursors_can_be_tried_in_random_order() {
-    let (one, other) = (ScriptedUpstream::new(good).await, ScriptedUpstream::new(good).await);
+    let (one, other) = (ScriptedUpstream::new(good), ScriptedUpstream::new(good));
     let recursors = [one.address, other.address];
     let agent = RecursingAgent::start(DnsPolicy { recursor_random: true, ..policy(&recursors) }).await;
     for number in 0..64 {
@@ -184,7 +184,7 @@ async fn recursors_can_be_tried_in_random_order() {
 
 #[tokio::test]
 async fn an_unreachable_recursor_is_noticed_at_once() {
-    let (gone, good) = (free_address().await, ScriptedUpstream::new(good).await);
+    let (gone, good) = (free_address().await, ScriptedUpstream::new(good));
     let agent = RecursingAgent::start(DnsPolicy {
         recursor_timeout: Duration::from_secs(3600),
         ..policy(&[gone, good.address])
@@ -202,7 +202,7 @@ fn large(received: &ReceivedQuery) -> Option<Vec<u8>> {
 
 #[tokio::test]
 async fn truncated_replies_are_fetched_over_tcp() {
-    let large = ScriptedUpstream::new(large).await;
+    let large = ScriptedUpstream::new(large);
     let agent = RecursingAgent::start(policy(&[large.address])).await;
     let is_complete = |reply: &str| reply.lines().count() == 41;
     assert!(is_complete(&agent.ask("www.example.com A edns=4096").await));
@@ -221,7 +221,7 @@ async fn truncated_replies_are_fetched_over_tcp() {
 #[tokio::test]
 async fn oversized_datagrams_are_fetched_over_tcp() {
     let records: Vec<_> = (0..300).map(|number: u16| a(number.to_be_bytes()[1], 300)).collect();
-    let wide = ScriptedUpstream::new(move |received| Some(reply(&received.packet, 0, &records))).await;
+    let wide = ScriptedUpstream::new(move |received| Some(reply(&received.packet, 0, &records)));
     let agent = RecursingAgent::start(policy(&[wide.address])).await;
     assert_eq!(agent.ask("www.example.com A edns=8192").await.lines().count(), 301);
     assert_eq!(wide.received_names(), ["www.example.com", "www.example.com tcp"]);
@@ -240,7 +240,7 @@ fn option(reply: &Message, code: u16) -> Option<Vec<u8>> {
 #[tokio::test]
 async fn forwarded_replies_have_our_size_limit_and_edns() {
     let records: Vec<_> = (0..100).map(|last| a(last, 300)).collect();
-    let wide = ScriptedUpstream::new(move |received| Some(reply(&received.packet, 0, &records))).await;
+    let wide = ScriptedUpstream::new(move |received| Some(reply(&received.packet, 0, &records)));
     let agent = RecursingAgent::start(DnsPolicy { udp_payload_size: Some(1232), ..policy(&[wide.address]) }).await;
     assert_eq!(agent.ask("www.example.com A edns=4096").await, "NO ERROR tc rd ra opt");
     assert_eq!(agent.ask_tcp("www.example.com A edns=4096").await.lines().count(), 101);
@@ -258,7 +258,7 @@ async fn forwarded_replies_have_our_size_limit_and_edns() {
 
 #[tokio::test]
 async fn answers_are_cached_and_their_ttls_counted_down() {
-    let good = ScriptedUpstream::new(good).await;
+    let good = ScriptedUpstream::new(good);
     let agent = RecursingAgent::start(policy(&[good.address])).await;
     assert_eq!(agent.ask("www.example.com A").await, www(300));
     let counted = |reply: &str, name: &str| {
@@ -299,7 +299,7 @@ async fn aliases_lead_to_addresses_of_the_requested_family() {
         let records = if received.packet[kind_at] == 28 { vec![aaaa] } else { vec![a(80, 300)] };
         Some(reply(&received.packet, 0, &records))
     };
-    let upstream = ScriptedUpstream::new(by_type).await;
+    let upstream = ScriptedUpstream::new(by_type);
     let agent = RecursingAgent::start(policy(&[upstream.address])).await;
     let alias = "NO ERROR aa rd ra\nan ext.service.consul. 0 CNAME www.example.com.";
     let v4 = "www.example.com. 0 A 192.0.2.80";
@@ -314,7 +314,7 @@ async fn aliases_lead_to_addresses_of_the_requested_family() {
 
 #[tokio::test]
 async fn negative_answers_are_cached_with_a_soa() {
-    let upstream = ScriptedUpstream::new(|received| Some(sections(&received.packet, 3, &[], &[soa(600, 60)]))).await;
+    let upstream = ScriptedUpstream::new(|received| Some(sections(&received.packet, 3, &[], &[soa(600, 60)])));
     let agent = RecursingAgent::start(policy(&[upstream.address])).await;
     let first = agent.ask("no.example.com A").await;
     assert!(first.starts_with("NON-EXISTENT DOMAIN rd ra\nau . 600 SOA"), "{first}");
@@ -332,7 +332,7 @@ async fn negative_answers_are_cached_with_a_soa() {
 
 #[tokio::test]
 async fn recursors_cannot_deny_parents_of_own_names() {
-    let upstream = ScriptedUpstream::new(|received| Some(sections(&received.packet, 3, &[], &[soa(600, 60)]))).await;
+    let upstream = ScriptedUpstream::new(|received| Some(sections(&received.packet, 3, &[], &[soa(600, 60)])));
     let agent = RecursingAgent::start(DnsPolicy { domain: "eu.corp.test".into(), ..policy(&[upstream.address]) }).await;
     for existing in
         ["0.0.10.in-addr.arpa PTR", "10.in-addr.arpa DS", "corp.test A", "eu.corp.test DS", "TEST NS edns=1232"]
@@ -360,7 +360,7 @@ async fn recursors_cannot_deny_parents_of_own_names() {
 
 #[tokio::test]
 async fn aliases_have_the_response_code_of_their_target() {
-    let upstream = ScriptedUpstream::new(failing).await;
+    let upstream = ScriptedUpstream::new(failing);
     let agent = RecursingAgent::start(policy_with_short_timeout(&[upstream.address])).await;
     let alias = "an ext.service.consul. 0 CNAME www.example.com.";
     assert_eq!(agent.ask("ext.service.consul A").await, format!("SERVER FAILURE aa rd ra\n{alias}"));
@@ -373,7 +373,7 @@ async fn aliases_have_the_response_code_of_their_target() {
 
 #[tokio::test]
 async fn failures_are_cached_briefly() {
-    let upstream = ScriptedUpstream::new(failing).await;
+    let upstream = ScriptedUpstream::new(failing);
     let agent = RecursingAgent::start(policy(&[upstream.address])).await;
     for _ in 0..5 {
         assert_eq!(agent.ask("www.example.com A").await, FAILED);
@@ -391,7 +391,7 @@ fn short_lived(received: &ReceivedQuery) -> Option<Vec<u8>> {
 
 #[tokio::test]
 async fn stale_answers_are_served_if_allowed() {
-    let upstream = ScriptedUpstream::new(short_lived).await;
+    let upstream = ScriptedUpstream::new(short_lived);
     let stale =
         DnsPolicy { recursor_stale_max: Duration::from_secs(3600), ..policy_with_short_timeout(&[upstream.address]) };
     let (with_stale, without_stale) = (
@@ -421,7 +421,7 @@ async fn stale_answers_are_served_if_allowed() {
 
 #[tokio::test]
 async fn slow_recursors_do_not_delay_stale_answers() {
-    let upstream = ScriptedUpstream::new(short_lived).await;
+    let upstream = ScriptedUpstream::new(short_lived);
     let an_hour = Duration::from_secs(3600);
     let stale = DnsPolicy { recursor_stale_max: an_hour, recursor_timeout: an_hour, ..policy(&[upstream.address]) };
     let agent = RecursingAgent::start(stale).await;
@@ -429,7 +429,7 @@ async fn slow_recursors_do_not_delay_stale_answers() {
     upstream.set_script(silent);
     assert_eq!(agent.ask_until("www.example.com A", |reply| *reply != www(1)).await, www(30));
     // A late reply is still cached.
-    upstream.reply_late(|received| reply(&received.packet, 0, &[a(81, 300)])).await;
+    upstream.reply_late(|received| reply(&received.packet, 0, &[a(81, 300)]));
     let later = agent.ask_until("www.example.com A", |reply| reply.contains("192.0.2.81")).await;
     assert_eq!(later, "NO ERROR rd ra\nan www.example.com. 300 A 192.0.2.81");
     agent.server.shutdown().await;
@@ -437,7 +437,7 @@ async fn slow_recursors_do_not_delay_stale_answers() {
 
 #[tokio::test]
 async fn equal_queries_are_sent_once() {
-    let upstream = ScriptedUpstream::new(silent).await;
+    let upstream = ScriptedUpstream::new(silent);
     let agent =
         Arc::new(RecursingAgent::start(DnsPolicy { recursor_cache_size: 0, ..policy(&[upstream.address]) }).await);
     let mut clients = JoinSet::new();
@@ -456,7 +456,7 @@ async fn equal_queries_are_sent_once() {
     });
     until("the last question comes", || upstream.received_names().contains(&"last.example.com".to_owned())).await;
     while upstream.received_names().len() < 2 || !last.is_finished() || !clients.is_empty() {
-        upstream.reply_late(|received| reply(&received.packet, 0, &[a(80, 300)])).await;
+        upstream.reply_late(|received| reply(&received.packet, 0, &[a(80, 300)]));
         while let Some(result) = clients.try_join_next() {
             let (reply, name) = result.unwrap();
             assert_eq!(reply, www(300).replace("www.example.com", name.strip_suffix(" A").unwrap()));
@@ -475,7 +475,7 @@ async fn cached_answers_need_no_permit() {
     // Enough to hold all lookups that may be in progress.
     let mut upstreams = Vec::new();
     for _ in 0..3 {
-        upstreams.push(ScriptedUpstream::new(good).await);
+        upstreams.push(ScriptedUpstream::new(good));
     }
     let addresses: Vec<SocketAddr> = upstreams.iter().map(|upstream| upstream.address).collect();
     let agent = RecursingAgent::start(policy(&addresses)).await;
@@ -503,7 +503,7 @@ async fn cached_answers_need_no_permit() {
 
 #[tokio::test]
 async fn the_cache_evicts_the_oldest() {
-    let upstream = ScriptedUpstream::new(good).await;
+    let upstream = ScriptedUpstream::new(good);
     let agent = RecursingAgent::start(DnsPolicy { recursor_cache_size: 20, ..policy(&[upstream.address]) }).await;
     for number in 0..200 {
         agent.ask(&format!("n{number}.example.com A")).await;
@@ -519,7 +519,7 @@ async fn the_cache_evicts_the_oldest() {
 
 #[tokio::test]
 async fn new_recursors_start_with_an_empty_cache() {
-    let (one, other) = (ScriptedUpstream::new(good).await, ScriptedUpstream::new(good).await);
+    let (one, other) = (ScriptedUpstream::new(good), ScriptedUpstream::new(good));
     let agent = RecursingAgent::start(policy(&[one.address])).await;
     agent.ask("www.example.com A").await;
     agent.server.reconfigure(DnsPolicy { node_ttl: Duration::from_secs(1), ..policy(&[one.address]) });
@@ -609,7 +609,7 @@ async fn looping_recursors_are_left_out() {
         assert_eq!(agent.ask(&format!("later{number}.example.com A")).await, FAILED);
     }
     assert_eq!(looping.received(), received, "left out");
-    let good = ScriptedUpstream::new(good).await;
+    let good = ScriptedUpstream::new(good);
     agent.server.reconfigure(policy_with_short_timeout(&[looping.address, good.address]));
     assert_eq!(agent.ask("www.example.com A").await, www(300), "others are asked");
     agent.server.shutdown().await;

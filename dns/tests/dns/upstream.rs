@@ -10,41 +10,12 @@
 )]
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     sync::{Arc, Mutex},
 };
 
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, UdpSocket},
-    task::{JoinHandle, JoinSet},
-};
-
-/// A received query.
-#[derive(Clone, Debug)]
-pub struct ReceivedQuery {
-    pub packet: Vec<u8>,
-    pub tcp: bool,
-}
-
-impl ReceivedQuery {
-    /// The query's name, in its original case.
-    pub fn name(&self) -> String {
-        name(&self.packet)
-    }
-}
-
-/// The name in a packet's question.
-pub fn name(packet: &[u8]) -> String {
-    let mut labels = Vec::new();
-    let mut at = 12;
-    while packet[at] != 0 {
-        let end = at + 1 + usize::from(packet[at]);
-        labels.push(String::from_utf8_lossy(&packet[at + 1..end]).into_owned());
-        at = end;
-    }
-    labels.join(".")
-}
+use usher_tests::backends::dns::DnsBackend;
+pub use usher_tests::backends::dns::{ReceivedQuery, question_name as name};
 
 type ReplyScript = dyn Fn(&ReceivedQuery) -> Option<Vec<u8>> + Send + Sync;
 
@@ -53,60 +24,24 @@ pub struct ScriptedUpstream {
     pub address: SocketAddr,
     script: Arc<Mutex<Arc<ReplyScript>>>,
     received: Arc<Mutex<Vec<ReceivedQuery>>>,
-    held: Arc<Mutex<Vec<(ReceivedQuery, SocketAddr)>>>,
-    socket: Arc<UdpSocket>,
-    serving: [JoinHandle<()>; 2],
+    backend: DnsBackend,
 }
 
 impl ScriptedUpstream {
     /// Replies with the result of `script`. Loop probes get NXDOMAIN.
-    pub async fn new(script: impl Fn(&ReceivedQuery) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
-        let (socket, listener) = loop {
-            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-            if let Ok(listener) = TcpListener::bind(socket.local_addr().unwrap()).await {
-                break (Arc::new(socket), listener);
-            }
-        };
+    pub fn new(script: impl Fn(&ReceivedQuery) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
         let script: Arc<Mutex<Arc<ReplyScript>>> = Arc::new(Mutex::new(Arc::new(script)));
-        let (received, held) = (Arc::<Mutex<Vec<ReceivedQuery>>>::default(), Arc::<Mutex<Vec<_>>>::default());
-        let (udp_socket, current_script, received_log, held_log) =
-            (socket.clone(), script.clone(), received.clone(), held.clone());
-        let udp = tokio::spawn(async move {
-            let mut packet = vec![0; 65_535];
-            while let Ok((length, from)) = udp_socket.recv_from(&mut packet).await {
-                let received = ReceivedQuery { packet: packet[..length].to_vec(), tcp: false };
-                if is_probe(&received.packet) {
-                    udp_socket.send_to(&reply(&received.packet, 3, &[]), from).await.unwrap();
-                    continue;
-                }
-                received_log.lock().unwrap().push(received.clone());
-                let script = current_script.lock().unwrap().clone();
-                match script(&received) {
-                    Some(reply) => _ = udp_socket.send_to(&reply, from).await.unwrap(),
-                    None => held_log.lock().unwrap().push((received, from)),
-                }
+        let received = Arc::<Mutex<Vec<ReceivedQuery>>>::default();
+        let (current_script, log) = (script.clone(), received.clone());
+        let backend = DnsBackend::scripted(move |query| {
+            if is_probe(&query.packet) {
+                return Some(reply(&query.packet, 3, &[]));
             }
+            let reply = current_script.lock().unwrap()(&query);
+            log.lock().unwrap().push(query);
+            reply
         });
-        let (current_script, received_log) = (script.clone(), received.clone());
-        let tcp = tokio::spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((mut stream, _)) = listener.accept().await {
-                let (current_script, received_log) = (current_script.clone(), received_log.clone());
-                connections.spawn(async move {
-                    while let Ok(length) = stream.read_u16().await {
-                        let mut packet = vec![0; length.into()];
-                        stream.read_exact(&mut packet).await.unwrap();
-                        let received = ReceivedQuery { packet, tcp: true };
-                        received_log.lock().unwrap().push(received.clone());
-                        let script = current_script.lock().unwrap().clone();
-                        let Some(reply) = script(&received) else { return };
-                        stream.write_u16(reply.len().try_into().unwrap()).await.unwrap();
-                        stream.write_all(&reply).await.unwrap();
-                    }
-                });
-            }
-        });
-        Self { address: socket.local_addr().unwrap(), script, received, held, socket, serving: [udp, tcp] }
+        Self { address: backend.udp().address(), script, received, backend }
     }
 
     /// Replaces the script.
@@ -115,11 +50,8 @@ impl ScriptedUpstream {
     }
 
     /// Replies to all queries over UDP that got no reply.
-    pub async fn reply_late(&self, script: impl Fn(&ReceivedQuery) -> Vec<u8>) {
-        let held = std::mem::take(&mut *self.held.lock().unwrap());
-        for (query, from) in held {
-            self.socket.send_to(&script(&query), from).await.unwrap();
-        }
+    pub fn reply_late(&self, script: impl Fn(&ReceivedQuery) -> Vec<u8>) {
+        self.backend.udp().reply_late(|packet| script(&ReceivedQuery { packet: packet.to_vec(), tcp: false }));
     }
 
     /// The names queried so far. Those over TCP are followed by `tcp`.
@@ -131,12 +63,6 @@ impl ScriptedUpstream {
     /// The last query.
     pub fn last_query(&self) -> ReceivedQuery {
         self.received.lock().unwrap().last().unwrap().clone()
-    }
-}
-
-impl Drop for ScriptedUpstream {
-    fn drop(&mut self) {
-        self.serving.iter().for_each(JoinHandle::abort);
     }
 }
 

@@ -1,4 +1,4 @@
-//! A resolver over UDP and TCP that answers from a changeable table of records.
+//! A resolver over UDP and TCP that answers from a changeable table of records, or by a script.
 
 use std::{
     collections::BTreeMap,
@@ -36,6 +36,34 @@ pub struct DnsBackend {
     _tcp: TcpBackend,
 }
 
+/// A received query.
+#[derive(Clone, Debug)]
+pub struct ReceivedQuery {
+    pub packet: Vec<u8>,
+    pub tcp: bool,
+}
+
+impl ReceivedQuery {
+    /// The query's name, in its original case.
+    pub fn name(&self) -> String {
+        question_name(&self.packet)
+    }
+}
+
+/// The name in a packet's question.
+pub fn question_name(packet: &[u8]) -> String {
+    let mut labels = Vec::new();
+    let mut at = 12;
+    while packet[at] != 0 {
+        let end = at + 1 + usize::from(packet[at]);
+        labels.push(String::from_utf8_lossy(&packet[at + 1..end]).into_owned());
+        at = end;
+    }
+    labels.join(".")
+}
+
+type ReplyScript = dyn Fn(ReceivedQuery) -> Option<Vec<u8>> + Send + Sync;
+
 /// Record data by name (in lower case, with the final dot) and type.
 type ZoneRecords = BTreeMap<(String, String), Vec<String>>;
 
@@ -49,15 +77,27 @@ impl DnsBackend {
     pub(crate) fn start_at(port: u16, records: &BTreeMap<String, Vec<String>>) -> Self {
         let zone: ZoneRecords = records.iter().map(|(key, data)| (parse_key(key), data.clone())).collect();
         let zone = Arc::new(Mutex::new(zone));
-        let [over_udp, over_tcp] = [zone.clone(), zone.clone()];
-        let udp = UdpBackend::start_at(port, move |packet| answer_datagram(&lock(&over_udp), packet).ok());
+        let table = zone.clone();
+        let script = move |query: ReceivedQuery| answer_packet(&lock(&table), &query).ok();
+        Self { zone, ..Self::serve(port, Arc::new(script)) }
+    }
+
+    /// Starts a server that sends the bytes that `script` returns. `None` ignores a datagram, and closes a connection.
+    pub fn scripted(script: impl Fn(ReceivedQuery) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
+        Self::serve(free_port(), Arc::new(script))
+    }
+
+    fn serve(port: u16, script: Arc<ReplyScript>) -> Self {
+        let over_udp = script.clone();
+        let udp =
+            UdpBackend::start_at(port, move |packet| over_udp(ReceivedQuery { packet: packet.to_vec(), tcp: false }));
         let tcp = TcpBackend::start_at(port, move |stream| {
-            let zone = over_tcp.clone();
+            let script = script.clone();
             async move {
-                let _disconnected = serve_tcp(&zone, stream).await;
+                let _disconnected = serve_tcp(&*script, stream).await;
             }
         });
-        Self { zone, udp, _tcp: tcp }
+        Self { zone: Arc::default(), udp, _tcp: tcp }
     }
 
     /// Sets the addresses of a name.
@@ -76,22 +116,22 @@ fn parse_key(key: &str) -> (String, String) {
     (format!("{}.", name.to_lowercase().trim_end_matches('.')), kind.to_owned())
 }
 
-fn answer_datagram(zone: &ZoneRecords, packet: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let question = Message::from_vec(packet)?;
+fn answer_packet(zone: &ZoneRecords, query: &ReceivedQuery) -> anyhow::Result<Vec<u8>> {
+    let question = Message::from_vec(&query.packet)?;
     let mut response = answer(zone, &question)?;
     let room = question.edns.as_ref().map_or(PLAIN_UDP, |edns| edns.max_payload().into());
-    if response.to_vec()?.len() > room {
+    if !query.tcp && response.to_vec()?.len() > room {
         response.answers.clear();
         response.metadata.truncation = true;
     }
     Ok(response.to_vec()?)
 }
 
-async fn serve_tcp(zone: &Mutex<ZoneRecords>, mut stream: TcpStream) -> anyhow::Result<()> {
+async fn serve_tcp(script: &ReplyScript, mut stream: TcpStream) -> anyhow::Result<()> {
     loop {
         let mut packet = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut packet).await?;
-        let response = answer(&lock(zone), &Message::from_vec(&packet)?)?.to_vec()?;
+        let response = script(ReceivedQuery { packet, tcp: true }).context("no reply")?;
         stream.write_all(&[&u16::try_from(response.len())?.to_be_bytes()[..], &response].concat()).await?;
     }
 }

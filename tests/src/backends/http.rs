@@ -15,18 +15,27 @@ use http_body_util::BodyExt as _;
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsAcceptor;
 
-use super::{TcpBackend, lock, response_body::BackendBody, tls::TestCa};
+use super::{
+    TcpBackend, lock,
+    response_body::{BackendBody, ChunkSource},
+    tls::TestCa,
+};
 use crate::ports::free_port;
 
 /// Maximum number of recorded requests. Later ones are not recorded.
 const KEPT: usize = 10_000;
 
 /// How the server responds to requests.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub enum HttpBehavior {
     /// This status and body.
     Status(u16, String),
+    /// This status, header and body.
+    WithHeader(u16, (&'static str, String), String),
+    /// 200 and a body that arrives in parts, such as a stream of events.
+    Stream(ChunkSource),
     /// These statuses in turn, repeated.
     Cycle(Vec<u16>),
     /// 200 and `ok`, after this time.
@@ -66,17 +75,10 @@ impl fmt::Display for ReceivedRequest {
 }
 
 /// Chooses the response to a request.
-struct Script(Box<dyn FnMut(&ReceivedRequest) -> HttpBehavior + Send>);
+type ResponseScript = Box<dyn FnMut(&ReceivedRequest) -> HttpBehavior + Send>;
 
-impl fmt::Debug for Script {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Script")
-    }
-}
-
-#[derive(Debug)]
-struct State {
-    script: Mutex<Script>,
+struct BackendState {
+    script: Mutex<ResponseScript>,
     /// Responses for single paths.
     at: Mutex<BTreeMap<String, HttpBehavior>>,
     seen: Mutex<Vec<ReceivedRequest>>,
@@ -86,11 +88,16 @@ struct State {
 }
 
 /// A running server.
-#[derive(Debug)]
 pub struct HttpBackend {
-    state: Arc<State>,
+    state: Arc<BackendState>,
     acceptor: TcpBackend,
     scheme: &'static str,
+}
+
+impl fmt::Debug for HttpBackend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url(""))
+    }
 }
 
 impl HttpBackend {
@@ -100,7 +107,7 @@ impl HttpBackend {
     }
 
     pub(crate) fn start_at(port: u16) -> Self {
-        let state = Arc::new(State::new());
+        let state = Arc::new(BackendState::new());
         let shared = Arc::clone(&state);
         let acceptor = TcpBackend::start_at(port, move |stream| serve(Arc::clone(&shared), stream));
         Self { state, acceptor, scheme: "http" }
@@ -108,9 +115,13 @@ impl HttpBackend {
 
     /// Starts the server with TLS and a certificate of `authority` for `localhost` and 127.0.0.1.
     pub fn start_tls(authority: &TestCa) -> Self {
-        let state = Arc::new(State::new());
+        Self::start_with_acceptor(authority.acceptor(&[b"http/1.1"]))
+    }
+
+    /// Starts the server with these TLS settings.
+    pub fn start_with_acceptor(tls: TlsAcceptor) -> Self {
+        let state = Arc::new(BackendState::new());
         let shared = Arc::clone(&state);
-        let tls = authority.acceptor(&[b"http/1.1"]);
         let acceptor = TcpBackend::start(move |stream| {
             let (shared, tls) = (Arc::clone(&shared), tls.clone());
             async move {
@@ -129,7 +140,7 @@ impl HttpBackend {
 
     /// Has `script` choose the response to all requests without one of their own.
     pub fn set_script(&self, script: impl FnMut(&ReceivedRequest) -> HttpBehavior + Send + 'static) {
-        *lock(&self.state.script) = Script(Box::new(script));
+        *lock(&self.state.script) = Box::new(script);
     }
 
     /// Sets the response for one path and query.
@@ -178,10 +189,10 @@ impl HttpBackend {
     }
 }
 
-impl State {
+impl BackendState {
     fn new() -> Self {
         Self {
-            script: Mutex::new(Script(Box::new(|_| HttpBehavior::Status(200, "answer 200".to_owned())))),
+            script: Mutex::new(Box::new(|_| HttpBehavior::Status(200, "answer 200".to_owned()))),
             at: Mutex::default(),
             seen: Mutex::default(),
             count: AtomicUsize::new(0),
@@ -192,17 +203,17 @@ impl State {
 
     fn mode_of(&self, request: &ReceivedRequest) -> HttpBehavior {
         let single = lock(&self.at).get(&request.target).cloned();
-        single.unwrap_or_else(|| (lock(&self.script).0)(request))
+        single.unwrap_or_else(|| lock(&self.script)(request))
     }
 }
 
-async fn serve(state: Arc<State>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+async fn serve(state: Arc<BackendState>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
     let answer = service_fn(move |request| answer(Arc::clone(&state), request));
     // The client may disconnect at any time.
     let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await;
 }
 
-async fn answer(state: Arc<State>, request: Request<Incoming>) -> Result<Response<BackendBody>, Infallible> {
+async fn answer(state: Arc<BackendState>, request: Request<Incoming>) -> Result<Response<BackendBody>, Infallible> {
     let _under_way = RequestInProgress::enter(&state);
     let seen = seen(request).await;
     let mode = state.mode_of(&seen);
@@ -213,8 +224,10 @@ async fn answer(state: Arc<State>, request: Request<Incoming>) -> Result<Respons
             kept.push(seen.clone());
         }
     }
-    let (status, location, body) = match mode {
+    let (status, header, body) = match mode {
         HttpBehavior::Status(status, body) => (status, None, BackendBody::whole(body)),
+        HttpBehavior::WithHeader(status, header, body) => (status, Some(header), BackendBody::whole(body)),
+        HttpBehavior::Stream(source) => (200, None, BackendBody::streamed(source)),
         HttpBehavior::Cycle(statuses) => {
             let turn = turn % statuses.len().max(1);
             (statuses.get(turn).copied().unwrap_or(200), None, BackendBody::whole("in turn"))
@@ -224,14 +237,14 @@ async fn answer(state: Arc<State>, request: Request<Incoming>) -> Result<Respons
             (200, None, BackendBody::whole("ok"))
         }
         HttpBehavior::Hang => std::future::pending().await,
-        HttpBehavior::Slow => (200, None, BackendBody::drip()),
+        HttpBehavior::Slow => (200, None, BackendBody::streamed(ChunkSource::new(|| Some("x".to_owned())))),
         HttpBehavior::Flood => (200, None, BackendBody::Flood),
-        HttpBehavior::Redirect(to) => (302, Some(to), BackendBody::whole("elsewhere")),
+        HttpBehavior::Redirect(to) => (302, Some(("Location", to)), BackendBody::whole("elsewhere")),
         HttpBehavior::Echo => (200, None, BackendBody::whole(seen.to_string())),
     };
     let mut response = Response::builder().status(status);
-    if let Some(location) = location {
-        response = response.header("Location", location);
+    if let Some((name, value)) = header {
+        response = response.header(name, value);
     }
     Ok(response.body(body).expect("a test sets statuses and addresses that exist"))
 }
@@ -248,10 +261,10 @@ async fn seen(request: Request<Incoming>) -> ReceivedRequest {
 }
 
 /// Counts a request as concurrent until it is dropped, also if the client disconnects.
-struct RequestInProgress(Arc<State>);
+struct RequestInProgress(Arc<BackendState>);
 
 impl RequestInProgress {
-    fn enter(state: &Arc<State>) -> Self {
+    fn enter(state: &Arc<BackendState>) -> Self {
         let now = state.under_way.fetch_add(1, Ordering::Relaxed) + 1;
         state.most_at_once.fetch_max(now, Ordering::Relaxed);
         Self(Arc::clone(state))

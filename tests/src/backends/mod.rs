@@ -48,7 +48,7 @@ pub(crate) fn runtime() -> &'static Runtime {
 }
 
 /// Locks a mutex, also one that a failed test has poisoned.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -66,7 +66,8 @@ impl BackendTask {
     /// Aborts the task and waits until its sockets are closed.
     pub(crate) fn end(self) {
         self.0.abort();
-        let _ = runtime().block_on(self.0); // the error of an aborted task
+        // On a thread of its own, since that of an async test may not enter another runtime.
+        let _aborted = std::thread::spawn(move || runtime().block_on(self.0)).join();
         self.1.wait();
     }
 }

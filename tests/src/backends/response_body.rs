@@ -1,9 +1,10 @@
-//! Response bodies of the test servers: complete, endless, slow, and with gRPC's trailers.
+//! Response bodies of the test servers: complete, endless, streamed, and with gRPC's trailers.
 
 use std::{
     convert::Infallible,
     future::Future as _,
     pin::Pin,
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::Duration,
 };
@@ -12,20 +13,30 @@ use http::HeaderMap;
 use hyper::body::{Body, Bytes, Frame};
 use tokio::time::{Sleep, sleep};
 
-/// Pause between two bytes of a slow body.
-const DRIP: Duration = Duration::from_millis(100);
+use super::lock;
+
+/// Pause between two calls of a [`ChunkSource`].
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// One chunk of an endless body.
 const PIECE: &[u8] = &[b'x'; 16 << 10];
 
+/// Returns the text that a streamed body has gained, or `None` at its end.
+#[derive(Clone)]
+pub struct ChunkSource(Arc<Mutex<dyn FnMut() -> Option<String> + Send>>);
+
+impl ChunkSource {
+    pub fn new(next: impl FnMut() -> Option<String> + Send + 'static) -> Self {
+        Self(Arc::new(Mutex::new(next)))
+    }
+}
+
 /// A response body.
-#[derive(Debug)]
 pub enum BackendBody {
     /// These frames in order.
     Frames(std::vec::IntoIter<Frame<Bytes>>),
     /// Endless, as fast as the client reads.
     Flood,
-    /// Endless, one byte every 100 ms.
-    Drip(Pin<Box<Sleep>>),
+    Streamed(ChunkSource, Pin<Box<Sleep>>),
 }
 
 impl BackendBody {
@@ -39,9 +50,8 @@ impl BackendBody {
         Self::Frames(vec![Frame::data(bytes.into()), Frame::trailers(trailers)].into_iter())
     }
 
-    /// Endless, one byte every 100 ms.
-    pub fn drip() -> Self {
-        Self::Drip(Box::pin(sleep(DRIP)))
+    pub fn streamed(source: ChunkSource) -> Self {
+        Self::Streamed(source, Box::pin(sleep(POLL_INTERVAL)))
     }
 }
 
@@ -56,11 +66,14 @@ impl Body for BackendBody {
         match &mut *self {
             Self::Frames(frames) => Poll::Ready(frames.next().map(Ok)),
             Self::Flood => Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(PIECE))))),
-            Self::Drip(sleeping) => {
+            Self::Streamed(source, sleeping) => loop {
                 std::task::ready!(sleeping.as_mut().poll(context));
-                sleeping.set(sleep(DRIP));
-                Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(b"x")))))
-            }
+                sleeping.set(sleep(POLL_INTERVAL));
+                let chunk = lock(&source.0)();
+                if chunk.as_ref().is_none_or(|chunk| !chunk.is_empty()) {
+                    return Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk.into()))));
+                }
+            },
         }
     }
     fn is_end_stream(&self) -> bool {

@@ -1,78 +1,62 @@
 //! `usher registrar docker` with containers that crash or move to another network.
 
-use std::{
-    io::{BufRead as _, BufReader, Write as _},
-    net::{TcpListener, TcpStream},
-    sync::{Arc, Mutex},
-    thread,
-    time::Duration,
-};
+use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    backends::{
+        http::{HttpBackend, HttpBehavior},
+        response_body::ChunkSource,
+    },
     binary::usher,
     environment::clean_command,
     poll::eventually,
     process::ChildProcess,
 };
 
-/// Interval at which an event stream checks for new events.
-const PAUSE: Duration = Duration::from_millis(20);
-
 /// A container engine with one container. Its responses follow the reference of Docker's API.
-#[derive(Clone)]
-struct Engine(Arc<Mutex<(Value, Vec<Value>)>>);
+struct FakeEngine {
+    state: Arc<Mutex<EngineState>>,
+    _server: HttpBackend,
+}
 
-impl Engine {
+struct EngineState {
+    container: Value,
+    /// One on each line.
+    events: String,
+}
+
+impl FakeEngine {
     fn start(container: Value) -> (Self, String) {
-        let engine = Self(Arc::new(Mutex::new((container, Vec::new()))));
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = format!("tcp://{}", listener.local_addr().unwrap());
-        let serving = engine.clone();
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let engine = serving.clone();
-                // The client may disconnect at any time.
-                thread::spawn(move || engine.answer(stream).ok());
+        let state = Arc::new(Mutex::new(EngineState { container, events: String::new() }));
+        let (server, shared) = (HttpBackend::start(), state.clone());
+        server.set_script(move |request| {
+            let container = shared.lock().unwrap().container.clone();
+            match request.target.split('?').next() {
+                Some("/events") => HttpBehavior::Stream(new_events(shared.clone())),
+                Some("/containers/json") => HttpBehavior::Status(200, json!([{"Id": container["Id"]}]).to_string()),
+                _ => HttpBehavior::Status(200, container.to_string()),
             }
         });
-        (engine, address)
+        let address = format!("tcp://{}", server.acceptor().address());
+        (Self { state, _server: server }, address)
     }
 
     fn change(&self, container: Value, event: Value) {
-        let mut state = self.0.lock().unwrap();
-        state.0 = container;
-        state.1.push(event);
+        let mut state = self.state.lock().unwrap();
+        state.container = container;
+        state.events += &format!("{event}\n");
     }
+}
 
-    fn answer(&self, mut stream: TcpStream) -> std::io::Result<()> {
-        let mut lines = BufReader::new(stream.try_clone()?).lines();
-        let request = lines.next().transpose()?.unwrap_or_default();
-        while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
-        let container = self.0.lock().unwrap().0.clone();
-        let body = match request.split([' ', '?']).nth(1).unwrap_or_default() {
-            "/events" => return self.stream_events(&mut stream),
-            "/containers/json" => json!([{"Id": container["Id"]}]),
-            _ => container,
-        };
-        let body = body.to_string();
-        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len())
-    }
-
-    fn stream_events(&self, stream: &mut TcpStream) -> std::io::Result<()> {
-        write!(stream, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")?;
-        let mut sent = self.0.lock().unwrap().1.len();
-        loop {
-            let new = self.0.lock().unwrap().1[sent..].to_vec();
-            for event in &new {
-                let line = format!("{event}\n");
-                write!(stream, "{:x}\r\n{line}\r\n", line.len())?;
-            }
-            sent += new.len();
-            thread::sleep(PAUSE);
-        }
-    }
+fn new_events(state: Arc<Mutex<EngineState>>) -> ChunkSource {
+    let mut sent = state.lock().unwrap().events.len();
+    ChunkSource::new(move || {
+        let new = state.lock().unwrap().events[sent..].to_owned();
+        sent += new.len();
+        Some(new)
+    })
 }
 
 fn container(network: &str, address: &str, is_restarting: bool) -> Value {
@@ -94,7 +78,7 @@ fn registrar(agent: &TestAgent, engine: &str, flags: &[&str]) -> ChildProcess {
 #[test]
 fn a_container_that_crashes_or_moves_is_answered_rightly() {
     let agent = AgentBuilder::dev().start();
-    let (engine, address) = Engine::start(container("bridge", "172.17.0.2", false));
+    let (engine, address) = FakeEngine::start(container("bridge", "172.17.0.2", false));
     let registrar = registrar(&agent, &address, &["-internal"]);
     let answered = |expected: &[&str]| {
         eventually("the container's address", || {
@@ -119,7 +103,7 @@ fn a_container_that_crashes_or_moves_is_answered_rightly() {
 #[test]
 fn a_container_that_nobody_reaches_is_reported() {
     let agent = AgentBuilder::dev().start();
-    let (_engine, address) = Engine::start(container("bridge", "172.17.0.2", false));
+    let (_engine, address) = FakeEngine::start(container("bridge", "172.17.0.2", false));
     let registrar = registrar(&agent, &address, &[]);
     eventually("the reason", || {
         let output = registrar.output();

@@ -4,16 +4,17 @@
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, BufRead as _, BufReader, Write as _},
-    net::{TcpListener, TcpStream},
-    sync::{Arc, Condvar, Mutex},
-    thread,
+    sync::{Arc, Mutex},
 };
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    backends::{
+        http::{HttpBackend, HttpBehavior, ReceivedRequest},
+        response_body::ChunkSource,
+    },
     binary::usher,
     environment::clean_command,
     poll::eventually,
@@ -32,41 +33,31 @@ struct ApiState {
     later_pages_status: Option<u16>,
     /// Counts up to end all watches.
     watch_generation: usize,
-    targets: Vec<String>,
 }
 
 struct ApiServer {
-    state: Mutex<ApiState>,
-    changed: Condvar,
+    state: Arc<Mutex<ApiState>>,
+    http: HttpBackend,
     directory: TempDir,
 }
 
 impl ApiServer {
-    fn start() -> Arc<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let server =
-            Arc::new(Self { state: Mutex::default(), changed: Condvar::new(), directory: TempDir::new().unwrap() });
+    fn start() -> Self {
+        let server = Self { state: Arc::default(), http: HttpBackend::start(), directory: TempDir::new().unwrap() };
         let kubeconfig = json!({
             "current-context": "test", "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-            "clusters": [{"name": "test", "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())}}],
+            "clusters": [{"name": "test", "cluster": {"server": server.http.url("")}}],
             "users": [{"name": "test", "user": {"tokenFile": "token"}}],
         });
         fs::write(server.directory.path().join("kubeconfig"), kubeconfig.to_string()).unwrap();
         server.set_token("first");
-        let serving = server.clone();
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let server = serving.clone();
-                // The client may disconnect at any time.
-                thread::spawn(move || server.answer(stream).ok());
-            }
-        });
+        let state = server.state.clone();
+        server.http.set_script(move |request| Self::respond(&state, request));
         server
     }
 
     fn change(&self, change: impl FnOnce(&mut ApiState)) {
         change(&mut self.state.lock().unwrap());
-        self.changed.notify_all();
     }
 
     fn set_token(&self, token: &str) {
@@ -105,45 +96,43 @@ impl ApiServer {
 
     fn wait_for_request(&self, part: &str) {
         eventually(part, || {
-            let targets = self.state.lock().unwrap().targets.clone();
+            let targets: Vec<_> = self.http.requests().into_iter().map(|request| request.target).collect();
             if targets.iter().any(|target| target.contains(part)) { Ok(()) } else { Err(targets) }
         });
     }
 
     /// A page has one object.
-    fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
-        let head: Vec<String> =
-            BufReader::new(&stream).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
-        let target = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+    fn respond(shared: &Arc<Mutex<ApiState>>, request: &ReceivedRequest) -> HttpBehavior {
+        let target = &request.target;
         let number = |name: &str| target.split(['?', '&']).find_map(|it| it.strip_prefix(name)?.parse::<usize>().ok());
         let resource = if target.contains("/services?") { "services" } else { "endpointslices" };
-        let mut state = self.state.lock().unwrap();
-        state.targets.push(target.to_owned());
-        let unauthorized = (!head.iter().any(|line| line.ends_with(&state.token))).then_some(401);
+        let mut state = shared.lock().unwrap();
+        let unauthorized = (request.headers.get("authorization") != Some(&state.token)).then_some(401);
         let page = number("continue=");
         if let Some(status) = unauthorized.or_else(|| state.next_statuses.pop()).or(page.and(state.later_pages_status))
         {
-            return write!(stream, "HTTP/1.1 {status} No\r\nRetry-After: 1\r\n\r\n{}", json!({"message": "not today"}));
+            let body = json!({"message": "not today"}).to_string();
+            return HttpBehavior::WithHeader(status, ("Retry-After", "1".to_owned()), body);
         }
-        write!(stream, "HTTP/1.1 200 OK\r\n\r\n")?;
         let Some(mut sent) = number("resourceVersion=") else {
             let mut items = state.objects.iter().filter(|(key, _)| key.0 == resource).skip(page.unwrap_or(0));
             let item = Vec::from_iter(items.next().map(|(_, object)| object));
             let next = items.next().map(|_| (page.unwrap_or(0) + 1).to_string());
             let metadata = json!({"resourceVersion": state.events.len().to_string(), "continue": next});
-            return write!(stream, "{}", json!({"metadata": metadata, "items": item}));
+            return HttpBehavior::Status(200, json!({"metadata": metadata, "items": item}).to_string());
         };
-        let generation = state.watch_generation;
-        loop {
-            for (_, event) in state.events[sent..].iter().filter(|event| event.0 == resource) {
-                writeln!(stream, "{event}")?;
+        let (shared, generation) = (shared.clone(), state.watch_generation);
+        let mut has_ended = false;
+        HttpBehavior::Stream(ChunkSource::new(move || {
+            if has_ended {
+                return None;
             }
+            let state = shared.lock().unwrap();
+            let events = state.events[sent..].iter().filter(|event| event.0 == resource);
             sent = state.events.len();
-            if state.watch_generation != generation {
-                return Ok(());
-            }
-            state = self.changed.wait(state).unwrap();
-        }
+            has_ended = state.watch_generation != generation;
+            Some(events.map(|(_, event)| event.to_string() + "\n").collect())
+        }))
     }
 
     fn registrar(&self, agent: &TestAgent, flags: &[&str]) -> ChildProcess {

@@ -2,13 +2,12 @@
 //! agents are in recorded cases.
 
 use std::{
-    io::{self, BufRead, BufReader, Read, Write},
-    net::{TcpListener, TcpStream},
+    io::{self, Write},
     sync::{Arc, Mutex},
-    thread,
 };
 
 use serde_json::{Value, json};
+use usher_tests::backends::http::{HttpBackend, HttpBehavior, ReceivedRequest};
 
 use crate::{
     commands::{parse, report_result},
@@ -16,10 +15,7 @@ use crate::{
 };
 
 /// An agent with a table of responses. It refuses any other request with 403.
-struct FakeAgent {
-    address: String,
-    requests: Arc<Mutex<Vec<String>>>,
-}
+struct FakeAgent(HttpBackend);
 
 /// Result of a command.
 #[derive(Debug)]
@@ -33,24 +29,23 @@ struct CommandRun {
 
 impl FakeAgent {
     fn answering(responses: &[(&str, Value)]) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let responses: Vec<(String, String)> =
             responses.iter().map(|(request, response)| ((*request).to_owned(), response.to_string())).collect();
-        let requests = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&requests);
-        // The thread ends with the process.
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                respond(stream.unwrap(), &responses, &log);
+        let server = HttpBackend::start();
+        server.set_script(move |request| {
+            let line = format!("{} {}", request.method, request.target);
+            let with_secret = format!("{line} as {}", secret_of(request));
+            match responses.iter().find(|(known, _)| *known == line || *known == with_secret) {
+                Some((_, body)) => HttpBehavior::Status(200, body.clone()),
+                None => HttpBehavior::Status(403, "ACL not found".to_owned()),
             }
         });
-        Self { address, requests }
+        Self(server)
     }
 
     fn runs(&self, words: &[&str]) -> CommandRun {
-        self.requests.lock().unwrap().clear();
-        let address = format!("-http-addr={}", self.address);
+        let earlier = self.0.count();
+        let address = format!("-http-addr={}", self.0.acceptor().address());
         let words = ["usher"].into_iter().chain(words.iter().copied()).chain([address.as_str()]);
         let (out, err) = (Buffer::default(), Buffer::default());
         let mut output = Output::new(out.clone(), err.clone());
@@ -58,37 +53,18 @@ impl FakeAgent {
             Ok(command) => report_result(command.run(&mut output), &mut output),
             Err(message) => message.print(&mut output),
         };
-        let requests = self.requests.lock().unwrap().clone();
+        let requests = self.0.requests()[earlier..].iter().map(describe).collect();
         CommandRun { code: format!("{code:?}"), out: out.text(), err: err.text(), requests }
     }
 }
 
-fn respond(stream: TcpStream, responses: &[(String, String)], log: &Mutex<Vec<String>>) {
-    let mut reader = BufReader::new(&stream);
-    let (mut first, mut length, mut secret) = (String::new(), 0, String::new());
-    reader.read_line(&mut first).unwrap();
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line).unwrap();
-        match line.trim().to_lowercase().split_once(": ") {
-            Some(("content-length", value)) => length = value.parse().unwrap(),
-            Some(("x-consul-token", value)) => secret = value.to_owned(),
-            Some(_) => {}
-            None => break,
-        }
-    }
-    let mut body = vec![0; length];
-    reader.read_exact(&mut body).unwrap();
-    let request_line = first.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
-    let known = responses
-        .iter()
-        .find(|(request, _)| *request == request_line || *request == format!("{request_line} as {secret}"));
-    log.lock()
-        .unwrap()
-        .push(format!("{request_line} {secret} {}", String::from_utf8(body).unwrap()).trim_end().to_owned());
-    let (status, text) = known.map_or((403, "ACL not found"), |(_, text)| (200, text.as_str()));
-    let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n", text.len());
-    (&stream).write_all(&[head.as_bytes(), text.as_bytes()].concat()).unwrap();
+fn secret_of(request: &ReceivedRequest) -> &str {
+    request.headers.get("x-consul-token").map_or("", String::as_str)
+}
+
+fn describe(request: &ReceivedRequest) -> String {
+    let ReceivedRequest { method, target, body, .. } = request;
+    format!("{method} {target} {} {}", secret_of(request), String::from_utf8_lossy(body)).trim_end().to_owned()
 }
 
 #[derive(Clone, Default)]

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{assert_sent, cloud, found_with, write};
+use super::{assert_sent, cloud, found_with, requests_to, write};
 
 fn instances(next: &str) -> Value {
     let instance = "<privateIpAddress>10.0.0.1</privateIpAddress><ipAddress>3.0.0.1</ipAddress><ipv6Address>x</ipv6Address>\
@@ -21,13 +21,13 @@ fn instances(next: &str) -> Value {
 async fn instances_of_ec2_are_found_by_the_address_that_is_wanted() {
     for (kind, expected) in [("private_v4", "10.0.0.1"), ("public_v4", "3.0.0.1"), ("public_v6", "2a05::1")] {
         let pages = vec![instances("<nextToken>a/b</nextToken>"), instances("")];
-        let (address, serving) = cloud(pages).await;
+        let (address, serving) = cloud(pages);
         let entry = format!("provider=aws tag_key=role tag_value=usher region=eu-central-1 addr_type={kind}");
         let url = format!("http://{address}");
         let variables =
             [("AWS_ENDPOINT_URL", url.as_str()), ("AWS_ACCESS_KEY_ID", "KEY"), ("AWS_SECRET_ACCESS_KEY", "SECRET")];
         assert_eq!(found_with(&entry, &variables).await.unwrap(), [expected; 2]);
-        let requests = serving.await.unwrap();
+        let requests = requests_to(&serving);
         let first = "get /?action=describeinstances&filter.1.name=tag%3arole&filter.1.value.1=usher&filter.2.name=\
                      instance-state-name&filter.2.value.1=running&version=2016-11-15 ";
         assert_sent(&requests, &[first, "&nexttoken=a%2fb&"]);
@@ -39,15 +39,15 @@ async fn instances_of_ec2_are_found_by_the_address_that_is_wanted() {
 #[tokio::test]
 async fn an_instance_of_ec2_uses_its_role_and_its_region() {
     let role = json!({"Code": "Success", "AccessKeyId": "ROLE", "SecretAccessKey": "x", "Token": "SESSION"});
-    let (metadata, asked) = cloud(vec![json!("t1"), json!("eu-west-1"), json!("t2"), json!("agents"), role]).await;
-    let (address, serving) = cloud(vec![instances("")]).await;
+    let (metadata, asked) = cloud(vec![json!("t1"), json!("eu-west-1"), json!("t2"), json!("agents"), role]);
+    let (address, serving) = cloud(vec![instances("")]);
     let metadata = format!("http://{metadata}");
     let entry = format!("provider=aws tag_key=role tag_value=usher endpoint=http://{address}");
     let found = found_with(&entry, &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata)]).await;
     assert_eq!(found.unwrap(), ["10.0.0.1"]);
     let token = "put /latest/api/token ";
     assert_sent(
-        &asked.await.unwrap(),
+        &requests_to(&asked),
         &[
             token,
             "x-aws-ec2-metadata-token: t1",
@@ -56,7 +56,7 @@ async fn an_instance_of_ec2_uses_its_role_and_its_region() {
             "get /latest/meta-data/iam/security-credentials/agents ",
         ],
     );
-    let requests = serving.await.unwrap();
+    let requests = requests_to(&serving);
     assert_sent(&requests, &["credential=role/"]);
     assert_sent(&requests, &["x-amz-security-token: session"]);
 }
@@ -69,21 +69,21 @@ async fn keys_of_aws_are_read_from_files_and_for_containers() {
     fs::write(folder.path().join(".aws/credentials"), keys).unwrap();
     fs::write(folder.path().join(".aws/config"), "[profile usher]\nregion = eu-north-1\n").unwrap();
     let home = folder.path().display().to_string();
-    let (address, serving) = cloud(vec![instances("")]).await;
+    let (address, serving) = cloud(vec![instances("")]);
     let entry = format!("provider=aws tag_key=role tag_value=usher endpoint=http://{address}");
     found_with(&entry, &[("HOME", &home), ("AWS_PROFILE", "usher")]).await.unwrap();
-    assert_sent(&serving.await.unwrap(), &["/eu-north-1/ec2/"]);
+    assert_sent(&requests_to(&serving), &["/eu-north-1/ec2/"]);
 
     let role = json!({"AccessKeyId": "CONTAINER", "SecretAccessKey": "x", "Token": "y"});
-    let (credentials, asked) = cloud(vec![role]).await;
-    let (address, serving) = cloud(vec![instances("")]).await;
+    let (credentials, asked) = cloud(vec![role]);
+    let (address, serving) = cloud(vec![instances("")]);
     let entry = format!("provider=aws tag_key=role tag_value=usher region=a endpoint=http://{address}");
     let url = format!("http://{credentials}/v1/credentials");
     let variables =
         [("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()), ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "permit")];
     found_with(&entry, &variables).await.unwrap();
-    assert_sent(&serving.await.unwrap(), &["credential=container/"]);
-    let asked = asked.await.unwrap();
+    assert_sent(&requests_to(&serving), &["credential=container/"]);
+    let asked = requests_to(&asked);
     assert_sent(&asked, &["get /v1/credentials "]);
     assert_sent(&asked, &["authorization: permit"]);
 }
@@ -98,10 +98,10 @@ fn key_of_role(id: &str) -> Value {
 
 /// The request that EC2 gets for an entry with these further parameters.
 async fn request_to_ec2(parameters: &str, variables: &[(&str, &str)]) -> Result<String, String> {
-    let (address, serving) = cloud(vec![instances("")]).await;
+    let (address, serving) = cloud(vec![instances("")]);
     let entry = format!("provider=aws tag_key=role tag_value=usher endpoint=http://{address} {parameters}");
     found_with(&entry, variables).await?;
-    Ok(serving.await.unwrap().concat())
+    Ok(requests_to(&serving).concat())
 }
 
 #[tokio::test]
@@ -136,11 +136,11 @@ async fn roles_of_profiles_are_assumed_one_after_the_other() {
         "[default]\nregion = eu-west-1\nrole_arn = second\nexternal_id = e\nrole_session_name = n\nsource_profile = pod\n\
          [profile pod]\nrole_arn = first\nweb_identity_token_file = {token}\n"
     );
-    let (sts, asked) = cloud(vec![key_of_role("FIRST"), key_of_role("SECOND")]).await;
+    let (sts, asked) = cloud(vec![key_of_role("FIRST"), key_of_role("SECOND")]);
     let (config, sts) = (write(&folder, "config", &config), format!("http://{sts}"));
     let request = request_to_ec2("", &[("AWS_CONFIG_FILE", &config), ("AWS_ENDPOINT_URL_STS", &sts)]).await.unwrap();
     assert!(request.contains("credential=second/") && request.contains("token: of-second"), "{request}");
-    let asked = asked.await.unwrap();
+    let asked = requests_to(&asked);
     let forms = [
         "action=assumerolewithwebidentity&version=2011-06-15&rolearn=first&rolesessionname=usher-auto-join&webidentitytoken=a.b.c",
         "action=assumerole&version=2011-06-15&rolearn=second&rolesessionname=n&externalid=e",
@@ -183,7 +183,7 @@ async fn credentials_that_fail_are_not_replaced_by_those_of_the_instance() {
 #[tokio::test]
 async fn an_instance_that_gives_no_token_is_asked_without_one() {
     let ask = async |pages: Vec<Value>, only_v2: &str| {
-        let (metadata, _serving) = cloud(pages).await;
+        let (metadata, _serving) = cloud(pages);
         let metadata = format!("http://{metadata}");
         let variables = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", &*metadata), ("AWS_EC2_METADATA_V1_DISABLED", only_v2)];
         request_to_ec2("access_key_id=a secret_access_key=b", &variables).await
@@ -201,7 +201,7 @@ async fn tasks_of_ecs_are_found_in_the_region_of_this_one() {
         let details = json!([{"name": "subnetId", "value": "s"}, {"name": "privateIPv4Address", "value": ip}]);
         json!({"desiredStatus": status, "tags": [{"key": "role", "value": tag}], "attachments": [{"details": details}]})
     };
-    let (metadata, asked) = cloud(vec![json!({"TaskARN": "arn:aws:ecs:eu-south-1:111122223333:task/shop/1"})]).await;
+    let (metadata, asked) = cloud(vec![json!({"TaskARN": "arn:aws:ecs:eu-south-1:111122223333:task/shop/1"})]);
     let (address, serving) = cloud(vec![
         json!({"clusterArns": ["empty"], "nextToken": "n"}),
         json!({"clusterArns": ["shop"]}),
@@ -209,16 +209,15 @@ async fn tasks_of_ecs_are_found_in_the_region_of_this_one() {
         json!({"taskArns": (0..101).map(|number| format!("t{number}")).collect::<Vec<_>>()}),
         json!({"tasks": [task("usher", "RUNNING", "10.0.0.1"), task("other", "RUNNING", "10.0.0.2"), {}]}),
         json!({"tasks": [task("usher", "STOPPED", "10.0.0.3"), task("usher", "RUNNING", "10.0.0.4")]}),
-    ])
-    .await;
+    ]);
     let entry =
         "provider=aws service=ecs ecs_family=f tag_key=role tag_value=usher access_key_id=a secret_access_key=b";
     let (metadata, url) = (format!("http://{metadata}/v4/x"), format!("http://{address}"));
     let found =
         found_with(entry, &[("ECS_CONTAINER_METADATA_URI_V4", &metadata), ("AWS_ENDPOINT_URL_ECS", &url)]).await;
     assert_eq!(found.unwrap(), ["10.0.0.1", "10.0.0.4"]);
-    assert_sent(&asked.await.unwrap(), &["get /v4/x/task "]);
-    let requests = serving.await.unwrap();
+    assert_sent(&requests_to(&asked), &["get /v4/x/task "]);
+    let requests = requests_to(&serving);
     assert_sent(
         &requests,
         &["/eu-south-1/ecs/aws4_request, signedheaders=content-type;host;x-amz-date;x-amz-target,"; 6],
@@ -227,8 +226,8 @@ async fn tasks_of_ecs_are_found_in_the_region_of_this_one() {
         ["\n{}", "{\"nexttoken\":\"n\"}", "\"family\":\"f\"", "\"cluster\":\"shop\"", "\"t99\"]", "[\"t100\"]"];
     assert_sent(&requests, &bodies);
 
-    let (address, serving) = cloud(vec![json!({})]).await;
+    let (address, serving) = cloud(vec![json!({})]);
     let found = found_with(&format!("{entry} ecs_cluster=one region=a endpoint=http://{address}"), &[]).await;
     assert_eq!(found.unwrap(), [""; 0]);
-    assert_sent(&serving.await.unwrap(), &["x-amz-target: amazonec2containerservicev20141113.listtasks"]);
+    assert_sent(&requests_to(&serving), &["x-amz-target: amazonec2containerservicev20141113.listtasks"]);
 }

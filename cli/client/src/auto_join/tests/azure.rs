@@ -4,7 +4,7 @@ use aws_lc_rs::{digest, signature};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
-use super::{assert_sent, cloud, found_with, write};
+use super::{assert_sent, cloud, found_with, requests_to, write};
 
 fn interfaces(next: Option<String>) -> Value {
     let interface = |tag: &str, ip: &str| json!({"tags": {"role": tag}, "properties": {"ipConfigurations": [{"properties": {"privateIPAddress": ip}}]}});
@@ -13,19 +13,19 @@ fn interfaces(next: Option<String>) -> Value {
 
 #[tokio::test]
 async fn interfaces_of_azure_are_found_with_the_secret_of_an_application() {
-    let (address, serving) = cloud(vec![interfaces(Some("https://x/y?skip=1".to_owned())), interfaces(None)]).await;
-    let (login, asked) = cloud(vec![json!({"access_token": "APPLICATION"})]).await;
+    let (address, serving) = cloud(vec![interfaces(Some("https://x/y?skip=1".to_owned())), interfaces(None)]);
+    let (login, asked) = cloud(vec![json!({"access_token": "APPLICATION"})]);
     let entry = format!(
         "provider=azure tag_name=role tag_value=usher tenant_id=t client_id=c subscription_id=s \
          secret_access_key=\"x=\" url=http://{address}"
     );
     let found = found_with(&entry, &[("AZURE_AUTHORITY_HOST", &format!("http://{login}/"))]).await;
     assert_eq!(found.unwrap(), ["10.2.0.1"; 2]);
-    let requests = serving.await.unwrap();
+    let requests = requests_to(&serving);
     let list = "get /subscriptions/s/providers/microsoft.network/networkinterfaces?api-version=2023-09-01 ";
     assert_sent(&requests, &[list, "get /y?skip=1 "]);
     assert_sent(&requests, &["authorization: bearer application"; 2]);
-    let asked = asked.await.unwrap();
+    let asked = requests_to(&asked);
     assert_sent(&asked, &["post /t/oauth2/v2.0/token "]);
     assert_sent(&asked, &["grant_type=client_credentials&scope=https%3a%2f%2f127.0.0.1"]);
     assert_sent(&asked, &["&client_id=c&client_secret=x%3d"]);
@@ -33,15 +33,15 @@ async fn interfaces_of_azure_are_found_with_the_secret_of_an_application() {
 
 #[tokio::test]
 async fn scale_sets_of_azure_are_found_with_the_identity_of_this_instance() {
-    let (address, serving) = cloud(vec![interfaces(None)]).await;
-    let (metadata, asked) = cloud(vec![json!({"access_token": "MACHINE"})]).await;
+    let (address, serving) = cloud(vec![interfaces(None)]);
+    let (metadata, asked) = cloud(vec![json!({"access_token": "MACHINE"})]);
     let entry = format!("provider=azure resource_group=shop vm_scale_set=usher url=http://{address}");
     let metadata = format!("http://{metadata}");
     let variables = [("AZURE_POD_IDENTITY_AUTHORITY_HOST", metadata.as_str()), ("ARM_SUBSCRIPTION_ID", "s")];
     assert_eq!(found_with(&entry, &variables).await.unwrap(), ["10.2.0.1", "10.2.0.2"]);
     let path = "/subscriptions/s/resourcegroups/shop/providers/microsoft.compute/virtualmachinescalesets/usher/";
-    assert_sent(&serving.await.unwrap(), &[path]);
-    let asked = asked.await.unwrap();
+    assert_sent(&requests_to(&serving), &[path]);
+    let asked = requests_to(&asked);
     assert_sent(
         &asked,
         &["get /metadata/identity/oauth2/token?api-version=2018-02-01&resource=https%3a%2f%2f127.0.0.1"],
@@ -53,11 +53,11 @@ const SCALE_SET: &str = "provider=azure resource_group=shop vm_scale_set=usher s
 
 #[tokio::test]
 async fn an_app_gets_its_token_from_its_own_endpoint() {
-    let (address, serving) = cloud(vec![json!({"access_token": "APP"}), interfaces(None)]).await;
+    let (address, serving) = cloud(vec![json!({"access_token": "APP"}), interfaces(None)]);
     let url = format!("http://{address}/msi/token");
     let variables = [("IDENTITY_ENDPOINT", url.as_str()), ("IDENTITY_HEADER", "h"), ("AZURE_CLIENT_ID", "c")];
     found_with(&format!("{SCALE_SET} url=http://{address}"), &variables).await.unwrap();
-    let requests = serving.await.unwrap();
+    let requests = requests_to(&serving);
     assert_sent(&requests, &["get /msi/token?api-version=2019-08-01&resource=https", "authorization: bearer app"]);
     assert!(requests[0].contains("&client_id=c ") && requests[0].contains("x-identity-header: h"), "{requests:?}");
 }
@@ -68,18 +68,14 @@ async fn an_application_signs_with_the_key_of_its_certificate() {
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let file = write(&folder, "app.pem", &(certificate.pem() + &key.serialize_pem()));
-    // This server keeps the case of the request.
-    let login = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let authority = format!("http://{}", login.local_addr().unwrap());
-    let (address, _serving) = cloud(vec![interfaces(None)]).await;
+    let (_, login) = cloud(vec![json!({"access_token": "a"})]);
+    let authority = login.url("");
+    let (address, _serving) = cloud(vec![interfaces(None)]);
     let entry = format!("{SCALE_SET} tenant_id=t client_id=c url=http://{address}");
     let variables = [("AZURE_CLIENT_CERTIFICATE_PATH", file.as_str()), ("AZURE_AUTHORITY_HOST", &authority)];
-    let serving = async { super::respond(login.accept().await.unwrap().0, &json!({"access_token": "a"})).await };
-    let serving = tokio::time::timeout(std::time::Duration::from_secs(30), serving);
-    let (found, request) = tokio::join!(found_with(&entry, &variables), serving);
-    assert_eq!(found.unwrap().len(), 2);
+    assert_eq!(found_with(&entry, &variables).await.unwrap().len(), 2);
 
-    let request = request.unwrap();
+    let request = login.requests()[0].to_string();
     let assertion = request.split('&').find_map(|field| field.strip_prefix("client_assertion=")).unwrap();
     let decode = |part: &str| BASE64_URL_SAFE_NO_PAD.decode(part).unwrap();
     let (signed, signature) = assertion.rsplit_once('.').unwrap();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use rustls::{RootCertStore, ServerConfig, crypto::aws_lc_rs, server::WebPkiClientVerifier};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
+use usher_tests::backends::http::{HttpBackend, HttpBehavior};
 
-use super::{assert_sent, cloud, found, found_with, respond, write};
+use super::{assert_sent, cloud, found, found_with, requests_to, write};
 
 #[tokio::test]
 async fn pods_that_run_are_found_with_the_port_they_name() {
@@ -32,13 +32,13 @@ async fn pods_that_run_are_found_with_the_port_they_name() {
         pod("10.1.0.6", "True", Some("gossip")),
         json!({"status": {"phase": "Pending"}}),
     ];
-    let (address, serving) = cloud(vec![json!({ "items": pods })]).await;
+    let (address, serving) = cloud(vec![json!({ "items": pods })]);
     let entry = format!(
         "provider=k8s namespace=prod label_selector=\"app=usher,component=server\" url=http://{address} token_file={}",
         token.display()
     );
     assert_eq!(found(&entry).await.unwrap(), ["10.1.0.1", "10.1.0.3:8400", "[fd00::4]:9301", "10.1.0.5"]);
-    let requests = serving.await.unwrap();
+    let requests = requests_to(&serving);
     let expected = "get /api/v1/namespaces/prod/pods?labelselector=app%3dusher%2ccomponent%3dserver ";
     assert!(requests[0].starts_with(expected) && requests[0].contains("authorization: bearer secret"), "{requests:?}");
 }
@@ -70,17 +70,10 @@ async fn a_kubeconfig_has_the_certificates_of_both_sides() {
         .unwrap()
         .with_client_cert_verifier(WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().unwrap())
         .with_single_cert(vec![cert.der().clone()], signing_key.serialize_der().try_into().unwrap());
-    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let api = HttpBackend::start_with_acceptor(TlsAcceptor::from(Arc::new(config.unwrap())));
+    api.set(HttpBehavior::Status(200, one_pod().to_string()));
     // Without a scheme it is HTTPS.
-    let server = format!("server: {}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
-        loop {
-            if let Ok(stream) = acceptor.accept(listener.accept().await.unwrap().0).await {
-                respond(stream, &one_pod()).await;
-            }
-        }
-    });
+    let server = format!("server: {}", api.acceptor().address());
     let folder = tempfile::tempdir().unwrap();
     let find = async |cluster: &[&str], user: &[&str]| {
         found(&format!("provider=k8s kubeconfig={}", write(&folder, "config", &kubeconfig(cluster, user)))).await
@@ -99,7 +92,7 @@ async fn a_kubeconfig_has_the_certificates_of_both_sides() {
 
 #[tokio::test]
 async fn kubeconfig_files_are_found_as_kubectl_finds_them() {
-    let (address, serving) = cloud(vec![one_pod(); 3]).await;
+    let (address, serving) = cloud(vec![one_pod(); 3]);
     let server = format!("server: http://{address}");
     let folder = tempfile::tempdir().unwrap();
     let of_home = write(&folder, ".kube/config", &kubeconfig(&[&server], &["token: HOME"]));
@@ -110,13 +103,13 @@ async fn kubeconfig_files_are_found_as_kubectl_finds_them() {
     found_with("provider=k8s", &[("HOME", &home)]).await.unwrap();
     found_with("provider=k8s", &[("HOME", &home), ("KUBECONFIG", &list)]).await.unwrap();
     found_with(&format!("provider=k8s url=http://{address} token_file={token}"), &[("HOME", &home)]).await.unwrap();
-    assert_sent(&serving.await.unwrap(), &["bearer home", "bearer file", "bearer file"]);
+    assert_sent(&requests_to(&serving), &["bearer home", "bearer file", "bearer file"]);
 }
 
 #[cfg(unix)]
 #[tokio::test]
 async fn a_plugin_prints_the_token() {
-    let (address, serving) = cloud(vec![one_pod()]).await;
+    let (address, serving) = cloud(vec![one_pod()]);
     let folder = tempfile::tempdir().unwrap();
     let script = r#"case "$KUBERNETES_EXEC_INFO" in *v1beta1*) echo "{\"status\": {\"token\": \"$1-$WORD\"}}"; esac"#;
     let args = format!("  args: [{}, 7]", write(&folder, "plugin", script));
@@ -124,7 +117,7 @@ async fn a_plugin_prints_the_token() {
     let user = ["exec:", version, "  command: /bin/sh", &args, "  env: [{name: WORD, value: plugin}]"];
     let file = write(&folder, "config", &kubeconfig(&[&format!("server: http://{address}")], &user));
     found(&format!("provider=k8s kubeconfig={file}")).await.unwrap();
-    assert_sent(&serving.await.unwrap(), &["authorization: bearer 7-plugin"]);
+    assert_sent(&requests_to(&serving), &["authorization: bearer 7-plugin"]);
 }
 
 #[tokio::test]

@@ -9,42 +9,27 @@ mod kubernetes;
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpListener,
-};
+use usher_tests::backends::http::{HttpBackend, HttpBehavior};
 
 use super::{JoinEntry, parse_entry_in};
 
-/// Responds to each request with the next of `pages`, and returns the requests in lower case.
-pub(super) async fn cloud(pages: Vec<Value>) -> (SocketAddr, tokio::task::JoinHandle<Vec<String>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let serving = tokio::spawn(async move {
-        let mut requests = Vec::new();
-        for page in pages {
-            requests.push(respond(listener.accept().await.unwrap().0, &page).await.to_lowercase());
-        }
-        requests
+/// Responds to each request with the next of `pages`. A string is sent as text, a number as the status, the rest as JSON.
+fn cloud(pages: Vec<Value>) -> (SocketAddr, HttpBackend) {
+    let (server, mut pages) = (HttpBackend::start(), pages.into_iter());
+    server.set_script(move |_| match pages.next().unwrap_or(json!(404)) {
+        Value::String(text) => HttpBehavior::Status(200, text),
+        page => HttpBehavior::Status(page.as_u64().unwrap_or(200).try_into().unwrap(), page.to_string()),
     });
-    (address, serving)
+    (server.acceptor().address(), server)
 }
 
-/// Responds to a request and returns it. A string is sent as text, a number as the status, the rest as JSON.
-async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, page: &Value) -> String {
-    let mut request = Vec::new();
-    while !request.ends_with(b"\r\n\r\n") {
-        request.push(stream.read_u8().await.unwrap());
-    }
-    let head = String::from_utf8(request).unwrap();
-    let length = head.to_lowercase().lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-    let mut form = vec![0; length.unwrap_or(0)];
-    stream.read_exact(&mut form).await.unwrap();
-    let (status, body) = (page.as_u64().unwrap_or(200), page.as_str().map_or_else(|| page.to_string(), str::to_owned));
-    let response = format!("HTTP/1.1 {status} \r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
-    stream.write_all(response.as_bytes()).await.unwrap();
-    stream.flush().await.unwrap();
-    head + &String::from_utf8(form).unwrap()
+/// The requests so far, in lower case.
+fn requests_to(server: &HttpBackend) -> Vec<String> {
+    server
+        .requests()
+        .iter()
+        .map(|request| request.to_string().replacen('\n', " HTTP/1.1\n", 1).to_lowercase())
+        .collect()
 }
 
 /// Writes a file and returns its path.
@@ -101,11 +86,11 @@ async fn droplets_of_a_region_are_found_by_their_private_addresses() {
     let mut droplets = vec![droplet("fra1", "10.0.0.2"), droplet("nyc1", "10.0.0.3")];
     droplets.extend(new);
     let last = json!({"droplets": droplets, "links": {}});
-    let (address, serving) = cloud(vec![json!({ "droplets": full }), last]).await;
+    let (address, serving) = cloud(vec![json!({ "droplets": full }), last]);
     let entry = format!("provider=digitalocean region=fra1 tag_name=usher api_token=SECRET url=http://{address}");
     let addresses = found(&entry).await.unwrap();
     assert_eq!((addresses.len(), addresses.last().map(String::as_str)), (201, Some("10.0.0.2")));
-    let requests = serving.await.unwrap();
+    let requests = requests_to(&serving);
     assert!(requests[1].starts_with("get /v2/droplets?per_page=200&page=2&tag_name=usher "), "{requests:?}");
     assert!(requests[0].contains("authorization: bearer secret"), "{requests:?}");
 }
@@ -116,7 +101,7 @@ async fn linodes_are_found_by_the_address_that_is_wanted() {
     let page =
         json!({"data": [linode("usher", "192.168.130.1"), linode("other", "192.168.130.2")], "page": 1, "pages": 1});
     for (kind, expected) in [("private_v4", "192.168.130.1"), ("public_v4", "45.0.0.1"), ("public_v6", "2a01::1")] {
-        let (address, _serving) = cloud(vec![page.clone()]).await;
+        let (address, _serving) = cloud(vec![page.clone()]);
         let entry = format!("provider=linode tag_name=usher address_type={kind} api_token=x url=http://{address}");
         assert_eq!(found(&entry).await.unwrap(), [expected]);
     }
@@ -125,6 +110,6 @@ async fn linodes_are_found_by_the_address_that_is_wanted() {
 #[tokio::test]
 async fn a_list_without_an_end_is_cut() {
     let page = json!({"data": [{"ipv4": ["192.168.130.1"]}], "pages": 51});
-    let (address, _serving) = cloud(vec![page; 50]).await;
+    let (address, _serving) = cloud(vec![page; 50]);
     assert_eq!(found(&format!("provider=linode api_token=x url=http://{address}")).await.unwrap().len(), 50);
 }
