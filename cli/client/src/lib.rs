@@ -491,7 +491,7 @@ mod tests {
 
     use super::{settings::TlsSettings, *};
 
-    fn settings(address: &str) -> ClientSettings {
+    pub(crate) fn settings(address: &str) -> ClientSettings {
         ClientSettings {
             address: ApiAddress::parse(address, false).unwrap(),
             token: "secret".into(),

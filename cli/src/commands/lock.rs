@@ -17,12 +17,10 @@ use usher_client::{
     ApiClient,
     flags::ClusterFlags,
     lock::{
-        acquire::{Acquire, AcquireOutcome},
-        cleanup::{Cleanup, CleanupOutcome},
+        acquire::{AcquireOutcome, acquire},
+        hold::{SessionEnd, keep_session, wait_until_lost},
         keys::LockKeys,
-        monitor::LockMonitor,
-        release::Release,
-        renewal::{self, SessionRenewal},
+        release::{CleanupOutcome, clean_up, release},
         session::LockSession,
     },
     subprocess::{ChildCommand, ChildProcess, Signal, describe_exit, listen_for_signals},
@@ -147,7 +145,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
 }
 
 /// Future that completes when the session ends unexpectedly.
-type SessionEndFuture<'a> = Pin<&'a mut (dyn Future<Output = renewal::SessionEnd> + 'a)>;
+type SessionEndFuture<'a> = Pin<&'a mut (dyn Future<Output = SessionEnd> + 'a)>;
 
 /// One run of the command.
 struct LockRun<'a> {
@@ -171,10 +169,10 @@ impl LockRun<'_> {
     async fn acquire_and_run(&mut self) -> Result<ExitCode, CommandError> {
         self.print_verbose("Attempting lock acquisition")?;
         let store = self.store;
-        let mut renewing = pin!(store.run_since_open(SessionRenewal::new(SESSION_TTL)));
+        let mut renewing = pin!(keep_session(store, store.opened_at(), SESSION_TTL));
         let subject = format!("the lock at {}", self.plan.prefix);
         let acquired = tokio::select! {
-            acquired = waiting_for(&subject, store.run(Acquire::new(self.keys, self.plan.timeout))) => {
+            acquired = waiting_for(&subject, acquire(store, self.keys, self.plan.timeout)) => {
                 acquired.map_err(|error| error.to_string())
             }
             _ = &mut renewing => Err("the session has ended".to_owned()),
@@ -200,7 +198,7 @@ impl LockRun<'_> {
                 return Ok(self.code(false));
             }
         };
-        let mut watching = pin!(self.store.run(LockMonitor::new(self.keys, self.plan.retries)));
+        let mut watching = pin!(wait_until_lost(self.store, self.keys, self.plan.retries));
         let reason = loop {
             tokio::select! {
                 biased;
@@ -257,12 +255,12 @@ impl LockRun<'_> {
     async fn release(&mut self, held: bool) -> Result<(), CommandError> {
         let store = self.store;
         let releasing = async {
-            store.run(Release::new(self.keys)).await.map_err(|error| format!("Lock release failed: {error}"))?;
+            release(store, self.keys).await.map_err(|error| format!("Lock release failed: {error}"))?;
             store.close().await.map_err(|error| format!("Lock release failed: {error}"))?;
             if !held {
                 return Ok(None);
             }
-            let cleaned = store.run(Cleanup::new(self.keys)).await;
+            let cleaned = clean_up(store, self.keys).await;
             cleaned.map(Some).map_err(|error| format!("Lock cleanup failed: {error}"))
         };
         let released = timeout(RELEASE_TIMEOUT, releasing).await;

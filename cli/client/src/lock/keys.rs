@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::procedure::{ReadTarget, StoreRequest};
+use super::store::{ReadTarget, StoreRequest};
 use crate::kv_pair::ApiKvPair;
 
 /// Flags of a lock's key.

@@ -1,59 +1,57 @@
-//! Releases a lock, whether it is held or not. Pure.
-
-use std::time::Duration;
+//! Releases a lock, and deletes its key.
 
 use super::{
-    keys::LockKeys,
-    procedure::{LockAction, LockEvent, Procedure, StoreFailure, StoreRequest},
+    keys::{LockKeyError, LockKeys},
+    store::{LockStore, ReadRequest, StoreFailure},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("failed to release lock: {0}")]
-pub struct ReleaseError(#[source] pub StoreFailure);
+pub struct ReleaseError(#[from] StoreFailure);
 
-/// Procedure that releases a lock.
-#[derive(Debug)]
-pub struct Release<'a> {
-    keys: &'a LockKeys,
-    leaving: bool,
-}
-
-impl<'a> Release<'a> {
-    /// Releases the lock if the session holds it.
-    pub fn new(keys: &'a LockKeys) -> Self {
-        Self { keys, leaving: false }
-    }
-
-    fn read_lock(&self) -> LockAction<Result<(), ReleaseError>> {
-        LockAction::Request(StoreRequest::Read {
-            what: self.keys.read_target(),
-            after: 0,
-            wait: Duration::ZERO,
-            consistent: false,
-        })
-    }
-
-    fn leave(&mut self) -> LockAction<Result<(), ReleaseError>> {
-        self.leaving = true;
-        self.keys.remove_contender().map_or(LockAction::Finish(Ok(())), LockAction::Request)
-    }
-}
-
-impl Procedure for Release<'_> {
-    type Outcome = Result<(), ReleaseError>;
-
-    fn next(&mut self, event: LockEvent, _elapsed: Duration) -> LockAction<Self::Outcome> {
-        match event {
-            LockEvent::Failed(failure) => LockAction::Finish(Err(ReleaseError(failure))),
-            LockEvent::Done(_) if self.leaving => LockAction::Finish(Ok(())),
-            LockEvent::Done(true) => self.leave(),
-            // The lock is not held any more, or another contender has changed the list of holders.
-            LockEvent::Done(false) | LockEvent::Started | LockEvent::Woke => self.read_lock(),
-            LockEvent::Read { pairs, .. } => match self.keys.parse_state(&pairs) {
-                Ok(state) if state.is_mine => LockAction::Request(self.keys.release_request(state)),
-                // A lock that is not held, or a key with another use, needs no release.
-                _ => self.leave(),
-            },
+/// Releases the lock if the session holds it, and stops contending for it.
+pub async fn release(store: &impl LockStore, keys: &LockKeys) -> Result<(), ReleaseError> {
+    loop {
+        let response = store.read(ReadRequest::current(keys.read_target())).await?;
+        let is_released = match keys.parse_state(&response.pairs) {
+            // Refused if the lock was lost meanwhile, or another contender has changed the list of holders.
+            Ok(state) if state.is_mine => store.change(keys.release_request(state)).await?,
+            // A lock that is not held, or a key with another use, needs no release.
+            _ => true,
+        };
+        if is_released {
+            break;
         }
     }
+    if let Some(request) = keys.remove_contender() {
+        store.change(request).await?;
+    }
+    Ok(())
+}
+
+/// Result of a cleanup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CleanupOutcome {
+    /// The key does not exist any more.
+    Gone,
+    InUse,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CleanupError {
+    #[error(transparent)]
+    Key(#[from] LockKeyError),
+    #[error("failed to remove lock entry: {0}")]
+    Store(#[from] StoreFailure),
+}
+
+/// Deletes the key of the lock, unless it is in use.
+pub async fn clean_up(store: &impl LockStore, keys: &LockKeys) -> Result<CleanupOutcome, CleanupError> {
+    let response = store.read(ReadRequest::current(keys.read_target())).await?;
+    let state = keys.parse_state(&response.pairs)?;
+    if !state.is_unheld {
+        return Ok(CleanupOutcome::InUse);
+    }
+    let Some(request) = keys.delete_request(&state) else { return Ok(CleanupOutcome::Gone) };
+    Ok(if store.change(request).await? { CleanupOutcome::Gone } else { CleanupOutcome::InUse })
 }

@@ -1,20 +1,19 @@
-//! Runs procedures over the HTTP API, for one session.
+//! A session that holds locks, and its requests to the HTTP API.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use usher_model::api::CreatedSession;
 
-use super::procedure::{LockAction, LockEvent, Procedure, ReadTarget, StoreFailure, StoreRequest};
+use super::store::{LockStore, ReadRequest, ReadResponse, ReadTarget, StoreFailure, StoreRequest};
 use crate::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair, request_target::RequestTarget};
 
 /// A session that holds locks.
 pub struct LockSession<'a> {
     client: &'a ApiClient,
     id: String,
-    /// Time before the session was created.
     opened_at: Instant,
 }
 
@@ -43,101 +42,107 @@ impl<'a> LockSession<'a> {
         self.client.put(self.client.leader_request("/v1/session/destroy").segment(&self.id), None).await
     }
 
-    /// Runs a procedure that begins now. The future may be dropped at any time.
-    pub async fn run<P: Procedure>(&self, procedure: P) -> P::Outcome {
-        self.run_since(Instant::now(), procedure).await
+    /// A time before the session was created.
+    pub fn opened_at(&self) -> Instant {
+        self.opened_at
     }
 
-    /// Runs a procedure that began with the session.
-    pub async fn run_since_open<P: Procedure>(&self, procedure: P) -> P::Outcome {
-        self.run_since(self.opened_at, procedure).await
+    fn key_request(&self, key: &str) -> RequestTarget {
+        self.client.leader_request("/v1/kv").key(key)
     }
+}
 
-    async fn run_since<P: Procedure>(&self, started: Instant, mut procedure: P) -> P::Outcome {
-        let mut event = LockEvent::Started;
-        loop {
-            event = match procedure.next(event, started.elapsed()) {
-                LockAction::Finish(end) => return end,
-                LockAction::Sleep(time) => {
-                    sleep(time).await;
-                    LockEvent::Woke
-                }
-                LockAction::Request(request) => {
-                    self.send(request).await.unwrap_or_else(|error| LockEvent::Failed(to_failure(&error)))
-                }
-            };
-        }
-    }
-
-    async fn send(&self, request: StoreRequest) -> Result<LockEvent, ClientError> {
-        let key = |key: &str| self.client.leader_request("/v1/kv").key(key);
-        let with_flags = |name: &str, flags: u64| key(name).with("flags", &flags.to_string());
-        let done = match request {
-            StoreRequest::Read { what: target, after, wait, consistent } => {
-                return self.read(target, after, wait, consistent).await;
-            }
-            StoreRequest::Renew { within } => return self.renew(within).await,
-            StoreRequest::Acquire { key, flags } => {
-                self.client.put_bytes(with_flags(&key, flags).with("acquire", &self.id), Bytes::new()).await?
-            }
-            StoreRequest::Release { key, flags } => {
-                self.client.put_bytes(with_flags(&key, flags).with("release", &self.id), Bytes::new()).await?
-            }
-            StoreRequest::Write { key, flags, value, index } => {
-                self.client
-                    .put_bytes(with_flags(&key, flags).with("cas", &index.to_string()), Bytes::from(value))
-                    .await?
-            }
-            StoreRequest::Delete { key: name, index: Some(index) } => {
-                self.client.delete(key(&name).with("cas", &index.to_string())).await?
-            }
-            StoreRequest::Delete { key: name, index: None } => self.client.delete(key(&name)).await?,
-        };
-        Ok(LockEvent::Done(done))
-    }
-
-    async fn read(
-        &self,
-        target: ReadTarget,
-        after: u64,
-        wait: Duration,
-        consistent: bool,
-    ) -> Result<LockEvent, ClientError> {
+impl LockStore for LockSession<'_> {
+    async fn read(&self, request: ReadRequest) -> Result<ReadResponse, StoreFailure> {
+        let ReadRequest { target, after, wait, is_consistent } = request;
         let mut request = match target {
-            ReadTarget::Key(key) => self.client.leader_request("/v1/kv").key(&key),
-            ReadTarget::Prefix(prefix) => self.client.leader_request("/v1/kv").key(&prefix).with_flag("recurse"),
+            ReadTarget::Key(key) => self.key_request(&key),
+            ReadTarget::Prefix(prefix) => self.key_request(&prefix).with_flag("recurse"),
         };
-        if consistent {
+        if is_consistent {
             request = request.with_flag("consistent");
         }
         let (ResultVersion { index, .. }, pairs): (ResultVersion, Option<Vec<ApiKvPair>>) =
             self.client.get_blocking(request.allow_missing(), &ResultVersion::at_index(after), wait).await?;
         if index == 0 {
             // Without an index the next read would not wait, and there would be requests without end.
-            return Ok(LockEvent::Failed(StoreFailure {
-                text: "the response has no index".to_owned(),
-                is_temporary: false,
-            }));
+            return Err(StoreFailure { text: "the response has no index".to_owned(), is_temporary: false });
         }
-        Ok(LockEvent::Read { index, pairs: pairs.unwrap_or_default() })
+        Ok(ReadResponse { index, pairs: pairs.unwrap_or_default() })
     }
 
-    async fn renew(&self, within: Duration) -> Result<LockEvent, ClientError> {
-        let request: RequestTarget = self.client.leader_request("/v1/session/renew").segment(&self.id);
-        match timeout(within, self.client.put(request, None)).await {
-            Ok(Ok(())) => Ok(LockEvent::Done(true)),
-            Ok(Err(ClientError::Status { code: 404, .. })) => Ok(LockEvent::Done(false)),
-            Ok(Err(error)) => Err(error),
-            Err(_) => Ok(LockEvent::Failed(StoreFailure { text: "no response".to_owned(), is_temporary: true })),
+    async fn change(&self, request: StoreRequest) -> Result<bool, StoreFailure> {
+        let client = self.client;
+        let with_flags = |key: &str, flags: u64| self.key_request(key).with("flags", &flags.to_string());
+        Ok(match request {
+            StoreRequest::Acquire { key, flags } => {
+                client.put_bytes(with_flags(&key, flags).with("acquire", &self.id), Bytes::new()).await?
+            }
+            StoreRequest::Release { key, flags } => {
+                client.put_bytes(with_flags(&key, flags).with("release", &self.id), Bytes::new()).await?
+            }
+            StoreRequest::Write { key, flags, value, index } => {
+                client.put_bytes(with_flags(&key, flags).with("cas", &index.to_string()), Bytes::from(value)).await?
+            }
+            StoreRequest::Delete { key, index: Some(index) } => {
+                client.delete(self.key_request(&key).with("cas", &index.to_string())).await?
+            }
+            StoreRequest::Delete { key, index: None } => client.delete(self.key_request(&key)).await?,
+        })
+    }
+
+    async fn renew(&self) -> Result<bool, StoreFailure> {
+        match self.client.put(self.client.leader_request("/v1/session/renew").segment(&self.id), None).await {
+            Ok(()) => Ok(true),
+            Err(ClientError::Status { code: 404, .. }) => Ok(false),
+            Err(error) => Err(error.into()),
         }
     }
 }
 
-fn to_failure(error: &ClientError) -> StoreFailure {
-    let temporary = match error {
-        ClientError::Status { code, .. } => *code >= 500,
-        ClientError::Unreachable { .. } | ClientError::Timeout { .. } | ClientError::Http { .. } => true,
-        _ => false,
-    };
-    StoreFailure { text: error.to_string(), is_temporary: temporary }
+impl From<ClientError> for StoreFailure {
+    fn from(error: ClientError) -> Self {
+        let is_temporary = match error {
+            ClientError::Status { code, .. } => code >= 500,
+            ClientError::Unreachable { .. } | ClientError::Timeout { .. } | ClientError::Http { .. } => true,
+            _ => false,
+        };
+        Self { text: error.to_string(), is_temporary }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use usher_tests::backends::http::{HttpBackend, HttpBehavior};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn responses_of_the_agent_are_told_apart() {
+        let agent = HttpBackend::start();
+        let respond = |status, body: &str| agent.set(HttpBehavior::Status(status, body.to_owned()));
+        let last_target = || agent.requests().pop().unwrap().target;
+        let client = ApiClient::new(crate::tests::settings(&agent.url(""))).unwrap();
+        respond(200, r#"{"ID": "s1"}"#);
+        let session = LockSession::open(&client, "", Duration::from_secs(15), false).await.unwrap();
+        assert_eq!(session.id(), "s1");
+
+        for (status, expected) in [(200, Ok(true)), (404, Ok(false)), (403, Err(false)), (500, Err(true))] {
+            respond(status, "");
+            assert_eq!(session.renew().await.map_err(|failure| failure.is_temporary), expected, "{status}");
+        }
+        for is_granted in [true, false] {
+            respond(200, &is_granted.to_string());
+            assert_eq!(session.change(StoreRequest::Acquire { key: "a".into(), flags: 1 }).await, Ok(is_granted));
+            assert!(last_target().contains("acquire=s1"));
+        }
+        respond(200, "[]");
+        let read = ReadRequest { is_consistent: true, ..ReadRequest::current(ReadTarget::Key("a".into())) };
+        assert_eq!(session.read(read).await.err().unwrap().text, "the response has no index");
+        assert!(last_target().contains("consistent"));
+        session.close().await.unwrap();
+        assert!(last_target().starts_with("/v1/session/destroy/s1"));
+        agent.down();
+        assert!(session.renew().await.unwrap_err().is_temporary);
+    }
 }

@@ -1,0 +1,169 @@
+//! Locks on a store in memory and a paused clock: their requests, and mutual exclusion in any order of events.
+
+mod fake_store;
+
+use std::{cell::Cell, time::Duration};
+
+use futures_util::future::join_all;
+use proptest::{collection::vec, prelude::*};
+use tokio::time::timeout;
+
+use self::fake_store::{
+    FakeSession, FakeStore,
+    RequestFault::{DelayMillis, Permanent, Temporary},
+};
+use super::{
+    acquire::{AcquireOutcome, acquire},
+    hold::{SessionEnd, keep_session, wait_until_lost},
+    release::{CleanupOutcome, clean_up, release},
+};
+use crate::kv_pair::ApiKvPair;
+
+async fn hold(session: &FakeSession<'_>) {
+    assert_eq!(acquire(session, &session.keys, None).await, Ok(AcquireOutcome::Held));
+}
+
+// The keys, flags and values were recorded from `consul lock`.
+#[tokio::test(start_paused = true)]
+async fn a_lock_is_kept_as_consul_keeps_it() {
+    let store = FakeStore::with([]);
+    let session = &store.session("jobs//backup/", 1, "s1");
+    hold(session).await;
+    assert_eq!(session.take_requests(), ["read jobs/backup/.lock", "acquire jobs/backup/.lock 3304740253564472344"]);
+    assert_eq!(release(session, &session.keys).await, Ok(()));
+    assert_eq!(session.take_requests()[1..], ["release jobs/backup/.lock 3304740253564472344"]);
+    assert_eq!(clean_up(session, &session.keys).await, Ok(CleanupOutcome::Gone));
+    assert_eq!(session.take_requests()[1..], ["delete jobs/backup/.lock at Some(3)"]);
+    assert_eq!(store.pairs(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_semaphore_is_kept_as_consul_keeps_it() {
+    let store = FakeStore::with([]);
+    let [first, second, third] = &["s1", "s2", "s3"].map(|id| store.session("sem", 2, id));
+    hold(first).await;
+    let expected = [
+        "acquire sem/s1 16210313421097356768",
+        "list sem/",
+        r#"write sem/.lock 16210313421097356768 {"Limit":2,"Holders":{"s1":true}} at 0"#,
+    ];
+    assert_eq!(first.take_requests(), expected);
+    hold(second).await;
+    assert_eq!(clean_up(second, &second.keys).await, Ok(CleanupOutcome::InUse));
+
+    // The end of a holder's session makes room.
+    first.lose();
+    hold(third).await;
+    assert!(third.take_requests()[2].contains(r#"{"s2":true,"s3":true}"#));
+    wait_until_lost(first, &first.keys, 3).await;
+    assert_eq!(first.timeline("consistent"), [0, 0]);
+
+    for session in [second, third] {
+        assert_eq!(release(session, &session.keys).await, Ok(()));
+    }
+    assert_eq!(clean_up(third, &third.keys).await, Ok(CleanupOutcome::Gone));
+    assert_eq!(store.pairs(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_of_others_are_left_alone() {
+    let pair =
+        |flags, value: &str| ApiKvPair { key: "a/.lock".into(), flags, value: value.into(), ..ApiKvPair::default() };
+    let semaphore = 16_210_313_421_097_356_768;
+    for (limit, pair, expected) in [
+        (1, pair(0, ""), "Existing key does not match lock use"),
+        (1, pair(semaphore, ""), "Existing key does not match lock use"),
+        (2, pair(3_304_740_253_564_472_344, ""), "Existing key does not match semaphore use"),
+        (2, pair(semaphore, r#"{"Limit":5,"Holders":{}}"#), "semaphore limit conflict (lock: 5, local: 2)"),
+        (2, pair(semaphore, "x"), "lock decoding failed: expected value at line 1 column 1"),
+    ] {
+        let store = FakeStore::with([pair.clone()]);
+        let session = &store.session("a", limit, "s1");
+        assert_eq!(acquire(session, &session.keys, None).await.unwrap_err().to_string(), expected);
+        assert_eq!(release(session, &session.keys).await, Ok(()));
+        assert_eq!(clean_up(session, &session.keys).await.unwrap_err().to_string(), expected);
+        assert_eq!(store.pairs(), [pair]);
+    }
+    // Consul's own client fails on this value.
+    let store = FakeStore::with([pair(semaphore, r#"{"Limit":2,"Holders":null}"#)]);
+    hold(&store.session("a", 2, "s1")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_limit_holds_for_a_held_lock_and_for_a_lock_delay() {
+    let store = FakeStore::with([]);
+    let [holder, waiter] = &["s1", "s2"].map(|id| store.session("a", 1, id));
+    let try_for = |millis| acquire(waiter, &waiter.keys, Some(Duration::from_millis(millis)));
+    hold(holder).await;
+    waiter.inject([DelayMillis(300)]);
+    assert_eq!(try_for(1000).await, Ok(AcquireOutcome::TimedOut));
+    assert_eq!(waiter.timeline(""), [0, 300, 1000]);
+
+    holder.lose();
+    assert_eq!(try_for(1500).await, Ok(AcquireOutcome::TimedOut));
+    assert_eq!(waiter.timeline("acquire"), [1000, 2000, 2500, 2500]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_may_be_away_for_a_moment() {
+    let store = FakeStore::with([]);
+    let session = &store.session("a", 1, "s1");
+    hold(session).await;
+    session.inject([DelayMillis(0), Temporary, Temporary, DelayMillis(0), Temporary, Temporary, Temporary]);
+    wait_until_lost(session, &session.keys, 2).await;
+    assert_eq!(session.timeline("consistent"), [0, 0, 1000, 2000, 2000, 3000, 4000, 4000]);
+    session.inject([Permanent]);
+    wait_until_lost(session, &session.keys, 2).await;
+    assert_eq!(session.timeline("consistent"), [4000, 4000]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_cannot_be_renewed_ends_in_time() {
+    let (store, ttl) = (FakeStore::with([]), Duration::from_secs(15));
+    let session = &store.session("a", 1, "s1");
+    session.inject([DelayMillis(60_000), DelayMillis(1000), Temporary, DelayMillis(60_000)]);
+    assert_eq!(keep_session(session, session.opened_at, ttl).await, SessionEnd::Expired);
+    // The TTL counts from the successful request at 13.5 s, not from its response.
+    assert_eq!(session.timeline("renew"), [7500, 13_500, 22_000, 23_000, 28_500]);
+
+    let session = &store.session("a", 1, "s2");
+    session.inject([Temporary; 3].into_iter().chain([DelayMillis(60_000)]));
+    assert_eq!(keep_session(session, session.opened_at, ttl).await, SessionEnd::Expired);
+    assert_eq!(session.timeline("renew"), [7500, 8500, 9500, 10_500, 15_000], "no request outlasts the TTL");
+
+    let session = &store.session("a", 1, "s3");
+    session.lose();
+    assert_eq!(keep_session(session, session.opened_at, ttl).await, SessionEnd::Unknown);
+}
+
+/// Holds the lock for a time, and then releases it or loses its session. `free` counts the places that nobody uses.
+async fn contend(session: FakeSession<'_>, time: Duration, is_lost: bool, free: &Cell<u64>) {
+    hold(&session).await;
+    free.set(free.get().checked_sub(1).expect("no more holders than the limit"));
+    assert!(timeout(time, wait_until_lost(&session, &session.keys, 0)).await.is_err(), "nobody takes it away");
+    free.set(free.get() + 1);
+    if is_lost {
+        session.lose();
+        wait_until_lost(&session, &session.keys, 0).await;
+    }
+    release(&session, &session.keys).await.unwrap();
+    clean_up(&session, &session.keys).await.unwrap();
+}
+
+proptest! {
+    #[test]
+    fn contenders_keep_each_other_out(
+        limit in 1..4_u64,
+        plans in vec((vec(0..10_u64, 30), 1..40_u64, any::<bool>()), 5),
+    ) {
+        let (store, free) = (FakeStore::with([]), Cell::new(limit));
+        let contenders = plans.into_iter().enumerate().map(|(number, (delays, millis, is_lost))| {
+            let session = store.session("a", limit, &format!("s{number}"));
+            session.inject(delays.into_iter().map(DelayMillis));
+            contend(session, Duration::from_millis(millis), is_lost, &free)
+        });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        runtime.block_on(join_all(contenders));
+        prop_assert_eq!(store.pairs(), []);
+    }
+}
