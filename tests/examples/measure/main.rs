@@ -43,8 +43,6 @@ mod many;
 mod page;
 #[cfg(target_os = "linux")]
 mod soak;
-#[cfg(target_os = "linux")]
-mod stand_ins;
 
 #[cfg(target_os = "linux")]
 use std::{

@@ -16,12 +16,15 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use usher_tests::cluster::{ClusterHost, HostRole, TestCluster};
+use usher_tests::{
+    cluster::{ClusterHost, HostRole, TestCluster},
+    fleet::idle_agent,
+};
 
 use crate::{
     cluster::plain,
     figures::{self, Figure, Measure, figure},
-    median, stand_ins,
+    median,
 };
 
 /// The subcommand of this measurement.
@@ -88,14 +91,14 @@ fn servers_at_rest<const CLIENTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
     cluster.wait_until_formed();
     let (servers, numbers) = (cluster.hosts(), Vec::from_iter(0..CLIENTS));
     for numbers in numbers.chunks(64) {
-        let node = |number| json!({"Node": stand_ins::node_name(number), "Address": stand_ins::address(number)});
+        let node = |number| json!({"Node": idle_agent::node_name(number), "Address": idle_agent::host_address(number)});
         let set = |number: &u32| json!({"Node": {"Verb": "set", "Node": node(*number)}});
         servers[0].put("/v1/txn", &numbers.iter().map(set).collect());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut clients = tokio::task::JoinSet::new();
     for (number, server) in (0..CLIENTS).zip(servers.iter().cycle()) {
-        clients.spawn_on(stand_ins::run(number, CLIENTS, (server.address, 8300).into()), runtime.handle());
+        clients.spawn_on(idle_agent::run(number, CLIENTS, (server.address, 8300).into()), runtime.handle());
         // No faster than the servers accept them.
         std::thread::sleep(Duration::from_micros(500));
     }

@@ -12,35 +12,27 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep, sleep_until},
+    time::{sleep, sleep_until},
 };
 use tokio_rustls::TlsConnector;
 
 use super::{
     layout::{self, APPLICATIONS, FleetLayout, INSTANCES_PER_HOST, NAMES_PER_HOST},
-    rpc_connection::{ANSWER, CALL, CHANGES, CREDIT, FAILURE, PING, ReceivedFrame, RpcConnection, SUBSCRIBE, UPDATE},
+    periodic_requests::{COORDINATE, CallResponse, PROGRESS, PeriodicRequests},
+    rpc_connection::{ANSWER, CALL, CHANGES, CREDIT, FAILURE, ReceivedFrame, RpcConnection, SUBSCRIBE, UPDATE},
 };
 
 /// Ids of requests. Those below `PROGRESS` are subscriptions.
 const NAMES: u64 = 1;
-const PROGRESS: u64 = 100;
-const COORDINATE: u64 = 101;
-const FIRST_WRITE: u64 = 102;
+const FIRST_WRITE: u64 = COORDINATE + 1;
 
 /// The timing of a real agent.
 const WINDOW: u32 = 4;
-const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
-const PING_AFTER: Duration = Duration::from_secs(5);
-const MIN_COORDINATE_PAUSE: Duration = Duration::from_secs(15);
-const COORDINATES_PER_SECOND: u32 = 64;
 const MOVE_TIME_PER_HOST: Duration = Duration::from_millis(1);
 const MIN_MOVE_TIME: Duration = Duration::from_millis(100);
-/// Longer than any run.
-const NEVER: Duration = Duration::from_secs(3600);
 
 /// Shared state of all emulated agents.
 pub(super) struct FleetContext {
@@ -61,13 +53,6 @@ pub(super) enum InstanceChange {
     Health(u32),
     /// It gets a tag that no instance had before.
     NewTag(u32),
-}
-
-#[derive(Deserialize)]
-enum CallResponse {
-    View { as_of: u64 },
-    Applied { outcome: Result<serde::de::IgnoredAny, Value> },
-    Done,
 }
 
 pub(super) struct EmulatedAgent {
@@ -130,7 +115,7 @@ impl EmulatedAgent {
 
     async fn connect(&self, server: usize) -> Result<RpcConnection> {
         let FleetContext { tls, servers, .. } = &*self.context;
-        RpcConnection::open(tls, layout::host_address(self.host), servers[server % servers.len()]).await
+        RpcConnection::open(Some(tls), layout::host_address(self.host), servers[server % servers.len()]).await
     }
 
     async fn follow(
@@ -139,40 +124,18 @@ impl EmulatedAgent {
         changes: &mut mpsc::Receiver<InstanceChange>,
     ) -> Result<()> {
         self.subscribe(connection)?;
-        let coordinate_pause =
-            (Duration::from_secs(self.context.layout.hosts.into()) / COORDINATES_PER_SECOND).max(MIN_COORDINATE_PAUSE);
-        let mut coordinate_at = Instant::now() + coordinate_pause.mul_f64(rand::random());
-        let mut progress_at = Instant::now();
-        let mut ping_at = Instant::now() + PING_AFTER;
-        let mut applied_index = 0;
+        let (node, token) = (layout::node_name(self.host), layout::agent_token(self.host));
+        let mut periodic = PeriodicRequests::new(node, token, self.context.layout.hosts);
         loop {
             connection.flush().await?;
             tokio::select! {
-                received = connection.receive() => {
-                    received?;
-                    ping_at = Instant::now() + PING_AFTER;
-                    while let Some(frame) = connection.next_frame() {
-                        if let Some(index) = self.handle(connection, frame)? {
-                            applied_index = index.max(applied_index);
-                            progress_at = Instant::now() + PROGRESS_PAUSE.mul_f64(rand::random_range(0.75..1.25));
-                        }
-                    }
-                }
+                received = connection.receive() => received.map(|()| periodic.note_input())?,
                 Some(change) = changes.recv() => self.send_change(connection, change)?,
-                () = sleep_until(progress_at.min(coordinate_at).min(ping_at)) => {
-                    let now = Instant::now();
-                    if progress_at <= now {
-                        progress_at += NEVER;
-                        let key = json!({"Address": {"V4": [0, 0, 0, 0]}});
-                        let fetch = json!({"interest": key, "at_least": 0, "consistent": false, "newer_than": applied_index});
-                        connection.queue(CALL, PROGRESS, &[], Some(&json!({"Fetch": fetch})))?;
-                    } else if coordinate_at <= now {
-                        coordinate_at += coordinate_pause;
-                        connection.queue(CALL, COORDINATE, &[], Some(&self.new_coordinate()))?;
-                    } else {
-                        ping_at += PING_AFTER;
-                        connection.queue(PING, 0, &[], None)?;
-                    }
+                () = sleep_until(periodic.next_due()) => periodic.queue_due(connection)?,
+            }
+            while let Some(frame) = connection.next_frame() {
+                if let Some(index) = self.handle(connection, frame)? {
+                    periodic.note_progress(index);
                 }
             }
         }
@@ -269,11 +232,5 @@ impl EmulatedAgent {
         let request = json!({"Propose": {"command": command, "hold_ms": 7000, "forwarded": false, "token": token}});
         self.next_write += 1;
         connection.queue(CALL, self.next_write, &[], Some(&request))
-    }
-
-    fn new_coordinate(&self) -> Value {
-        let coordinate = json!({"height": rand::random_range(0.001..0.002)});
-        let located = json!({"node": layout::node_name(self.host), "coordinate": coordinate});
-        json!({"Locate": {"located": located, "hair": 0.0, "token": layout::agent_token(self.host)}})
     }
 }

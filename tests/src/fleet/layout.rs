@@ -32,11 +32,11 @@ pub(super) fn service_name(number: u32) -> String {
     format!("shop-service-{number}")
 }
 
-pub(super) fn node_name(host: u32) -> String {
+pub fn node_name(host: u32) -> String {
     format!("host-{host}")
 }
 
-pub(super) fn host_address(host: u32) -> Ipv4Addr {
+pub fn host_address(host: u32) -> Ipv4Addr {
     Ipv4Addr::from_bits(Ipv4Addr::new(127, 252, 0, 1).to_bits() + host)
 }
 

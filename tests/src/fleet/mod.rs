@@ -13,7 +13,9 @@ mod api_clients;
 mod certificates;
 mod dns_probe;
 mod emulated_agent;
+pub mod idle_agent;
 mod layout;
+mod periodic_requests;
 mod rpc_connection;
 mod workload;
 

@@ -10,6 +10,7 @@ use tokio::{
     net::{TcpSocket, TcpStream},
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_util::either::Either;
 
 use super::certificates::SERVER_NAME;
 
@@ -35,7 +36,7 @@ pub(super) struct ReceivedFrame {
 }
 
 pub(super) struct RpcConnection {
-    stream: TlsStream<TcpStream>,
+    stream: Either<TlsStream<TcpStream>, TcpStream>,
     input: BytesMut,
     /// A frame, and the number of its bytes that are still to come.
     incomplete: Option<(ReceivedFrame, usize)>,
@@ -43,12 +44,15 @@ pub(super) struct RpcConnection {
 }
 
 impl RpcConnection {
-    pub(super) async fn open(tls: &TlsConnector, source: Ipv4Addr, server: SocketAddr) -> Result<Self> {
+    pub(super) async fn open(tls: Option<&TlsConnector>, source: Ipv4Addr, server: SocketAddr) -> Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((source, 0).into())?;
         let stream = socket.connect(server).await?;
         stream.set_nodelay(true)?;
-        let mut stream = tls.connect(SERVER_NAME.try_into()?, stream).await?;
+        let mut stream = match tls {
+            Some(tls) => Either::Left(tls.connect(SERVER_NAME.try_into()?, stream).await?),
+            None => Either::Right(stream),
+        };
         let caller = u64::from(source.to_bits());
         stream.write_all(&[&b"\x02USH\x01"[..], &1_u64.to_be_bytes(), &caller.to_be_bytes()].concat()).await?;
         stream.flush().await?;
