@@ -4,7 +4,7 @@
 use std::{
     fmt, fs,
     path::{Path, PathBuf},
-    process::{Command, ExitStatus},
+    process::ExitStatus,
     thread,
     time::Duration,
 };
@@ -14,34 +14,26 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
-    binary,
+    agent_launcher::{AgentLauncher, config_flag, config_path, write_config},
     command::{self, Finished, RunOptions},
     dns,
-    environment::{clean_command, run_in},
     http::{HttpClient, Request, Response},
-    poll::{MAX_WAIT, eventually, within},
+    poll::{MAX_WAIT, within},
     ports::{Ports, is_free},
     process::{ChildProcess, Signal},
 };
 
 /// Attempts to start an agent if another program takes one of its ports.
 const TRIES: usize = 3;
-/// Name of the agent's configuration file.
-const CONFIG: &str = "agent.json";
 /// Lines of the log that a failed test prints.
 const LOG_LINES: usize = 60;
 
 /// Flags, settings and environment of an agent to start.
 #[derive(Debug, Clone)]
 pub struct AgentBuilder {
-    flags: Vec<String>,
+    launcher: AgentLauncher,
     config: Value,
     ports: Option<Ports>,
-    variables: Vec<(String, String)>,
-    open_files: Option<u64>,
-    binary: Option<PathBuf>,
-    #[cfg(target_os = "linux")]
-    refused_calls: Vec<crate::seccomp::RefusedCall>,
 }
 
 impl AgentBuilder {
@@ -62,22 +54,14 @@ impl AgentBuilder {
 
     fn with_flags(flags: &[&str]) -> Self {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        Self {
-            flags,
-            config: json!({"bind_addr": "127.0.0.1"}),
-            ports: None,
-            variables: Vec::new(),
-            open_files: None,
-            binary: None,
-            #[cfg(target_os = "linux")]
-            refused_calls: Vec::new(),
-        }
+        let launcher = AgentLauncher { flags, ..AgentLauncher::default() };
+        Self { launcher, config: json!({"bind_addr": "127.0.0.1"}), ports: None }
     }
 
     /// Adds a flag.
     #[must_use]
     pub fn flag(mut self, flag: &str) -> Self {
-        self.flags.push(flag.to_owned());
+        self.launcher.flags.push(flag.to_owned());
         self
     }
 
@@ -98,21 +82,22 @@ impl AgentBuilder {
     /// Sets an environment variable.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
-        self.variables.push((name.to_owned(), value.to_owned()));
+        self.launcher.variables.push((name.to_owned(), value.to_owned()));
         self
     }
 
     /// Sets the soft limit on open files, which the agent may raise.
     #[must_use]
     pub fn open_files(mut self, limit: u64) -> Self {
-        self.open_files = Some(limit);
+        let script = format!("ulimit -Sn {limit} && exec \"$@\"");
+        self.launcher.wrapper = ["/bin/sh", "-c", &script, "sh"].map(str::to_owned).into();
         self
     }
 
     /// Uses this binary instead of the one under test.
     #[must_use]
     pub fn binary(mut self, binary: PathBuf) -> Self {
-        self.binary = Some(binary);
+        self.launcher.binary = Some(binary);
         self
     }
 
@@ -120,43 +105,26 @@ impl AgentBuilder {
     #[cfg(target_os = "linux")]
     #[must_use]
     pub fn refuse(mut self, call: crate::seccomp::RefusedCall) -> Self {
-        self.refused_calls.push(call);
+        self.launcher.refused_calls.push(call);
         self
     }
 
     /// Starts the agent without waiting for it.
     pub fn spawn(&self) -> TestAgent {
-        let (mut command, folder, ports) = self.command();
-        let process = ChildProcess::spawn(&mut command, &folder.path().join("output"));
-        let process = process.unwrap_or_else(|error| panic!("cannot run the agent: {error}"));
-        TestAgent { process, ports, config: folder.path().join(CONFIG), folder }
+        let (launcher, folder, ports) = self.prepare();
+        let process = launcher.spawn(folder.path()).unwrap_or_else(|error| panic!("cannot run the agent: {error}"));
+        TestAgent { process, ports, config: config_path(folder.path()), folder }
     }
 
-    fn command(&self) -> (Command, TempDir, Ports) {
+    fn prepare(&self) -> (AgentLauncher, TempDir, Ports) {
         let folder = tempfile::Builder::new().prefix("usher-agent-").tempdir().expect("a folder can be made");
         let ports = self.ports.unwrap_or_else(Ports::free);
-        let mut config = json!({"ports": {
-            "dns": ports.dns, "http": ports.http, "serf_lan": ports.serf_lan, "serf_wan": ports.serf_wan,
-            "server": ports.server, "grpc": -1,
-        }});
+        let mut config = json!({"ports": ports.to_setting()});
         merge(&mut config, self.config.clone());
-        let path = folder.path().join(CONFIG);
-        fs::write(&path, config.to_string()).expect("a file can be written");
-        let program = self.binary.as_deref().unwrap_or_else(|| binary::usher());
-        let mut command = match self.open_files {
-            None => clean_command(program),
-            Some(limit) => {
-                let mut shell = clean_command("/bin/sh");
-                shell.args(["-c", "ulimit -Sn \"$0\" && exec \"$@\"", &limit.to_string()]).arg(program);
-                shell
-            }
-        };
-        command.arg("agent").args(&self.flags).arg(format!("-config-file={}", path.display()));
-        run_in(&mut command, folder.path());
-        command.envs(self.variables.iter().map(|(name, value)| (name, value)));
-        #[cfg(target_os = "linux")]
-        self.refused_calls.iter().for_each(|call| call.apply_to(&mut command));
-        (command, folder, ports)
+        write_config(folder.path(), &config);
+        let mut launcher = self.launcher.clone();
+        launcher.flags.push(config_flag(folder.path()));
+        (launcher, folder, ports)
     }
 
     /// Starts the agent and waits until it knows a leader and the catalog has a node.
@@ -178,12 +146,8 @@ impl AgentBuilder {
 
     /// Runs an agent that must refuse to start, and returns its exit code and output.
     pub fn start_refused(&self) -> Finished {
-        let (mut command, _folder, _ports) = self.command();
-        let plan = RunOptions { timeout: Some(MAX_WAIT), ..RunOptions::default() };
-        let ended = command::run(&mut command, &plan);
-        let ended = ended.unwrap_or_else(|error| panic!("an agent that should have refused to start: {error}"));
-        assert_ne!(ended.code, 0, "an agent that could not start says so by its exit code\n{}", ended.err());
-        ended
+        let (launcher, folder, _) = self.prepare();
+        launcher.run_refused(folder.path())
     }
 }
 
@@ -249,9 +213,9 @@ impl TestAgent {
 
     /// Runs a CLI command against this agent.
     pub fn cli(&self, words: &[&str]) -> Finished {
-        let mut command = clean_command(binary::usher());
-        run_in(&mut command, self.folder.path());
-        command.args(words).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.ports.http));
+        let address = format!("127.0.0.1:{}", self.ports.http);
+        let mut command = AgentLauncher::default().cli_command(self.folder(), &address);
+        command.args(words);
         command::run(&mut command, &RunOptions::default()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
 
@@ -287,9 +251,7 @@ impl TestAgent {
 
     /// Waits for a line with this text in the output, and returns the line.
     pub fn wait_for_output(&self, what: &str) -> String {
-        eventually(what, || {
-            self.output().lines().find(|line| line.contains(what)).map(str::to_owned).ok_or("not printed")
-        })
+        self.process.wait_for_output(what)
     }
 
     /// Sends a signal.
@@ -345,9 +307,7 @@ impl TestAgent {
 impl Drop for TestAgent {
     fn drop(&mut self) {
         if thread::panicking() {
-            let output = self.output();
-            let lines: Vec<&str> = output.lines().collect();
-            let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
+            let tail = self.process.output_tail(LOG_LINES);
             eprintln!("the end of the output of agent {}:\n{tail}", self.id());
         }
     }

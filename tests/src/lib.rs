@@ -13,6 +13,7 @@
 //! Helpers panic if the environment fails them (no free port, a missing program): a panic is a failed test.
 
 pub mod agent;
+pub mod agent_launcher;
 pub mod backends;
 pub mod binary;
 pub mod browser;

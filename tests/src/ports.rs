@@ -63,4 +63,12 @@ impl Ports {
     pub fn free() -> Self {
         Self { dns: free_port(), http: free_port(), serf_lan: free_port(), serf_wan: free_port(), server: free_port() }
     }
+
+    /// The value of the setting `ports`.
+    pub fn to_setting(self) -> serde_json::Value {
+        let Self { dns, http, serf_lan, serf_wan, server } = self;
+        serde_json::json!({
+            "dns": dns, "http": http, "serf_lan": serf_lan, "serf_wan": serf_wan, "server": server, "grpc": -1,
+        })
+    }
 }

@@ -2,47 +2,45 @@
 
 use std::{
     io::{BufReader, Write},
-    net::{Ipv4Addr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket},
+    net::{Ipv4Addr, TcpStream, ToSocketAddrs},
     path::Path,
-    process::{Child, Command, Stdio},
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use usher_tests::http::{self, HttpClient};
+use usher_tests::{
+    agent_launcher::{AgentLauncher, config_flag, write_config},
+    http::{self, HttpClient},
+    ports::Ports,
+    process::ChildProcess,
+};
 
 /// Duration of the measurement of registrations.
 const REGISTERING: Duration = Duration::from_secs(3);
 
 /// An agent on free ports, killed on drop.
 pub(crate) struct Agent {
-    process: Child,
+    process: ChildProcess,
     pub(crate) http: u16,
     pub(crate) dns: u16,
 }
 
 impl Agent {
     pub(crate) fn spawn(binary: &str, directory: &Path, arguments: &[&str]) -> Result<Self> {
-        let [dns, http, lan, wan, server] = free_ports()?;
-        let config = directory.join("agent.json");
-        let text = serde_json::json!({
+        let ports = Ports::free();
+        let config = serde_json::json!({
             "node_name": "measure", "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "log_level": "err",
             "disable_update_check": true, "performance": {"raft_multiplier": 1}, "limits": {"http_max_conns_per_client": 12_000},
-            "ports": {"dns": dns, "http": http, "serf_lan": lan, "serf_wan": wan, "server": server, "grpc": -1}
+            "ports": ports.to_setting(),
         });
-        std::fs::write(&config, text.to_string())?;
-        let process = Command::new(binary)
-            .arg("agent")
-            .arg("-config-file")
-            .arg(&config)
-            .args(arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .with_context(|| format!("starting {binary}"))?;
-        Ok(Self { process, http, dns })
+        write_config(directory, &config);
+        let flags = [config_flag(directory)].into_iter().chain(arguments.iter().map(ToString::to_string)).collect();
+        // The agent has another working directory.
+        let path = if binary.contains('/') { std::path::absolute(binary)? } else { binary.into() };
+        let launcher = AgentLauncher { binary: Some(path), flags, ..AgentLauncher::default() };
+        let process = launcher.spawn(directory).with_context(|| format!("starting {binary}"))?;
+        Ok(Self { process, http: ports.http, dns: ports.dns })
     }
 
     pub(crate) fn wait_for_leader(&self) -> Result<()> {
@@ -154,13 +152,6 @@ impl Agent {
     }
 }
 
-impl Drop for Agent {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// A persistent HTTP connection.
 pub(crate) struct Client {
     stream: BufReader<TcpStream>,
@@ -200,17 +191,4 @@ pub(crate) fn processor_time(process: u32) -> Result<Duration> {
     let (_, fields) = stat.rsplit_once(')').context("an odd stat line")?;
     let ticks: f64 = fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse().unwrap_or(0.0)).sum();
     Ok(Duration::from_secs_f64(ticks / rustix::param::clock_ticks_per_second() as f64))
-}
-
-/// Ports that are free for both TCP and UDP.
-pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    let mut held = Vec::new();
-    let mut ports = [0; N];
-    for port in &mut ports {
-        let tcp = TcpListener::bind("127.0.0.1:0")?;
-        *port = tcp.local_addr()?.port();
-        let udp = UdpSocket::bind(("127.0.0.1", *port))?;
-        held.push((tcp, udp));
-    }
-    Ok(ports)
 }

@@ -9,9 +9,10 @@ use std::{
 
 use anyhow::Result;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, bind, recvfrom, sendto, socket, sockopt};
+use usher_tests::ports::free_port;
 
 use crate::{
-    agent::{Agent, free_ports},
+    agent::Agent,
     dnsperf::{self, ROUNDS, SERVICES},
     median,
 };
@@ -110,7 +111,7 @@ impl Drop for Hold {
 
 impl Server {
     fn echo() -> Result<Self> {
-        let [port] = free_ports()?;
+        let port = free_port();
         let child = Command::new(std::env::current_exe()?).args([ECHO, &port.to_string()]).spawn()?;
         Ok(Self { name: "UDP echo".to_owned(), port, process: child.id(), _hold: Hold::Echo(child) })
     }

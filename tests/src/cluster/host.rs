@@ -4,7 +4,7 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    process::{Command, ExitStatus},
+    process::ExitStatus,
     time::Duration,
 };
 
@@ -13,10 +13,9 @@ use serde_json::{Value, json};
 
 use crate::{
     agent::merge,
-    binary,
+    agent_launcher::{AgentLauncher, config_flag, write_config},
     command::{self, Finished, RunOptions},
     dns,
-    environment::{clean_command, run_in},
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, eventually},
     process::{ChildProcess, Signal},
@@ -45,13 +44,11 @@ pub struct ClusterHost {
     pub address: Ipv4Addr,
     role: HostRole,
     settings: Value,
-    namespace: Option<String>,
-    binary: Option<PathBuf>,
+    launcher: AgentLauncher,
     folder: PathBuf,
     process: Option<ChildProcess>,
     /// Output of earlier runs.
     before: String,
-    starts: usize,
 }
 
 impl ClusterHost {
@@ -62,44 +59,35 @@ impl ClusterHost {
             address,
             role,
             settings,
-            namespace: None,
-            binary: None,
+            launcher: AgentLauncher { flags: vec![config_flag(folder)], ..AgentLauncher::default() },
             folder: folder.to_path_buf(),
             process: None,
             before: String::new(),
-            starts: 0,
         }
     }
 
     /// Sets the network namespace it runs in.
     pub(super) fn run_in(&mut self, namespace: Option<String>) {
-        self.namespace = namespace;
+        // `ip netns exec` would copy the mounts of all namespaces for each process.
+        let enter = |name| ["nsenter".to_owned(), format!("--net=/run/netns/{name}")];
+        self.launcher.wrapper = namespace.into_iter().flat_map(enter).collect();
     }
 
     /// Uses this binary instead of the one under test from the next start on.
     pub fn run_binary(&mut self, binary: Option<PathBuf>) {
-        self.binary = binary;
+        self.launcher.binary = binary;
     }
 
     /// Starts the agent without waiting for it.
     pub fn start(&mut self) {
         assert!(!self.is_running(), "{} runs already", self.name);
         self.keep_output();
-        self.starts += 1;
-        let output = self.folder.join(format!("output{}", self.starts));
-        let mut command = self.command();
-        let process = ChildProcess::spawn(&mut command, &output);
+        self.write_config();
+        let process = self.launcher.spawn(&self.folder);
         self.process = Some(process.unwrap_or_else(|error| panic!("cannot run {}: {error}", self.name)));
     }
 
-    fn command(&self) -> Command {
-        let mut command = self.outside();
-        command.arg("agent").arg("-config-file").arg(self.write_config());
-        run_in(&mut command, &self.folder);
-        command
-    }
-
-    fn write_config(&self) -> PathBuf {
+    fn write_config(&self) {
         let mut config = json!({
             "node_name": self.name, "bind_addr": self.address.to_string(), "client_addr": self.address.to_string(),
             "data_dir": self.data_dir(),
@@ -111,23 +99,7 @@ impl ClusterHost {
             }
         }
         merge(&mut config, self.settings.clone());
-        let path = self.folder.join("agent.json");
-        fs::write(&path, config.to_string()).expect("a file can be written");
-        path
-    }
-
-    /// The agent's binary, run in its network namespace if it has one.
-    fn outside(&self) -> Command {
-        let program = self.binary.as_deref().unwrap_or_else(|| binary::usher());
-        match &self.namespace {
-            None => clean_command(program),
-            Some(namespace) => {
-                // `ip netns exec` would copy the mounts of all namespaces for each process.
-                let mut command = clean_command("nsenter");
-                command.arg(format!("--net=/run/netns/{namespace}")).arg(program);
-                command
-            }
-        }
+        write_config(&self.folder, &config);
     }
 
     /// Merges settings into its configuration for the next start; `null` removes one.
@@ -144,11 +116,8 @@ impl ClusterHost {
 
     /// Runs an agent that must refuse to start, and returns its exit code and output.
     pub fn start_refused(&mut self) -> Finished {
-        let plan = RunOptions { timeout: Some(MAX_WAIT), ..RunOptions::default() };
-        let ended = command::run(&mut self.command(), &plan);
-        let ended = ended.unwrap_or_else(|error| panic!("{} should have refused to start: {error}", self.name));
-        assert_ne!(ended.code, 0, "an agent that could not start says so by its exit code\n{}", ended.err());
-        ended
+        self.write_config();
+        self.launcher.run_refused(&self.folder)
     }
 
     /// Whether it is a server.
@@ -259,10 +228,7 @@ impl ClusterHost {
 
     /// Waits for a line with this text in the output since the last start, and returns the line.
     pub fn wait_for_output(&self, what: &str) -> String {
-        eventually(what, || {
-            let output = self.process.as_ref().map(ChildProcess::output).unwrap_or_default();
-            output.lines().find(|line| line.contains(what)).map(str::to_owned).ok_or("not printed")
-        })
+        self.process.as_ref().unwrap_or_else(|| panic!("{} does not run", self.name)).wait_for_output(what)
     }
 
     /// A client of its HTTP API.
@@ -356,9 +322,8 @@ impl ClusterHost {
 
     /// The same with another time limit.
     pub fn cli_within(&self, limit: Duration, words: &[&str]) -> Finished {
-        let mut command = self.outside();
-        run_in(&mut command, &self.folder);
-        command.args(words).env("CONSUL_HTTP_ADDR", format!("{}:{HTTP}", self.address));
+        let mut command = self.launcher.cli_command(&self.folder, &format!("{}:{HTTP}", self.address));
+        command.args(words);
         let options = RunOptions { timeout: Some(limit), ..RunOptions::default() };
         command::run(&mut command, &options).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }

@@ -209,7 +209,7 @@ impl Replay<'_> {
         match step.action() {
             StepAction::Sleep(seconds) => sleep(Duration::from_secs_f64(seconds)), // the recorded delay
             StepAction::Config(config) => {
-                self.sandbox.write_config(config.as_object().context("a configuration is an object")?)?;
+                self.sandbox.write_config(config.as_object().context("a configuration is an object")?);
             }
             StepAction::Kill(name) => self.sandbox.other(name)?.kill(),
             StepAction::Start(name) => {

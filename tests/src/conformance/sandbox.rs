@@ -3,7 +3,8 @@
 use std::{
     collections::{BTreeMap, HashMap},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
+    process::Command,
     sync::atomic::{AtomicUsize, Ordering},
     time::{Duration, Instant},
 };
@@ -19,9 +20,9 @@ use super::{
     observe::http::TOKEN,
 };
 use crate::{
+    agent_launcher::{AgentLauncher, config_flag, write_config},
     backends::{dns::DnsBackend, http::HttpBackend},
     binary::is_ours,
-    environment::clean_command,
     http::{HttpClient, Request},
     poll::within,
     ports::free_port,
@@ -45,8 +46,8 @@ const LOG_LINES: usize = 15;
 const OWN_REGISTRATION: Duration = Duration::from_millis(2500);
 
 /// Factor by which each timeout shortens later waits of the same file, down to a minimum.
-const LESS_PATIENCE: f64 = 0.75;
-const LEAST_PATIENCE: f64 = 0.12;
+const WAIT_FACTOR_DECAY: f64 = 0.75;
+const MIN_WAIT_FACTOR: f64 = 0.12;
 
 /// Reason why the agent could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +82,7 @@ pub struct Sandbox {
     token: Option<String>,
     /// Whether steps are preparation, which uses the management token.
     is_preparing: bool,
-    binary: PathBuf,
+    launcher: AgentLauncher,
     base: Map<String, Value>,
     wait_factor: f64,
     // Dropped after the process. Otherwise the agent's last requests would fail.
@@ -220,7 +221,12 @@ impl Sandbox {
             node: case.node.clone(),
             token: case.token.clone(),
             is_preparing: false,
-            binary: binary.to_path_buf(),
+            launcher: AgentLauncher {
+                binary: Some(binary.to_path_buf()),
+                // The recordings are of Consul 1.8.
+                variables: vec![("USHER_COMPAT".to_owned(), "1.8".to_owned())],
+                ..AgentLauncher::default()
+            },
             wait_factor: 1.0,
             _http_target: http_target,
             _dns_upstream: dns_upstream,
@@ -229,21 +235,19 @@ impl Sandbox {
         for (name, text) in &case.files {
             fs::write(sandbox.folder().join(name), sandbox.bindings.text(text))?;
         }
-        sandbox.write_config(&case.config)?;
+        sandbox.write_config(&case.config);
         Ok(sandbox)
     }
 
     fn launch(&mut self, case: &RecordedCase) -> anyhow::Result<()> {
-        let mut command = clean_command(&self.binary);
-        command.args(["agent", "-dev"]).arg(format!("-config-file={}", self.config_path().display()));
+        let mut flags = vec!["-dev".to_owned(), config_flag(self.folder())];
         if case.fixtures.dns_upstream.is_some() && is_ours() {
             // The recorded TTLs are those of the recursor. Cached records would have lower ones.
-            command.args(["-hcl", "dns_config { recursor_cache_size = 0 }"]);
+            flags.push("-hcl=dns_config { recursor_cache_size = 0 }".to_owned());
         }
-        command.args(case.agent_args.iter().map(|flag| self.bindings.text(flag)));
-        command.current_dir(self.folder()).envs(self.environment()).env_remove(ADDR);
-        let process = ChildProcess::spawn(&mut command, &self.folder().join("agent.log"));
-        self.process = Some(process.with_context(|| format!("cannot run {}", self.binary.display()))?);
+        flags.extend(case.agent_args.iter().map(|flag| self.bindings.text(flag)));
+        self.launcher.flags = flags;
+        self.process = Some(self.launcher.spawn(self.folder()).context("cannot run the agent")?);
         Ok(())
     }
 
@@ -313,14 +317,10 @@ impl Sandbox {
     }
 
     /// Writes the configuration file: the base settings with `extra` merged over them.
-    pub fn write_config(&self, extra: &Map<String, Value>) -> anyhow::Result<()> {
+    pub fn write_config(&self, extra: &Map<String, Value>) {
         let mut config = self.base.clone();
         merge(&mut config, self.bindings.map(extra));
-        let path = self.config_path();
-        let new = path.with_extension("new");
-        fs::write(&new, serde_json::to_vec_pretty(&config)?)?;
-        fs::rename(new, path)?;
-        Ok(())
+        write_config(self.folder(), &config.into());
     }
 
     /// A client of the HTTP API of the selected agent.
@@ -340,24 +340,14 @@ impl Sandbox {
         self.bindings.ports.get(of_other.as_deref().unwrap_or(name)).copied().unwrap_or_default()
     }
 
-    /// The binary under test.
-    pub fn binary(&self) -> &Path {
-        &self.binary
-    }
-
     /// The working directory of the agent and of commands.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The complete environment of a command.
-    pub fn environment(&self) -> Vec<(&'static str, String)> {
-        vec![
-            ("HOME", self.folder().display().to_string()),
-            (ADDR, format!("127.0.0.1:{}", self.port("http"))),
-            // The recordings are of Consul 1.8.
-            ("USHER_COMPAT", "1.8".to_owned()),
-        ]
+    /// The binary under test, as a client of the selected agent.
+    pub fn cli_command(&self) -> Command {
+        self.launcher.cli_command(self.folder(), &format!("127.0.0.1:{}", self.port("http")))
     }
 
     /// The factor for waits in the rest of this file.
@@ -367,7 +357,7 @@ impl Sandbox {
 
     /// Shortens later waits after a timeout.
     pub fn shorten_waits(&mut self) {
-        self.wait_factor = (self.wait_factor * LESS_PATIENCE).max(LEAST_PATIENCE);
+        self.wait_factor = (self.wait_factor * WAIT_FACTOR_DECAY).max(MIN_WAIT_FACTOR);
     }
 
     /// Whether the agent runs. True if the case has none.
@@ -377,18 +367,9 @@ impl Sandbox {
 
     /// The last lines of the agent's log.
     pub fn log_tail(&self, lines: usize) -> String {
-        let output = self.process.as_ref().map(ChildProcess::output).unwrap_or_default();
-        let all: Vec<&str> = output.lines().collect();
-        all[all.len().saturating_sub(lines)..].join("\n")
-    }
-
-    fn config_path(&self) -> PathBuf {
-        self.folder().join("agent.json")
+        self.process.as_ref().map(|process| process.output_tail(lines)).unwrap_or_default()
     }
 }
-
-/// Environment variable with the agent's HTTP address, for commands.
-const ADDR: &str = "CONSUL_HTTP_ADDR";
 
 fn base_config(ports: &HashMap<String, u16>, omit: &[String]) -> Map<String, Value> {
     let mut listeners = json!({

@@ -20,7 +20,10 @@ use std::{
 pub use self::unix::{Signal, exit_code, is_running, isolate, kill_group, make_program, send_signal, separate};
 #[cfg(windows)]
 pub use self::windows::{Signal, exit_code, is_running, isolate, kill_group, make_program, send_signal, separate};
-use crate::{poll::within, secrets};
+use crate::{
+    poll::{eventually, within},
+    secrets,
+};
 
 /// A running process and its log file.
 #[derive(Debug)]
@@ -81,6 +84,20 @@ impl ChildProcess {
     /// The output so far.
     pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// The last lines of the output.
+    pub fn output_tail(&self, count: usize) -> String {
+        let output = self.output();
+        let lines: Vec<&str> = output.lines().collect();
+        lines[lines.len().saturating_sub(count)..].join("\n")
+    }
+
+    /// Waits for a line with this text in the output, and returns the line.
+    pub fn wait_for_output(&self, text: &str) -> String {
+        eventually(text, || {
+            self.output().lines().find(|line| line.contains(text)).map(str::to_owned).ok_or("not printed")
+        })
     }
 }
 

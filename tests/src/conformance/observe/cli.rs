@@ -12,7 +12,6 @@ use crate::{
         sandbox::Sandbox,
         text::plain,
     },
-    environment::clean_command,
 };
 
 /// Default time limit of a command in seconds.
@@ -20,9 +19,8 @@ const TIMEOUT: f64 = 15.0;
 
 pub(super) fn observe(sandbox: &mut Sandbox, step: &CaseStep, words: &[Value]) -> anyhow::Result<Observation> {
     write_files(sandbox, step)?;
-    let mut command = clean_command(sandbox.binary());
+    let mut command = sandbox.cli_command();
     command.args(words.iter().map(|word| plain(&sandbox.bindings.value(word))));
-    command.current_dir(sandbox.folder()).envs(sandbox.environment());
     command.envs(sandbox.secret_of(step).map(|secret| ("CONSUL_HTTP_TOKEN", secret)));
     for (name, value) in &step.env {
         match value {
