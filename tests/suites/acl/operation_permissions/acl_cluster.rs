@@ -1,6 +1,9 @@
 //! A leader, a follower and a client agent that deny by default.
 
-use std::{cell::RefCell, collections::BTreeMap};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -11,7 +14,7 @@ use usher_tests::{
     poll::{MAX_WAIT, eventually},
 };
 
-use super::way::{TSIG_SECRET, update_message};
+use super::access_path::{TSIG_SECRET, update_message};
 
 const MANAGEMENT: &str = "11111111-1111-4111-8111-111111111111";
 /// The token of the TSIG key. A record belongs to its key, so all updates use one, whose policy changes.
@@ -22,6 +25,8 @@ pub(super) struct AclCluster {
     cluster: TestCluster,
     /// By their rules.
     tokens: RefCell<BTreeMap<String, Value>>,
+    /// Prepared queries so far. Each has a new name, which no agent has cached.
+    queries: Cell<u32>,
 }
 
 impl AclCluster {
@@ -35,7 +40,7 @@ impl AclCluster {
         server["dns_config"] = json!({"keys": {"k": STANDARD.encode(TSIG_SECRET)}, "updates": ["key:k"]});
         cluster.add("s1", HostRole::Server { bootstrap_expect: 2 }, server.clone());
         cluster.add("s2", HostRole::Server { bootstrap_expect: 2 }, server);
-        let cluster = Self { cluster: cluster.clients(1), tokens: RefCell::default() };
+        let cluster = Self { cluster: cluster.clients(1), tokens: RefCell::default(), queries: Cell::new(0) };
         cluster.cluster.wait_until_formed();
         cluster.manage("PUT /v1/acl/token", &json!({"AccessorID": DNS_ACCESSOR, "SecretID": DNS_SECRET}));
         cluster.manage("PUT /v1/catalog/register", &json!({"Node": "holder", "Address": "10.0.0.1"}));
@@ -71,6 +76,23 @@ impl AclCluster {
         self.wait_until_applied();
         let reply = dns::exchange_at(host.dns_address(), &update_message(change, record), true, MAX_WAIT).unwrap();
         dns::code_text(dns::parse(&reply).unwrap().metadata.response_code)
+    }
+
+    /// The SRV records of a prepared query, while the agent's DNS token has these rules.
+    pub(super) fn resolve_query(&self, host: &ClusterHost, rules: &str, name: &str) -> String {
+        host.put("/v1/agent/token/dns", &json!({"Token": self.token(rules)["SecretID"]}));
+        let answers = eventually("a response", || host.answers(&format!("{name}.query.consul SRV")));
+        host.put("/v1/agent/token/dns", &json!({"Token": ""}));
+        answers.join("\n")
+    }
+
+    /// Creates a query for the service `web`, whose own token has these rules. Returns its name.
+    pub(super) fn create_query_with_token(&self, rules: &str) -> String {
+        let name = format!("with-token-{}", self.queries.replace(self.queries.get() + 1));
+        let query = json!({"Name": name, "Token": self.token(rules)["SecretID"], "Service": {"Service": "web"}});
+        self.manage("POST /v1/query", &query);
+        self.wait_until_applied();
+        name
     }
 
     fn token(&self, rules: &str) -> Value {

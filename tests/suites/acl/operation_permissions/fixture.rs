@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::acl_cluster::{AclCluster, policy_without};
 
 #[derive(Clone, Copy)]
-pub(super) enum Fixture {
+pub(super) enum DataFixture {
     /// The key `dir/k`, locked by a session.
     Key,
     /// A session of the node `holder`.
@@ -37,7 +37,7 @@ impl FixtureIds {
     }
 }
 
-impl Fixture {
+impl DataFixture {
     /// Writes the data, over whatever an operation has left of it.
     pub(super) fn create(self, cluster: &AclCluster) -> FixtureIds {
         let manage = |line: &str| cluster.manage(line, &Value::Null);

@@ -3,61 +3,75 @@
 //!
 //! The routes that have only one way are in the table of `cluster/api/src/tests/permissions.rs`.
 
+mod access_path;
 mod acl_cluster;
 mod fixture;
 mod table;
-mod way;
 
 use std::collections::BTreeSet;
 
 use usher_tests::{cluster::ClusterHost, poll::eventually};
 
 use self::{
+    access_path::{AccessPath, PathRequest},
     acl_cluster::{AclCluster, policy, policy_without},
     fixture::FixtureIds,
-    table::{Evidence, Operation, operations},
-    way::{Way, WayRequest},
+    table::{GuardedOperation, SuccessEvidence, operations},
 };
 
 /// One way to an operation, at one agent.
-struct Attempt<'a> {
+struct AccessAttempt<'a> {
     cluster: &'a AclCluster,
     host: &'a ClusterHost,
-    operation: &'a Operation,
-    way: &'a Way,
+    operation: &'a GuardedOperation,
+    way: &'a AccessPath,
 }
 
-impl Attempt<'_> {
+impl AccessAttempt<'_> {
     /// The response to a token with these rules: `Ok` if the operation has taken place.
     fn run(&self, ids: &FixtureIds, rules: &str) -> Result<String, String> {
         let Self { cluster, host, operation, way } = self;
-        let read_data = || (operation.evidence == Evidence::ChangesData).then(|| operation.fixture.read(cluster));
+        let read_data =
+            || (operation.evidence == SuccessEvidence::ChangesData).then(|| operation.fixture.read(cluster));
         let before = read_data();
         let (has_succeeded, text) = match &way.request {
-            WayRequest::Http { line, body } => {
+            PathRequest::Http { line, body } => {
                 let response = cluster.request(host, rules, &ids.fill_in(line), &ids.fill_in(&body.to_string()));
                 (response.status < 300, response.text())
             }
-            WayRequest::DnsUpdate { change, record } => {
+            PathRequest::DnsUpdate { change, record } => {
                 let code = cluster.update(host, rules, change, record);
                 (code == "NOERROR", code)
             }
+            PathRequest::DnsQuery => (true, cluster.resolve_query(host, rules, "q")),
+            &PathRequest::QueryWithToken { is_over_dns, is_other_permitted } => {
+                let other = if is_other_permitted { policy_without([]) } else { policy([]) };
+                // At the DNS of a client agent the caller's token applies instead (docs/consul.md).
+                let (own, caller) = if is_over_dns && !host.is_server() { (&*other, rules) } else { (rules, &*other) };
+                let name = cluster.create_query_with_token(own);
+                let text = if is_over_dns {
+                    cluster.resolve_query(host, caller, &name)
+                } else {
+                    cluster.request(host, caller, &format!("GET /v1/query/{name}/execute"), "").text()
+                };
+                (true, text)
+            }
         };
         let has_taken_place = match operation.evidence {
-            Evidence::Shows(expected) => text.contains(expected),
-            Evidence::ChangesData => read_data() != before,
-            Evidence::Succeeds => has_succeeded,
+            SuccessEvidence::Shows(expected) => text.contains(expected),
+            SuccessEvidence::ChangesData => read_data() != before,
+            SuccessEvidence::Succeeds => has_succeeded,
         };
         if has_taken_place { Ok(text) } else { Err(text) }
     }
 
     /// Describes each token that gets another outcome than the table says.
     fn violations(&self) -> Vec<String> {
-        let Operation { needs, evidence, fixture, .. } = self.operation;
+        let GuardedOperation { needs, evidence, fixture, .. } = self.operation;
         let ids = &fixture.create(self.cluster);
         let subject = format!("{:?} at {}", self.way.request, self.host.name);
         let sufficient = policy(needs.iter().filter_map(|need| need.split(" or ").next()));
-        if matches!(evidence, Evidence::Shows(_)) {
+        if matches!(evidence, SuccessEvidence::Shows(_)) {
             // This fills the caches, from which other tokens must get nothing. That of a client agent may lag.
             eventually(&subject, || self.run(ids, &sufficient));
         }
@@ -67,7 +81,7 @@ impl Attempt<'_> {
                 violations.push(format!("{subject} works without {need}: {response}"));
             }
         }
-        if !matches!(evidence, Evidence::Shows(_))
+        if !matches!(evidence, SuccessEvidence::Shows(_))
             && let Err(response) = self.run(ids, &sufficient)
         {
             violations.push(format!("{subject} fails with {needs:?}: {response}"));
@@ -82,12 +96,12 @@ fn every_way_needs_exactly_the_permissions_of_its_operation() {
     let mut violations = Vec::new();
     for operation in &operations() {
         let mut ways = operation.ways.clone();
-        if operation.evidence != Evidence::ChangesData {
-            ways.extend(operation.ways.iter().filter_map(Way::beside_a_write));
+        if operation.evidence != SuccessEvidence::ChangesData {
+            ways.extend(operation.ways.iter().filter_map(AccessPath::beside_a_write));
         }
         for way in &ways {
             for host in cluster.hosts() {
-                violations.extend(Attempt { cluster, host, operation, way }.violations());
+                violations.extend(AccessAttempt { cluster, host, operation, way }.violations());
             }
         }
     }

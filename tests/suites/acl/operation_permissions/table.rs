@@ -3,38 +3,38 @@
 use serde_json::{Value, json};
 
 use super::{
-    fixture::Fixture,
-    way::{Way, dns_update, eureka, route, transaction},
+    access_path::{AccessPath, dns_update, eureka, query_executions, route, transaction},
+    fixture::DataFixture,
 };
 
-pub(super) struct Operation {
+pub(super) struct GuardedOperation {
     /// `RESOURCE NAME LEVEL`. Together they suffice, and no other permission replaces one of them, unless
     /// it follows after `or`.
     pub(super) needs: &'static [&'static str],
-    pub(super) fixture: Fixture,
-    pub(super) evidence: Evidence,
-    pub(super) ways: Vec<Way>,
+    pub(super) fixture: DataFixture,
+    pub(super) evidence: SuccessEvidence,
+    pub(super) ways: Vec<AccessPath>,
 }
 
 /// How an operation shows that it was permitted.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Evidence {
+pub(super) enum SuccessEvidence {
     /// The response has this text.
     Shows(&'static str),
     ChangesData,
     Succeeds,
 }
-use Evidence::{ChangesData, Shows, Succeeds};
+use SuccessEvidence::{ChangesData, Shows, Succeeds};
 
-pub(super) fn operations() -> Vec<Operation> {
+pub(super) fn operations() -> Vec<GuardedOperation> {
     [keys(), sessions(), catalog(), eureka_instances(), dns_records(), prepared_queries()]
         .into_iter()
         .flatten()
         .collect()
 }
 
-fn keys() -> Vec<Operation> {
-    let row = |needs, evidence, ways| Operation { needs, fixture: Fixture::Key, evidence, ways };
+fn keys() -> Vec<GuardedOperation> {
+    let row = |needs, evidence, ways| GuardedOperation { needs, fixture: DataFixture::Key, evidence, ways };
     let on = |key, verb| {
         transaction("KV", verb, json!({"Key": key, "Value": "bmV3", "Index": "$INDEX", "Session": "$SESSION"}))
     };
@@ -81,8 +81,8 @@ fn keys() -> Vec<Operation> {
     ]
 }
 
-fn sessions() -> Vec<Operation> {
-    let row = |needs, evidence, ways| Operation { needs, fixture: Fixture::Session, evidence, ways };
+fn sessions() -> Vec<GuardedOperation> {
+    let row = |needs, evidence, ways| GuardedOperation { needs, fixture: DataFixture::Session, evidence, ways };
     vec![
         row(
             &["session holder read"],
@@ -101,8 +101,8 @@ fn sessions() -> Vec<Operation> {
     ]
 }
 
-fn catalog() -> Vec<Operation> {
-    let row = |needs, evidence, ways| Operation { needs, fixture: Fixture::Node, evidence, ways };
+fn catalog() -> Vec<GuardedOperation> {
+    let row = |needs, evidence, ways| GuardedOperation { needs, fixture: DataFixture::Node, evidence, ways };
     let node = |verb| {
         transaction("Node", verb, json!({"Node": {"Node": "box", "Address": "10.0.0.2", "ModifyIndex": "$INDEX"}}))
     };
@@ -183,8 +183,8 @@ fn catalog() -> Vec<Operation> {
     ]
 }
 
-fn eureka_instances() -> Vec<Operation> {
-    let row = |needs, evidence, ways| Operation { needs, fixture: Fixture::Eureka, evidence, ways };
+fn eureka_instances() -> Vec<GuardedOperation> {
+    let row = |needs, evidence, ways| GuardedOperation { needs, fixture: DataFixture::Eureka, evidence, ways };
     vec![
         row(
             &["service shop read", "node_prefix _eureka read"],
@@ -213,10 +213,10 @@ fn eureka_instances() -> Vec<Operation> {
     ]
 }
 
-fn dns_records() -> Vec<Operation> {
-    let row = |needs, changes: &[&'static str], record| Operation {
+fn dns_records() -> Vec<GuardedOperation> {
+    let row = |needs, changes: &[&'static str], record| GuardedOperation {
         needs,
-        fixture: Fixture::DnsRecord(record),
+        fixture: DataFixture::DnsRecord(record),
         evidence: ChangesData,
         ways: changes.iter().map(|change| dns_update(change, record)).collect(),
     };
@@ -233,8 +233,8 @@ fn dns_records() -> Vec<Operation> {
     ]
 }
 
-fn prepared_queries() -> Vec<Operation> {
-    let row = |needs, evidence, ways| Operation { needs, fixture: Fixture::Query, evidence, ways };
+fn prepared_queries() -> Vec<GuardedOperation> {
+    let row = |needs, evidence, ways| GuardedOperation { needs, fixture: DataFixture::Query, evidence, ways };
     let named = |name: &str| json!({"Name": name, "Service": {"Service": "db"}});
     vec![
         row(&["query q read"], Shows("\"web\""), reads(&["query", "query/$QUERY", "query/q/explain"])),
@@ -243,6 +243,7 @@ fn prepared_queries() -> Vec<Operation> {
             Shows("classified"),
             reads(&["query/q/execute", "query/$QUERY/execute"]),
         ),
+        row(&["node box read", "service web read"], Shows("box"), query_executions()),
         row(&["query new write"], ChangesData, vec![route("POST /v1/query", named("new"))]),
         row(
             &["query q write"],
@@ -253,6 +254,6 @@ fn prepared_queries() -> Vec<Operation> {
     ]
 }
 
-fn reads(paths: &[&str]) -> Vec<Way> {
+fn reads(paths: &[&str]) -> Vec<AccessPath> {
     paths.iter().map(|path| route(&format!("GET /v1/{path}"), Value::Null)).collect()
 }

@@ -1,4 +1,4 @@
-//! The ways to an operation: plain routes, transactions, Eureka's API and DNS updates.
+//! The ways to an operation: plain routes, transactions, Eureka's API, DNS updates and prepared queries.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -9,41 +9,61 @@ use serde_json::{Value, json};
 pub(super) const TSIG_SECRET: &[u8] = b"01234567890123456789012345678901";
 
 #[derive(Clone, Debug)]
-pub(super) struct Way {
+pub(super) struct AccessPath {
     /// The variant of the product's enum that it uses, such as `Node Set`. Empty for a plain route.
     pub(super) covers: String,
-    pub(super) request: WayRequest,
+    pub(super) request: PathRequest,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum WayRequest {
-    Http { line: String, body: Value },
-    DnsUpdate { change: &'static str, record: &'static str },
+pub(super) enum PathRequest {
+    Http {
+        line: String,
+        body: Value,
+    },
+    DnsUpdate {
+        change: &'static str,
+        record: &'static str,
+    },
+    /// The prepared query `q` over DNS.
+    DnsQuery,
+    /// A prepared query with a token of its own, beside the caller's. The one that must not count permits all or nothing.
+    QueryWithToken {
+        is_over_dns: bool,
+        is_other_permitted: bool,
+    },
 }
 
-pub(super) fn route(line: &str, body: Value) -> Way {
-    Way { covers: String::new(), request: WayRequest::Http { line: line.to_owned(), body } }
+pub(super) fn route(line: &str, body: Value) -> AccessPath {
+    AccessPath { covers: String::new(), request: PathRequest::Http { line: line.to_owned(), body } }
 }
 
-pub(super) fn transaction(kind: &str, verb: &str, mut fields: Value) -> Way {
+pub(super) fn transaction(kind: &str, verb: &str, mut fields: Value) -> AccessPath {
     let dashed: String = verb.chars().flat_map(|it| it.is_uppercase().then_some('-').into_iter().chain([it])).collect();
     fields["Verb"] = dashed[1..].to_lowercase().into();
-    Way { covers: format!("{kind} {verb}"), ..route("PUT /v1/txn", json!([{kind: fields}])) }
+    AccessPath { covers: format!("{kind} {verb}"), ..route("PUT /v1/txn", json!([{kind: fields}])) }
 }
 
-pub(super) fn eureka(path: &str, line: &str, body: Value) -> Way {
-    Way { covers: format!("Eureka {path}"), ..route(line, body) }
+pub(super) fn eureka(path: &str, line: &str, body: Value) -> AccessPath {
+    AccessPath { covers: format!("Eureka {path}"), ..route(line, body) }
 }
 
 /// `record` is `NAME TYPE`, without the domain.
-pub(super) fn dns_update(change: &'static str, record: &'static str) -> Way {
-    Way { covers: format!("DNS {change}"), request: WayRequest::DnsUpdate { change, record } }
+pub(super) fn dns_update(change: &'static str, record: &'static str) -> AccessPath {
+    AccessPath { covers: format!("DNS {change}"), request: PathRequest::DnsUpdate { change, record } }
 }
 
-impl Way {
+pub(super) fn query_executions() -> Vec<AccessPath> {
+    let with_token = [false, true].into_iter().flat_map(|is_over_dns| {
+        [false, true].map(|is_other_permitted| PathRequest::QueryWithToken { is_over_dns, is_other_permitted })
+    });
+    with_token.chain([PathRequest::DnsQuery]).map(|request| AccessPath { covers: String::new(), request }).collect()
+}
+
+impl AccessPath {
     /// The same transaction with a write, which takes it through the Raft log. `None` for other ways.
     pub(super) fn beside_a_write(&self) -> Option<Self> {
-        let WayRequest::Http { line, body: Value::Array(operations) } = &self.request else { return None };
+        let PathRequest::Http { line, body: Value::Array(operations) } = &self.request else { return None };
         Some(route(line, json!([{"KV": {"Verb": "set", "Key": "scratch"}}, operations[0]])))
     }
 }
