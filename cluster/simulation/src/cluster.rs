@@ -5,14 +5,14 @@
 //!            every tick: watchers; ten times a second: observer, members; every second: logs
 //! ```
 //!
-//! The driver in this file runs outside of the hosts. It starts, crashes and partitions them, and inspects their agents
+//! The code in this file runs outside of the hosts. It starts, crashes and partitions them, and inspects their agents
 //! between two ticks. The first violation ends the run.
 
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
-    path::{Path, PathBuf},
+    net::IpAddr,
+    path::Path,
     time::Duration,
 };
 
@@ -27,28 +27,22 @@ use super::{
     ClusterSetup, Software,
     board::{HostCommand, SimulationBoard},
     closed_cluster::AgentCertificates,
+    driver::{CLOSING, LinkState, MAX_DELAY, SimulationDriver, TICK, host_pairs},
     faults::{self, Fault, Host, PlannedFault},
     hosts::{self, HostOptions},
     invariants::{self, false_death::FalseDeath, log_matching, watchers::WatcherLag},
-    key_holder, log, observe, observer,
+    key_holder,
+    layout::{address, spare_address},
+    log, observe, observer,
     operators::{self, Backup, ForgottenGuard},
-    time,
 };
 
-/// Step of the simulation: the network delivers at this granularity.
-const TICK: Duration = Duration::from_millis(5);
-/// Maximum network delay without faults.
-const DELAY: Duration = Duration::from_millis(12);
 /// Deadline for a cluster to form.
 const FORMING: Duration = Duration::from_secs(30);
 /// Duration of the faults.
 const STORM: Duration = Duration::from_secs(25);
 /// Deadline for a full recovery after the last fault. It is long, since gossip seldom reconnects to failed members.
 pub(super) const RECOVERY: Duration = Duration::from_secs(120);
-/// Time between the end of a process and the silence of its host, in which its connections are closed.
-const CLOSING: Duration = Duration::from_millis(100);
-/// Segments and datagrams buffered for one socket.
-const BUFFER: usize = 4096;
 
 /// Result of a run.
 pub(super) struct SimulationReport {
@@ -79,7 +73,7 @@ pub(super) fn run(setup: &ClusterSetup) -> SimulationReport {
 pub(super) struct Violated;
 
 pub(super) struct ClusterSimulation {
-    pub(super) sim: turmoil::Sim<'static>,
+    pub(super) sim: SimulationDriver,
     pub(super) shared: SimulationBoard,
     pub(super) setup: ClusterSetup,
     pub(super) disks: Vec<SimulatedDisk>,
@@ -99,60 +93,12 @@ pub(super) struct ClusterSimulation {
     pub(super) forgotten: Option<ForgottenGuard>,
     watchers: WatcherLag,
     false_death: FalseDeath,
-    /// Current directory of the process, with the hosts' files.
-    _directory: tempfile::TempDir,
-}
-
-/// First address of a host.
-pub(super) fn address(host: Host) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(192, 168, 0, u8::try_from(host + 1).unwrap()))
-}
-
-/// Second address of a host, used after a move. The next move returns to the first.
-fn spare_address(host: Host) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(192, 168, 1, u8::try_from(host + 1).unwrap()))
-}
-
-/// Both addresses as text.
-pub(super) fn both_addresses(host: Host) -> [String; 2] {
-    [address(host), spare_address(host)].map(|address| address.to_string())
-}
-
-/// Data directory of a host.
-pub(super) fn folder(host: Host) -> PathBuf {
-    PathBuf::from(format!("./{host}"))
-}
-
-/// Node name of a host. The first client agents are called like the ways to register without an agent.
-pub(super) fn name(host: Host) -> String {
-    match host {
-        3 => "dns".to_owned(),
-        4 => "eureka".to_owned(),
-        _ => format!("node-{host}"),
-    }
-}
-
-/// Name of the service that a node's agent registers.
-pub(super) fn own_service(node: &str) -> String {
-    format!("own-{node}")
 }
 
 impl ClusterSimulation {
     pub(super) fn new(setup: &ClusterSetup) -> Self {
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(setup.seed)
-            .enable_random_order()
-            .tick_duration(TICK)
-            .min_message_latency(Duration::from_micros(100))
-            .max_message_latency(DELAY)
-            .simulation_duration(Duration::from_secs(3600))
-            .tcp_capacity(BUFFER)
-            .udp_capacity(BUFFER)
-            .build();
+        let mut sim = SimulationDriver::new(setup.seed, TICK, MAX_DELAY);
         let shared = SimulationBoard::begin();
-        // Log messages contain file names, which must not depend on the run.
-        let directory = tempfile::tempdir().unwrap();
-        std::env::set_current_dir(directory.path()).unwrap();
         let hosts = setup.servers + setup.clients;
         let disks: Vec<_> = (0..hosts).map(|host| SimulatedDisk::install(address(host))).collect();
         let certificates = setup.is_closed.then(|| AgentCertificates::create(Path::new("./tls")));
@@ -204,7 +150,6 @@ impl ClusterSimulation {
             forgotten: None,
             watchers: WatcherLag::default(),
             false_death: FalseDeath::default(),
-            _directory: directory,
         }
     }
 
@@ -287,12 +232,11 @@ impl ClusterSimulation {
     /// Runs one tick and checks its effects.
     pub(super) fn step(&mut self) -> Result<(), Violated> {
         self.change_weather();
-        if let Err(error) = self.sim.step() {
-            self.shared.violate(format_args!("a host ended: {error}"));
+        if let Err(violation) = self.sim.tick() {
+            self.shared.violate(violation);
         }
         let now = self.sim.elapsed();
         self.shared.set_now(now);
-        time::set(now);
         self.restart_due_hosts(now);
         self.look(now);
         if self.shared.violations().is_empty() { Ok(()) } else { Err(Violated) }
@@ -313,9 +257,6 @@ impl ClusterSimulation {
             for violation in self.false_death.look(&self.shared, now, has_cause) {
                 self.shared.violate(violation);
             }
-        }
-        for panic in log::take_panics() {
-            self.shared.violate(format_args!("a panic: {panic}"));
         }
         if at(500) {
             self.note_status();
@@ -481,10 +422,8 @@ impl ClusterSimulation {
         self.shared.cancel_commands(host);
         self.shared.agent_gone(host);
         self.disks[host].crash(rand::random());
-        // A host whose agent has left is not running.
-        if self.sim.is_host_running(self.address(host)) {
-            self.sim.crash(self.address(host));
-        }
+        let address = self.address(host);
+        self.sim.kill(address);
     }
 
     pub(super) fn restart(&mut self, host: Host) {
@@ -502,7 +441,8 @@ impl ClusterSimulation {
         }
         self.down.retain(|(down, _)| *down != host);
         self.apply_network();
-        self.sim.bounce(self.address(host));
+        let address = self.address(host);
+        self.sim.bounce(address);
     }
 
     /// Whether the host can reach another running server.
@@ -528,33 +468,30 @@ impl ClusterSimulation {
                 .iter()
                 .any(|it| matches!(&it.fault, Fault::Split(part) if part.contains(&a) != part.contains(&b)))
         };
-        let is_blocked = |from, to| self.active.iter().any(|it| it.fault == Fault::OneWay(from, to));
-        let mut cut = BTreeSet::new();
-        for a in 0..self.hosts() {
-            for b in a + 1..self.hosts() {
-                let (one, other) = (self.address(a), self.address(b));
-                if is_dead(a) || is_dead(b) {
-                    self.sim.partition(one, other);
-                } else if is_split(a, b) {
-                    self.sim.hold(one, other);
-                    cut.extend([(one, other), (other, one)]);
-                } else {
-                    self.sim.release(one, other);
-                    for (from, to) in [(a, b), (b, a)] {
-                        if is_blocked(from, to) {
-                            self.sim.partition_oneway(self.address(from), self.address(to));
-                        }
-                    }
-                }
+        let state = |a, b| {
+            if is_dead(a) || is_dead(b) {
+                LinkState::Dead
+            } else if is_split(a, b) {
+                LinkState::Cut
+            } else {
+                LinkState::Open
+            }
+        };
+        self.sim.set_links(host_pairs(self.hosts()).map(|(a, b)| (self.address(a), self.address(b), state(a, b))));
+        for planned in &self.active {
+            if let Fault::OneWay(from, to) = planned.fault
+                && from != to
+                && state(from, to) == LinkState::Open
+            {
+                self.sim.partition_oneway(self.address(from), self.address(to));
             }
         }
-        packet_loss::set_cut(cut);
         packet_loss::set_rules(self.active.iter().flat_map(|it| self.drop_rules(&it.fault)).collect());
         let loss = self.active.iter().filter_map(|it| if let Fault::Loss(rate) = it.fault { Some(rate) } else { None });
         packet_loss::set_loss(loss.fold(0.0, f64::max));
         let delay =
             self.active.iter().filter_map(|it| if let Fault::Delay(longest) = it.fault { Some(longest) } else { None });
-        self.sim.set_max_message_latency(delay.max().unwrap_or(DELAY));
+        self.sim.set_max_message_latency(delay.max().unwrap_or(MAX_DELAY));
     }
 
     fn drop_rules(&self, fault: &Fault) -> Vec<DropRule> {

@@ -12,14 +12,7 @@
 //! everywhere at all times, and `credentials` of the first datacenter soon: also after the catalog of the second one was
 //! replaced by an earlier one, and after all servers have restarted.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    rc::Rc,
-    sync::Arc,
-    time::Duration,
-};
+use std::{cell::RefCell, collections::BTreeMap, net::IpAddr, rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -43,11 +36,10 @@ use uuid::Uuid;
 use super::{
     closed_cluster::{self, MANAGEMENT},
     credentials::{self, SPREADING},
-    time,
+    driver::{LinkState, SimulationDriver, TICK},
 };
 use crate::closed_cluster::AsManagement as _;
 
-const TICK: Duration = Duration::from_millis(5);
 /// Deadline for all datacenters to know each other.
 const MEETING: Duration = Duration::from_secs(90);
 const STORM: Duration = Duration::from_secs(30);
@@ -355,9 +347,8 @@ impl ApiHandler for FakeApi {
     }
 }
 
-/// Driver of one simulation.
 struct DatacenterSimulation {
-    sim: turmoil::Sim<'static>,
+    sim: SimulationDriver,
     setup: DatacenterSetup,
     disks: BTreeMap<HostPosition, SimulatedDisk>,
     random: StdRng,
@@ -367,7 +358,6 @@ struct DatacenterSimulation {
     isolated: Vec<HostPosition>,
     /// Crashed servers, with the time of their restart.
     down: Vec<(HostPosition, Duration)>,
-    _directory: tempfile::TempDir,
 }
 
 /// Runs one simulation on this thread, whose randomness must be seeded. Returns a summary, or the violation.
@@ -442,18 +432,7 @@ pub(super) fn measure(clients: usize) -> Result<String, String> {
 
 impl DatacenterSimulation {
     fn new(seed: u64, setup: DatacenterSetup) -> Self {
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(seed)
-            .enable_random_order()
-            .tick_duration(TICK)
-            .min_message_latency(Duration::from_micros(100))
-            .max_message_latency(Duration::from_millis(5))
-            .simulation_duration(Duration::from_secs(3600))
-            .tcp_capacity(4096)
-            .udp_capacity(4096)
-            .build();
-        let directory = tempfile::tempdir().unwrap();
-        std::env::set_current_dir(directory.path()).unwrap();
+        let mut sim = SimulationDriver::new(seed, TICK, TICK);
         let disks = setup.positions().map(|position| (position, SimulatedDisk::install(address(position)))).collect();
         for position in setup.positions() {
             let options = Rc::new(setup.options(position));
@@ -461,23 +440,14 @@ impl DatacenterSimulation {
         }
         board(|board| board.written = (0..setup.datacenters).map(|datacenter| (datacenter, 0)).collect());
         let random = StdRng::seed_from_u64(seed);
-        let mut simulation = Self {
-            sim,
-            setup,
-            disks,
-            random,
-            cut: Vec::new(),
-            isolated: Vec::new(),
-            down: Vec::new(),
-            _directory: directory,
-        };
+        let mut simulation =
+            Self { sim, setup, disks, random, cut: Vec::new(), isolated: Vec::new(), down: Vec::new() };
         simulation.apply();
         simulation
     }
 
     fn step(&mut self) -> Result<(), String> {
-        self.sim.step().map_err(|error| format!("a host ended: {error}"))?;
-        time::set(self.sim.elapsed());
+        self.sim.tick()?;
         match board(|board| board.violations.first().cloned()) {
             Some(violation) => Err(format!("{:?}: {violation}", self.sim.elapsed())),
             None => Ok(()),
@@ -623,27 +593,23 @@ impl DatacenterSimulation {
     /// Applies the active faults to the network.
     fn apply(&mut self) {
         let positions: Vec<HostPosition> = self.setup.positions().collect();
-        let mut cut = BTreeSet::new();
+        let mut links = Vec::new();
         for (at, one) in positions.iter().enumerate() {
             for other in positions.iter().skip(at + 1).filter(|other| other.0 != one.0) {
                 let pair = [address(*one), address(*other)];
                 let [from, to] = pair;
                 if one.1 >= self.setup.servers || other.1 >= self.setup.servers {
                     // Client agents have no connection to other datacenters.
-                    self.sim.partition(from, to);
+                    links.push((from, to, LinkState::Dead));
                     continue;
                 }
                 self.sim.set_link_max_message_latency(from, to, FAR / 3);
                 let is_cut =
                     |(a, b, _): &(usize, usize, Duration)| [one.0, other.0] == [*a, *b] || [other.0, one.0] == [*a, *b];
-                if self.cut.iter().any(is_cut) || self.isolated.contains(one) {
-                    self.sim.hold(from, to);
-                    cut.extend([(from, to), (to, from)]);
-                } else {
-                    self.sim.release(from, to);
-                }
+                let is_open = !self.cut.iter().any(is_cut) && !self.isolated.contains(one);
+                links.push((from, to, if is_open { LinkState::Open } else { LinkState::Cut }));
             }
         }
-        packet_loss::set_cut(cut);
+        self.sim.set_links(links);
     }
 }

@@ -9,9 +9,10 @@ use super::{
     Software,
     board::HostCommand,
     closed_cluster::NEXT_GOSSIP_KEY,
-    cluster::{ClusterSimulation, RECOVERY, Violated, name},
+    cluster::{ClusterSimulation, RECOVERY, Violated},
     faults::{Fault, Host, PlannedFault, RestartFlags},
     invariants::{closed, completeness, convergence},
+    layout::name,
     observer, operators, renewals, replacement,
 };
 

@@ -23,9 +23,10 @@ use super::{
     ClusterSetup, anonymous,
     board::{HostCommand, SimulationBoard},
     closed_cluster::{self, MANAGEMENT},
-    cluster::{address, both_addresses, folder, name, own_service},
     faults::{FaultIntensity, Host},
-    key_holder, renewals, replacement, routine, workload,
+    key_holder,
+    layout::{address, both_addresses, folder, name, own_service},
+    renewals, replacement, routine, workload,
 };
 
 /// Options for the next start of each host's agent. An address belongs to the host whose options have it.

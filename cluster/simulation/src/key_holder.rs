@@ -21,9 +21,9 @@ use usher_platform::{
 use super::{
     board::SimulationBoard,
     closed_cluster::GOSSIP_KEY,
-    cluster::{address, name},
     faults::Host,
     hosts,
+    layout::{address, name},
     operators::STRANGER,
 };
 use crate::closed_cluster::AsManagement as _;

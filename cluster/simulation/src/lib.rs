@@ -8,8 +8,8 @@
 //!                      invariants (one file each)  ─► a violation names the seed and the command that replays it
 //! ```
 //!
-//! - `entropy`: seeded randomness. `time`: simulated clocks. `cluster`: the hosts and their run. `faults`: the plan of
-//!   faults. `operators`: actions of operators on hosts.
+//! - `entropy`: seeded randomness. `time`: simulated clocks. `driver`: ticks and links, for all scenarios. `layout`: names
+//!   and addresses. `cluster`: the run of one cluster. `faults`: its plan. `operators`: actions of operators on hosts.
 //! - `board`: shared state of hosts and driver. `hosts`: their processes. `workload`: calls to the agents.
 //!   `usher_tests::linearizability` judges their results.
 //! - `log`: log output. `invariants`: the conditions checked. `observer`: events reported by the code under test.
@@ -37,11 +37,13 @@ mod cluster;
 mod credentials;
 mod datacenters;
 mod drills;
+mod driver;
 mod entropy;
 mod faults;
 mod hosts;
 mod invariants;
 mod key_holder;
+mod layout;
 mod log;
 mod observer;
 mod operators;

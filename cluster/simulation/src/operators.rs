@@ -26,9 +26,10 @@ use super::{
     Software,
     board::SimulationBoard,
     closed_cluster::MissingGuard,
-    cluster::{ClusterSimulation, both_addresses},
+    cluster::ClusterSimulation,
     faults::{Host, RestartFlags},
     invariants::convergence,
+    layout::both_addresses,
 };
 
 /// Node name of a server of another cluster.

@@ -115,7 +115,7 @@ async fn swap(shared: &SimulationBoard, host: Host, agent: &Agent, key: Register
 async fn lock(shared: &SimulationBoard, host: Host, agent: &Agent) -> bool {
     let holder = shared.fresh_value();
     let id = Uuid::from_u128(holder.into());
-    let session = Session { id, node: super::cluster::name(host).into(), ..Session::default() };
+    let session = Session { id, node: super::layout::name(host).into(), ..Session::default() };
     let created = agent.local_datacenter().write(Command::Session(SessionChange::Create(session))).await;
     if !created.is_ok_and(|it| it.outcome.is_ok()) {
         return false;

@@ -12,8 +12,8 @@ use usher_gossip::membership::MemberStatus;
 
 use crate::{
     board::SimulationBoard,
-    cluster::{name, own_service},
     faults::{Fault, Host, PlannedFault},
+    layout::{name, own_service},
 };
 
 /// Time after its start in which an agent lets queries wait.

@@ -10,7 +10,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use crate::{board::SimulationBoard, closed_cluster::AsManagement as _, cluster::own_service, faults::Host, workload};
+use crate::{board::SimulationBoard, closed_cluster::AsManagement as _, faults::Host, layout::own_service, workload};
 
 /// Checks what the agents tell without a token, as HTTP and DNS read it, and their gossip keys.
 pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
 
-use crate::{ClusterSetup, Software, board::SimulationBoard, cluster, faults::Host, operators::STRANGER, workload};
+use crate::{ClusterSetup, Software, board::SimulationBoard, faults::Host, layout, operators::STRANGER, workload};
 
 /// `Ok` if the cluster has converged; otherwise the first difference.
 pub(crate) fn check(shared: &SimulationBoard, setup: &ClusterSetup) -> Result<(), String> {
@@ -45,8 +45,8 @@ fn members(shared: &SimulationBoard, hosts: usize) -> Result<(), String> {
         return Err(format!("only hosts {:?} run", members.keys()));
     }
     let agents = shared.agents();
-    let address = |host| agents.get(&host).map_or_else(|| cluster::address(host), |agent| agent.options().advertise);
-    let expected: BTreeSet<(String, IpAddr)> = (0..hosts).map(|host| (cluster::name(host), address(host))).collect();
+    let address = |host| agents.get(&host).map_or_else(|| layout::address(host), |agent| agent.options().advertise);
+    let expected: BTreeSet<(String, IpAddr)> = (0..hosts).map(|host| (layout::name(host), address(host))).collect();
     for (host, members) in members {
         let alive = members.into_iter().filter(|member| member.status == MemberStatus::Alive);
         let alive = alive.filter(|member| member.name != STRANGER);
@@ -75,12 +75,12 @@ fn same_catalog(servers: &[(Host, Agent)]) -> Result<(), String> {
 fn registrations(agents: &[(Host, Agent)], server: &Agent) -> Result<(), String> {
     let state = server.catalog().state();
     for (host, agent) in agents {
-        let (node, id) = (cluster::name(*host), agent.options().node_id.as_deref());
+        let (node, id) = (layout::name(*host), agent.options().node_id.as_deref());
         let is_registered = state
             .node_entry(&node)
             .found()
             .filter(|it| Some(&*it.node.id) == id)
-            .is_some_and(|it| it.service(&cluster::own_service(&node)).is_some());
+            .is_some_and(|it| it.service(&layout::own_service(&node)).is_some());
         if !is_registered {
             return Err(format!("the service of {node} is not in the catalog"));
         }

@@ -14,8 +14,8 @@ use usher_cluster::agent::{Agent, is_only_restored};
 use super::availability::{InstanceAnswer, answer};
 use crate::{
     board::SimulationBoard,
-    cluster::{name, own_service},
     faults::Host,
+    layout::{name, own_service},
 };
 
 const MAX_UNEXPLAINED: Duration = Duration::from_secs(30);

@@ -19,7 +19,7 @@ use usher_telemetry::{
 };
 
 use super::{board::board, hosts::first_token};
-use crate::{cluster::folder, faults::Host};
+use crate::{faults::Host, layout::folder};
 
 /// The clients' keys are `written/HOST/PROCESS/NUMBER`.
 pub(super) const KEY_PREFIX: &str = "written/";

@@ -24,9 +24,9 @@ use super::{
     operator,
 };
 use crate::{
-    cluster::{address, folder, own_service},
     faults::Host,
     hosts::node_id,
+    layout::{address, folder, own_service},
 };
 
 const POLL: Duration = Duration::from_millis(20);

@@ -22,7 +22,7 @@ use super::{
     board::{HOSTS, SERVERS, SecretsBoard, name},
     hosts::{first_token, registers_with_first_token},
 };
-use crate::{cluster::own_service, faults::Host};
+use crate::{faults::Host, layout::own_service};
 
 /// The secrets of membership, as the catalogs of the servers have shown them.
 #[derive(Default)]

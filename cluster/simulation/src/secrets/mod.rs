@@ -23,9 +23,13 @@ use self::{
     invariants::SecretsHistory,
     operator::OperatorAction,
 };
-use crate::{cluster::address, faults::Host, log, observer, time};
+use crate::{
+    driver::{CLOSING, LinkState, MAX_DELAY, SimulationDriver, TICK, host_pairs},
+    faults::Host,
+    layout::address,
+    observer,
+};
 
-const TICK: Duration = Duration::from_millis(5);
 /// Deadline for the cluster to form, and the duration of the faults.
 const FORMING: Duration = Duration::from_secs(60);
 const STORM: Duration = Duration::from_secs(60);
@@ -33,8 +37,6 @@ const STORM: Duration = Duration::from_secs(60);
 const RECOVERY: Duration = Duration::from_secs(300);
 /// Time for which an agent tries to find a leader for a request, and a little more.
 const LONGEST_REQUEST: Duration = Duration::from_secs(10);
-/// Time between the end of a process and the silence of its host, in which its connections are closed.
-const CLOSING: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SecretsFault {
@@ -46,7 +48,7 @@ enum SecretsFault {
 }
 
 struct SecretsSimulation {
-    sim: turmoil::Sim<'static>,
+    sim: SimulationDriver,
     disks: Vec<SimulatedDisk>,
     /// The faults, with their beginnings and ends.
     faults: Vec<(SecretsFault, Duration, Duration)>,
@@ -56,8 +58,6 @@ struct SecretsSimulation {
 /// Runs one simulation on this thread, whose randomness must be seeded. Returns its summary, or its violations.
 pub(super) fn run(seed: u64) -> Result<String, String> {
     observer::begin();
-    let directory = tempfile::tempdir().unwrap();
-    std::env::set_current_dir(directory.path()).unwrap();
     let mut simulation = SecretsSimulation::new(seed);
     let passed = simulation.until_all_work(FORMING).and_then(|()| simulation.storm());
     let passed = passed.and_then(|()| simulation.until_all_work(RECOVERY));
@@ -69,16 +69,7 @@ pub(super) fn run(seed: u64) -> Result<String, String> {
 
 impl SecretsSimulation {
     fn new(seed: u64) -> Self {
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(seed)
-            .enable_random_order()
-            .tick_duration(TICK)
-            .min_message_latency(Duration::from_micros(100))
-            .max_message_latency(Duration::from_millis(12))
-            .simulation_duration(Duration::from_secs(3600))
-            .tcp_capacity(4096)
-            .udp_capacity(4096)
-            .build();
+        let mut sim = SimulationDriver::new(seed, TICK, MAX_DELAY);
         let disks = (0..HOSTS).map(|host| SimulatedDisk::install(address(host))).collect();
         (0..HOSTS).for_each(|host| sim.host(address(host), move || hosts::run(host)));
         Self { sim, disks, faults: Vec::new(), history: SecretsHistory::default() }
@@ -87,8 +78,7 @@ impl SecretsSimulation {
     /// Runs for a tenth of a second, and checks the invariants.
     fn step(&mut self) -> Result<(), String> {
         for _ in 0..CLOSING.as_millis() / TICK.as_millis() {
-            self.sim.step().map_err(|error| format!("a host ended: {error}"))?;
-            time::set(self.sim.elapsed());
+            self.sim.tick()?;
         }
         let now = self.sim.elapsed();
         board(|board| board.now = now);
@@ -107,7 +97,6 @@ impl SecretsSimulation {
             }
         }
         self.apply_network();
-        log::take_panics().pop().map_or(Ok(()), |panic| Err(format!("a panic: {panic}")))?;
         board(|board| board.violations.pop()).map_or(Ok(()), Err)?;
         board(|board| self.history.look(board))
     }
@@ -191,9 +180,7 @@ impl SecretsSimulation {
         let agent = board(|board| board.host_ends(host));
         drop(agent);
         self.disks[host].crash(rand::random());
-        if self.sim.is_host_running(address(host)) {
-            self.sim.crash(address(host));
-        }
+        self.sim.kill(address(host));
     }
 
     fn restart(&mut self, host: Host) {
@@ -206,19 +193,16 @@ impl SecretsSimulation {
         let now = self.sim.elapsed();
         let is_dead = |host| self.faults.iter().any(|it| it.0 == SecretsFault::Crash(host) && now > it.1 + CLOSING);
         let is_cut = |host| self.faults.iter().any(|it| it.0 == SecretsFault::Cut(host));
-        let mut cut = std::collections::BTreeSet::new();
-        for (a, b) in (0..HOSTS).flat_map(|a| (a + 1..HOSTS).map(move |b| (a, b))) {
-            let (one, other) = (address(a), address(b));
+        let state = |a, b| {
             if is_dead(a) || is_dead(b) {
-                self.sim.partition(one, other);
+                LinkState::Dead
             } else if is_cut(a) || is_cut(b) {
-                self.sim.hold(one, other);
-                cut.extend([(one, other), (other, one)]);
+                LinkState::Cut
             } else {
-                self.sim.release(one, other);
+                LinkState::Open
             }
-        }
-        packet_loss::set_cut(cut);
+        };
+        self.sim.set_links(host_pairs(HOSTS).map(|(a, b)| (address(a), address(b), state(a, b))));
         packet_loss::set_loss(if self.faults.iter().any(|it| it.0 == SecretsFault::Loss) { 0.1 } else { 0.0 });
     }
 }

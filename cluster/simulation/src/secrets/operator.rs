@@ -19,7 +19,7 @@ use super::{
     board::{HOSTS, SERVERS, board, name},
     hosts::{first_token, registers_with_first_token, secure_folder},
 };
-use crate::{cluster::own_service, faults::Host};
+use crate::{faults::Host, layout::own_service};
 
 /// Longer than a simulation lasts.
 const GRACE: Duration = Duration::from_secs(3600);

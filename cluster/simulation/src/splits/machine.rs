@@ -14,7 +14,7 @@ use usher_platform::net::{
 use usher_raft::simulated::SimulatedDisk;
 
 use super::plan::SplitPlan;
-use crate::{cluster::folder, faults::Host, hosts::node_id, operators::copy_folder};
+use crate::{faults::Host, hosts::node_id, layout::folder, operators::copy_folder};
 
 /// The service that every agent has in its configuration.
 pub(crate) const SERVICE: &str = "web";

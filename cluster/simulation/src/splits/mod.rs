@@ -28,9 +28,10 @@ use self::{
 use super::{
     board::SimulationBoard,
     cluster::{SimulationReport, Violated},
+    driver::SimulationDriver,
     faults::Host,
     invariants::{apart, healed, one_quorum},
-    log, observe, observer, time,
+    observe, observer,
 };
 
 /// Step of the simulation: the network delivers at this granularity.
@@ -41,14 +42,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// Deadline of each phase that waits for the cluster. It allows for several rounds of the default `retry_interval`.
 const PHASE_LIMIT: Duration = Duration::from_secs(150);
-/// Segments and datagrams buffered for one socket.
-const BUFFER: usize = 4096;
 
 /// The agent that is to start at an address.
 type PendingStarts = Rc<RefCell<BTreeMap<IpAddr, ((Host, Home), Options)>>>;
 
 struct SplitSimulation {
-    sim: turmoil::Sim<'static>,
+    sim: SimulationDriver,
     shared: SimulationBoard,
     plan: SplitPlan,
     machines: Vec<Machine>,
@@ -57,8 +56,6 @@ struct SplitSimulation {
     starts: PendingStarts,
     /// Number of times that each host's agent has ended by itself.
     exits: BTreeMap<Host, u32>,
-    /// Current directory of the process, with the hosts' files.
-    _directory: tempfile::TempDir,
 }
 
 /// Runs one simulation on this thread, whose randomness must be seeded.
@@ -81,20 +78,8 @@ pub(super) fn run(seed: u64) -> SimulationReport {
 
 impl SplitSimulation {
     fn new(seed: u64, plan: SplitPlan) -> Self {
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(seed)
-            .enable_random_order()
-            .tick_duration(TICK)
-            .min_message_latency(Duration::from_micros(100))
-            .max_message_latency(TICK)
-            .simulation_duration(Duration::from_secs(3600))
-            .tcp_capacity(BUFFER)
-            .udp_capacity(BUFFER)
-            .build();
+        let mut sim = SimulationDriver::new(seed, TICK, TICK);
         let shared = SimulationBoard::begin();
-        // Log messages contain file names, which must not depend on the run.
-        let directory = tempfile::tempdir().unwrap();
-        std::env::set_current_dir(directory.path()).unwrap();
         let (records, starts) = (Rc::<RefCell<ClientRecords>>::default(), PendingStarts::default());
         for address in (0..plan.copies().end).flat_map(machine::addresses) {
             let (shared, records, starts) = (shared.clone(), records.clone(), starts.clone());
@@ -112,7 +97,7 @@ impl SplitSimulation {
         }
         let machines = (0..plan.copies().end).map(|host| Machine::new(host, &plan)).collect();
         let (active, exits) = (ActiveTroubles::default(), BTreeMap::new());
-        Self { sim, shared, plan, machines, active, records, starts, exits, _directory: directory }
+        Self { sim, shared, plan, machines, active, records, starts, exits }
     }
 
     fn run_phases(&mut self) -> Result<(), Violated> {
@@ -215,13 +200,11 @@ impl SplitSimulation {
         self.manage_processes();
         let until = self.sim.elapsed() + POLL_INTERVAL;
         while self.sim.elapsed() < until {
-            self.sim.step().map_err(|error| self.violate(format!("a host ended: {error}")))?;
+            self.sim.tick().map_err(|violation| self.violate(violation))?;
             self.shared.set_now(self.sim.elapsed());
-            time::set(self.sim.elapsed());
         }
-        let panics = log::take_panics().into_iter().map(|panic| format!("a panic: {panic}"));
         let mixed = apart::check(&self.shared, &self.present()).err();
-        panics.chain(one_quorum::check_logs()).chain(mixed).for_each(|violation| self.shared.violate(violation));
+        one_quorum::check_logs().into_iter().chain(mixed).for_each(|violation| self.shared.violate(violation));
         if until.as_millis().is_multiple_of(10_000) {
             self.note_status();
         }
