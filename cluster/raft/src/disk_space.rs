@@ -21,9 +21,28 @@ pub(super) const RETRY: Duration = Duration::from_millis(500);
 
 /// Size of a segment, unless one batch needs more. The file has its full length from the start, since a commit that
 /// changes a file's length costs two disk writes. Tests use small segments to get many of them.
-pub(super) const SEGMENT_BYTES: usize = if cfg!(test) { 64 * 1024 } else { 8 * 1024 * 1024 };
+pub(super) const SEGMENT_BYTES: usize = if cfg!(test) { SMALL_SEGMENT_BYTES } else { 8 * 1024 * 1024 };
+const SMALL_SEGMENT_BYTES: usize = 64 * 1024;
 /// Bytes at the end of the last segment reserved for writes that must succeed: votes, new leaders, failed members.
 const RESERVE: usize = SEGMENT_BYTES / 4;
+
+#[cfg(feature = "simulation")]
+static HAS_SMALL_SEGMENTS: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+
+/// Gives all logs of this process the segments of tests.
+#[cfg(feature = "simulation")]
+pub(super) fn use_small_segments() {
+    HAS_SMALL_SEGMENTS.get_or_init(|| ());
+}
+
+/// The size of new segments.
+pub(super) fn segment_bytes() -> usize {
+    #[cfg(feature = "simulation")]
+    if HAS_SMALL_SEGMENTS.get().is_some() {
+        return SMALL_SEGMENT_BYTES;
+    }
+    SEGMENT_BYTES
+}
 
 /// Whether the log has disk space. Clones share it.
 #[derive(Clone, Debug)]

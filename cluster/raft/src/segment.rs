@@ -25,7 +25,7 @@ use usher_platform::{
 
 use super::{
     codec::{self, RecordKind, SegmentHeader as Head},
-    disk_space::{DiskSpace, SEGMENT_BYTES},
+    disk_space::{DiskSpace, segment_bytes},
 };
 
 /// Bytes that a disk writes atomically.
@@ -221,11 +221,11 @@ impl Segment {
     ) -> io::Result<(Self, usize)> {
         let salt = rand::random();
         let batch = buffer.finish(salt, sequence)?;
-        let length = SEGMENT_BYTES.max(SECTOR + batch.len());
+        let length = segment_bytes().max(SECTOR + batch.len());
         let head =
             encode_sector(&codec::encode(RecordKind::SegmentHeader, &Head { number, salt, length: length as u64 })?)?;
         space.retry_while_full(|| {
-            if length > SEGMENT_BYTES {
+            if length > segment_bytes() {
                 allocate(&file, length as u64)?;
             }
             file.write_all_at(&head, 0)?;
@@ -292,22 +292,22 @@ pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
     let path = folder.join(UNFINISHED);
     let file = fs::create(&path, IfExists::Keep, PRIVATE)?;
     let metadata = file.metadata()?;
-    if metadata.len() > SEGMENT_BYTES as u64 {
-        file.set_len(SEGMENT_BYTES as u64)?;
+    if metadata.len() > segment_bytes() as u64 {
+        file.set_len(segment_bytes() as u64)?;
     }
-    let missing = (SEGMENT_BYTES as u64).saturating_sub(fs::allocated_bytes(&metadata));
+    let missing = (segment_bytes() as u64).saturating_sub(fs::allocated_bytes(&metadata));
     // Checked first, since a file system may allocate all free space before it reports an error.
-    if missing > 0 && free_space(folder)?.is_some_and(|free| !has_room(free, missing)) {
+    if free_space(folder)?.is_some_and(|free| !has_room(free, missing)) {
         return Err(error_codes::disk_full());
     }
-    allocate(&file, SEGMENT_BYTES as u64)?;
+    allocate(&file, segment_bytes() as u64)?;
     fs::sync_all(&file)?;
     Ok(file)
 }
 
 /// Whether `needed` of the `free` bytes of a disk may be allocated.
 fn has_room(free: u64, needed: u64) -> bool {
-    free >= needed + SPARE_BYTES
+    needed == 0 || free >= needed + SPARE_BYTES
 }
 
 /// Path of segment `number`.
@@ -337,6 +337,7 @@ mod tests {
     #[test]
     fn a_segment_leaves_two_mebibytes_to_other_files() {
         assert_eq!([0, (10 << 20) - 1, 10 << 20].map(|free| has_room(free, 8 << 20)), [false, false, true]);
+        assert!(has_room(0, 0), "a segment that is allocated already is used on a full disk");
     }
 
     /// A torn write of synced sectors could damage acknowledged entries.

@@ -73,7 +73,7 @@ pub(super) struct RecoveredLog {
 }
 
 /// Changes of one commit.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct WalBatch {
     /// Entries to append and to truncate, in order.
     pub(super) changes: Vec<LogChange>,
@@ -85,6 +85,7 @@ pub(super) struct WalBatch {
 }
 
 /// A change of the entries.
+#[derive(Clone)]
 pub(super) enum LogChange {
     /// Appends an entry's record under its index, which follows the last one.
     Append(u64, Arc<[u8]>),

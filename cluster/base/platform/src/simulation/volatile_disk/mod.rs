@@ -10,7 +10,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "for tests only, which a panic fails")]
 
-mod moment;
+mod crash_point;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,16 +22,16 @@ use std::{
 
 use tempfile::TempDir;
 
-use self::moment::{DiskImage, Inode, InodeTable, Moment};
+use self::crash_point::{CrashPoint, DiskImage, Inode, InodeTable};
 use crate::fs::file_identity;
 
 /// All disks of this process, by their paths.
-static DISKS: Mutex<BTreeMap<PathBuf, Arc<Mutex<Recorder>>>> = Mutex::new(BTreeMap::new());
+static DISKS: Mutex<BTreeMap<PathBuf, Arc<Mutex<SyncRecorder>>>> = Mutex::new(BTreeMap::new());
 
 /// A temporary directory that records its syncs, from any thread.
 pub struct VolatileDisk {
     path: PathBuf,
-    recorder: Arc<Mutex<Recorder>>,
+    recorder: Arc<Mutex<SyncRecorder>>,
     _parent: TempDir,
 }
 
@@ -60,7 +60,7 @@ impl VolatileDisk {
                 None => fs::create_dir(path.join(name)).unwrap(),
             }
         }
-        let recorder = Arc::new(Mutex::new(Recorder { root: path.clone(), links, ..Recorder::default() }));
+        let recorder = Arc::new(Mutex::new(SyncRecorder { root: path.clone(), links, ..SyncRecorder::default() }));
         DISKS.lock().unwrap().insert(path.clone(), recorder.clone());
         let disk = Self { path, recorder, _parent: parent };
         disk.settle();
@@ -77,6 +77,11 @@ impl VolatileDisk {
         recorder.synced = recorder.observe().visible;
         recorder.moments.clear();
         recorder.acknowledged = 0;
+    }
+
+    /// Forgets the moments so far, at which the power has not failed. What is unsynced stays so.
+    pub fn forget_history(&self) {
+        self.recorder.lock().unwrap().moments.clear();
     }
 
     /// Notes that the product has reported one more operation as stored.
@@ -120,6 +125,10 @@ impl Drop for VolatileDisk {
 }
 
 impl PowerLoss {
+    pub fn into_disk(mut self) -> VolatileDisk {
+        std::mem::replace(&mut self.disk, VolatileDisk::empty())
+    }
+
     /// Asserts that `found` is the last acknowledged state, or the one that was being written. `states` has the initial
     /// state, and one for each acknowledgement.
     #[track_caller]
@@ -150,7 +159,7 @@ pub(super) fn sync(file: &File) -> bool {
 }
 
 #[cfg(target_os = "linux")]
-fn find_recorder(file: &File) -> Option<Arc<Mutex<Recorder>>> {
+fn find_recorder(file: &File) -> Option<Arc<Mutex<SyncRecorder>>> {
     let disks = DISKS.lock().unwrap();
     if disks.is_empty() {
         return None;
@@ -160,12 +169,12 @@ fn find_recorder(file: &File) -> Option<Arc<Mutex<Recorder>>> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn find_recorder(_: &File) -> Option<Arc<Mutex<Recorder>>> {
+fn find_recorder(_: &File) -> Option<Arc<Mutex<SyncRecorder>>> {
     None
 }
 
 #[derive(Default)]
-struct Recorder {
+struct SyncRecorder {
     root: PathBuf,
     /// A directory with a hard link to each file that was seen, so that no other file gets its inode number.
     links: PathBuf,
@@ -174,23 +183,23 @@ struct Recorder {
     synced: InodeTable,
     acknowledged: usize,
     /// Each with the number of acknowledgements before it.
-    moments: Vec<(usize, Moment)>,
+    moments: Vec<(usize, CrashPoint)>,
     is_closed: bool,
 }
 
-impl Recorder {
-    fn record(&mut self) -> &Moment {
+impl SyncRecorder {
+    fn record(&mut self) -> &CrashPoint {
         let moment = self.observe();
         self.moments.push((self.acknowledged, moment));
         &self.moments.last().unwrap().1
     }
 
     /// Reads all files. Other threads may change them meanwhile, but only until their next sync.
-    fn observe(&mut self) -> Moment {
+    fn observe(&mut self) -> CrashPoint {
         loop {
             let mut visible = InodeTable::new();
             match self.read_directory(&self.root.clone(), &mut visible) {
-                Ok(root) => return Moment { root, synced: self.synced.clone(), visible },
+                Ok(root) => return CrashPoint { root, synced: self.synced.clone(), visible },
                 Err(error) => assert!(error.kind() == io::ErrorKind::NotFound && self.root.exists(), "{error}"),
             }
         }

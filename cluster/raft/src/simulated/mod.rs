@@ -7,9 +7,11 @@
 //!
 //! The writer is a task of the simulated host instead of a thread, so that the seed alone decides the order; the queue
 //! is the real writer's. The whole log stays in memory. Disks belong to addresses and outlive the agents there. The
-//! invariants check the data on these disks.
+//! invariants check the data on these disks, and [`real_log`] that the real log keeps the same through each crash.
 
 #![allow(clippy::unwrap_used, reason = "for tests only, which a panic fails")]
+
+mod real_log;
 
 use std::{
     cell::{Cell, RefCell},
@@ -26,6 +28,7 @@ use parking_lot::Mutex;
 use usher_catalog::CatalogState;
 use usher_platform::simulation::{self, Bug};
 
+use self::real_log::{LogContent, RealLog};
 use super::{
     bootstrap::BootstrapVotes,
     codec,
@@ -74,6 +77,7 @@ struct DiskImage {
     purged: Option<LogId>,
     entries: BTreeMap<u64, (Arc<[u8]>, EntryFingerprint)>,
     in_flight: Option<WalBatch>,
+    real_log: RealLog,
     snapshot: Arc<Mutex<Option<(SnapshotMeta, CatalogState)>>>,
     /// Shortest and longest time of a sync.
     sync: (Duration, Duration),
@@ -178,7 +182,28 @@ impl SimulatedDisk {
     /// Crashes the host. A write in flight is on the disk afterwards only if `in_flight_is_kept`.
     pub fn crash(&self, in_flight_is_kept: bool) {
         let mut image = self.0.lock();
-        if let Some(batch) = image.in_flight.take().filter(|_| in_flight_is_kept) {
+        let (in_flight, before) = (image.in_flight.take(), image.content());
+        let mut completed = DiskImage { is_apart: true, ..image.copy() };
+        in_flight.iter().for_each(|batch| completed.apply(batch.clone()));
+        let after = completed.content();
+        // Some reintroduced bugs make the simulated disk lose data.
+        if cfg!(target_os = "linux") && Bug::reintroduced().is_none() {
+            let (chosen, other) = if in_flight_is_kept { (&after, &before) } else { (&before, &after) };
+            image.real_log.lose_power(in_flight.clone(), chosen, other);
+        }
+        if let Some(batch) = in_flight
+            && in_flight_is_kept
+        {
+            image.apply(batch);
+        }
+    }
+
+    /// Ends the write in flight, which has reached the disk if it `is_kept`.
+    fn end_write(&self, is_kept: bool) {
+        let mut image = self.0.lock();
+        if let Some(batch) = image.in_flight.take()
+            && is_kept
+        {
             image.write(batch);
         }
     }
@@ -247,6 +272,7 @@ impl DiskImage {
             purged: None,
             entries: BTreeMap::new(),
             in_flight: None,
+            real_log: RealLog::default(),
             snapshot: Arc::default(),
             sync: (Duration::ZERO, Duration::ZERO),
             health: DiskHealth::Good,
@@ -255,7 +281,17 @@ impl DiskImage {
     }
 
     fn copy(&self) -> Self {
+        let changes =
+            self.entries.iter().map(|(index, (record, _))| LogChange::Append(*index, record.clone())).collect();
+        let mut real_log = RealLog::default();
+        real_log.pending.push(WalBatch {
+            changes,
+            vote: self.vote.clone(),
+            committed: self.committed,
+            purge: self.purged,
+        });
         Self {
+            real_log,
             raft_id: self.raft_id,
             vote: self.vote.clone(),
             committed: self.committed,
@@ -277,7 +313,16 @@ impl DiskImage {
         }
     }
 
+    fn content(&self) -> LogContent {
+        LogContent::new(&self.recovered(), self.entries.values().map(|&(_, (index, _, checksum))| (index, checksum)))
+    }
+
     fn write(&mut self, batch: WalBatch) {
+        self.real_log.pending.push(batch.clone());
+        self.apply(batch);
+    }
+
+    fn apply(&mut self, batch: WalBatch) {
         for change in batch.changes {
             match change {
                 LogChange::Append(index, record) => {
@@ -331,15 +376,15 @@ async fn write(disk: SimulatedDisk, mut queue: WalJobQueue) {
             // Acts as a disk that acknowledges data in its volatile cache.
             queue.finish(waiting, &Ok(()));
             tokio::time::sleep(time + CACHED).await;
-            disk.crash(true);
+            disk.end_write(true);
         } else if disk.health() == DiskHealth::Failing {
             tokio::time::sleep(time).await;
-            disk.crash(rand::random());
+            disk.end_write(rand::random());
             queue.finish(waiting, &Err(io::Error::other("the sync failed")));
             return;
         } else {
             tokio::time::sleep(time).await;
-            disk.crash(true);
+            disk.end_write(true);
             queue.finish(waiting, &Ok(()));
         }
         if let Some(end) = end {

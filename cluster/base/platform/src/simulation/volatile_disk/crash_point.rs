@@ -24,7 +24,7 @@ pub(super) enum Inode {
 }
 
 #[derive(Clone)]
-pub(super) struct Moment {
+pub(super) struct CrashPoint {
     pub(super) root: u64,
     /// Each inode as of its last sync.
     pub(super) synced: InodeTable,
@@ -40,7 +40,7 @@ struct UnsyncedChange {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum ChangeFate {
     Lost,
     Kept,
     /// The file has its new length, and every other changed sector.
@@ -49,7 +49,7 @@ enum Fate {
     },
 }
 
-impl Moment {
+impl CrashPoint {
     pub(super) fn unsynced(&self) -> Vec<String> {
         self.changes().into_iter().map(|change| change.description).collect()
     }
@@ -58,13 +58,13 @@ impl Moment {
     pub(super) fn images(&self) -> Vec<(DiskImage, String)> {
         let changes = self.changes();
         let mut images = Vec::new();
-        for (rule, opposite) in [(Fate::Lost, Fate::Kept), (Fate::Kept, Fate::Lost)] {
+        for (rule, opposite) in [(ChangeFate::Lost, ChangeFate::Kept), (ChangeFate::Kept, ChangeFate::Lost)] {
             let mut fates = vec![rule; changes.len()];
             images.push(self.image(&changes, &fates));
             for (position, change) in changes.iter().enumerate() {
                 let mut exceptions = vec![opposite];
                 if change.names.is_empty() {
-                    exceptions.extend([true, false].map(|keeps_first| Fate::Torn { keeps_first }));
+                    exceptions.extend([true, false].map(|keeps_first| ChangeFate::Torn { keeps_first }));
                 }
                 for exception in exceptions {
                     fates[position] = exception;
@@ -107,7 +107,7 @@ impl Moment {
         }
     }
 
-    fn image(&self, changes: &[UnsyncedChange], fates: &[Fate]) -> (DiskImage, String) {
+    fn image(&self, changes: &[UnsyncedChange], fates: &[ChangeFate]) -> (DiskImage, String) {
         let mut image = DiskImage::new();
         let mut pending = vec![(PathBuf::new(), self.root)];
         while let Some((path, number)) = pending.pop() {
@@ -143,14 +143,14 @@ fn changed_names(old: &DirectoryEntries, new: &DirectoryEntries) -> Vec<BTreeSet
     sets
 }
 
-fn apply(stored: &mut Inode, visible: &Inode, names: &BTreeSet<OsString>, fate: Fate) {
+fn apply(stored: &mut Inode, visible: &Inode, names: &BTreeSet<OsString>, fate: ChangeFate) {
     match (stored, visible, fate) {
-        (_, _, Fate::Lost) => {}
+        (_, _, ChangeFate::Lost) => {}
         (Inode::Directory(stored), Inode::Directory(visible), _) => {
             stored.retain(|name, _| !names.contains(name));
             stored.extend(names.iter().filter_map(|name| Some((name.clone(), *visible.get(name)?))));
         }
-        (Inode::File(stored), Inode::File(visible), Fate::Torn { keeps_first }) => {
+        (Inode::File(stored), Inode::File(visible), ChangeFate::Torn { keeps_first }) => {
             *stored = tear(stored, visible, keeps_first).into();
         }
         (stored, visible, _) => *stored = visible.clone(),
