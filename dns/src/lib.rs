@@ -11,3 +11,6 @@
 pub mod fuzzing;
 mod recurse;
 pub mod serve;
+
+#[cfg(test)]
+usher_tests::limit_run_time!();

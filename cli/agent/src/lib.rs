@@ -50,6 +50,9 @@ use self::{
     secure_setup::SecuredAgent,
 };
 
+#[cfg(test)]
+usher_tests::limit_run_time!();
+
 /// Reason why the agent did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]
 enum AgentError {

@@ -39,3 +39,6 @@ pub use self::{
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     ui::is_ui_path,
 };
+
+#[cfg(test)]
+usher_tests::limit_run_time!();

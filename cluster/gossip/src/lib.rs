@@ -113,6 +113,9 @@ use crate::{
     membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
 };
 
+#[cfg(test)]
+usher_tests::limit_run_time!();
+
 /// Gossip pool; decides the timing and the log target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GossipPool {

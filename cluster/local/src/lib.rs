@@ -549,3 +549,6 @@ fn registration_error(kind: &str, id: &str, error: LocalError) -> LocalError {
 
 #[cfg(test)]
 pub(crate) mod tests;
+
+#[cfg(test)]
+usher_tests::limit_run_time!();

@@ -39,3 +39,6 @@ pub use self::{
     spec::{ForwardSpec, InvalidForward},
     status::{ClientStatus, ForwardStatus, InstanceStatus, Traffic},
 };
+
+#[cfg(test)]
+usher_tests::limit_run_time!();

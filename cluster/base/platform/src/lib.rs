@@ -34,3 +34,6 @@ pub mod tasks;
 pub mod thread_group;
 pub mod ticks;
 pub mod user;
+
+#[cfg(test)]
+usher_tests::limit_run_time!();
